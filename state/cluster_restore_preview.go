@@ -2,7 +2,7 @@ package state
 
 import "berth/model"
 
-// PreviewRestore returns what a restore of the saved state would change.
+// PreviewRestore reports what would change if the saved state replaced the present one.
 func PreviewRestore(present, saved View) *model.RestoreResult {
 	r := &model.RestoreResult{
 		Incarnation:       nextIncarnation(present.Cluster(), saved.Cluster()),
@@ -40,7 +40,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 	return r
 }
 
-// missingInstances returns the instances of one state that another state doesn't have.
+// missingInstances lists, as "workspace/name", the instances that exist in one state but are missing from the other.
 func missingInstances(in, from View) []string {
 	names := []string{}
 	for i := range in.undeletedInstances() {
@@ -51,6 +51,7 @@ func missingInstances(in, from View) []string {
 	return names
 }
 
+// orphanedRun describes a container that a restore would quarantine, with as much as the state knows about its run.
 func (v View) orphanedRun(n *model.Node, container string) model.StoppedRun {
 	s := model.StoppedRun{Run: container, Node: n.ID, NodeName: n.Name}
 	if r := v.Run(container); r != nil {

@@ -9,20 +9,20 @@ import (
 	"berth/state/memdb"
 )
 
-// During a restore, t has the rows of the snapshot, and present is the state that is being replaced. Below, old is a row
-// of the snapshot, and current is the same object in the present state.
+// During a restore, t holds the snapshot's rows and present is the state that's being replaced. In this file, old is a
+// row from the snapshot, and current is the same object in present.
 
-// keepSafeSettings chooses the safer value where the snapshot and the present state differ: the later time for a stop or
-// a deletion, and the access for fewer people. Nobody could undo a stop, a deletion or a leak that an old setting
-// causes.
+// keepSafeSettings picks the safer value wherever the snapshot and the current state differ: the later time for a stop
+// or deletion, and the narrower access. A stop, deletion or leak caused by an outdated setting couldn't be undone.
 func (t restorer) keepSafeSettings(present View) {
 	c := *t.cluster()
 	if c.ID != present.Cluster().ID {
-		return
+		return // the snapshot is from another cluster, so there's nothing to compare
 	}
 
 	c.RequiresLogin = c.RequiresLogin || present.Cluster().RequiresLogin
 	clusters.Put(t, &c)
+
 	t.keepNewerSecrets(present)
 	for w := range present.WithdrawnImages() {
 		t.instances.withdrawImage(w)
@@ -81,7 +81,7 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		}
 	}
 
-	// If the ownership has moved since the snapshot, the rule above may leave no owner. Then the present owners stay.
+	// If ownership has changed hands since the snapshot, that may leave no owner. In that case the current owners stay.
 	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
@@ -90,14 +90,15 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 	}
 }
 
-// keepNewerSecrets keeps the values that have replaced secrets and logins of the snapshot. Those that were deleted come
-// back, because the snapshot may have their only copy.
+// keepNewerSecrets keeps the secrets and registry logins that were updated after the snapshot. Deleted ones come back,
+// because the snapshot may have the only copy.
 func (t restorer) keepNewerSecrets(present View) {
 	for old := range secrets.Scan(t, "id") {
 		if s := secrets.Get(present, "id", old.Workspace, old.Owner, old.Name); s != nil && s.ModifyIndex > old.ModifyIndex {
 			secrets.Put(t, s)
 		}
 	}
+
 	for old := range registries.Scan(t, "id") {
 		if login := registries.Get(present, "id", old.Host); login != nil && login.ModifyIndex > old.ModifyIndex {
 			registries.Put(t, login)
@@ -105,6 +106,7 @@ func (t restorer) keepNewerSecrets(present View) {
 	}
 }
 
+// mergeInstance keeps an instance's narrower access, longer time limits and later deletion times.
 func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n, current := *old, present.Instance(old.JobID())
 	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
@@ -118,7 +120,7 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
 	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool { return !slices.Contains(current.WebUsers, user) })
 
-	// A priority above 0 was granted for the old time limits, which may grow below. So it is capped at the present one.
+	// A priority above 0 was granted for the old time limits, which may grow here. So cap it at the current priority.
 	n.Priority = min(n.Priority, max(0, current.Priority))
 	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
 	n.Spec.StopGrace = max(n.Spec.StopGrace, current.Spec.StopGrace)
@@ -147,10 +149,12 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	}
 }
 
+// mergeRun applies an instance's merged settings to its pending or active run.
 func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 	n := old.WithSettingsOf(inst)
 	n.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
-	if old.Phase.IsActive() { // the limits of the instance may be only for the next run
+	if old.Phase.IsActive() {
+		// The instance's limits may be meant for its next run, so compare the run's own.
 		n.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
 		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
 	}
@@ -172,7 +176,7 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 	}
 }
 
-// firstAmong returns the one of a and b that comes first in an order; a if the order has neither.
+// firstAmong returns whichever of a and b comes first in order, or a if order contains neither.
 func firstAmong[T comparable](a, b T, order ...T) T {
 	if i := slices.IndexFunc(order, func(x T) bool { return x == a || x == b }); i >= 0 {
 		return order[i]

@@ -12,13 +12,14 @@ import (
 )
 
 // Version is the newest cluster version that this binary supports.
-// The cluster version says which commands and fields the log and the state may contain.
+// The cluster version determines which commands and fields the log and the state may contain.
 const Version = gate.Version
 
-// RaiseVersion raises the cluster version, if all nodes support the new version. The version never falls.
+// RaiseVersion raises the cluster version if all nodes support the new one. The version never goes down.
 type RaiseVersion struct {
-	To      uint64 `cbor:"1,keyasint"`
-	Release string `cbor:"480,keyasint,omitempty"` // of the leader's berthd, for the error of an older berthd
+	To uint64 `cbor:"1,keyasint"`
+	// Release is the leader's berthd release. An older berthd names it in its error message.
+	Release string `cbor:"480,keyasint,omitempty"`
 }
 
 func (c *RaiseVersion) apply(t *entryTx) error {
@@ -30,8 +31,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't upgrade to cluster version %d yet", c.To).Advise("First, %s", obstacles)
 	}
 
-	// This check must follow the check for obstacles, because it ends a server that is too old. A server that was just
-	// rolled back is an obstacle, so it refuses the entry like all other servers and keeps running.
+	// This must come after the check for obstacles, because it shuts down a server that's too old. A server that was
+	// just rolled back counts as an obstacle, so it rejects the entry like all the others and keeps running.
 	if err := t.requireSupport(c.To, c.Release); err != nil {
 		return err
 	}
@@ -45,7 +46,7 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	return nil
 }
 
-// requireSupport ends this server if the cluster goes on to a version that this binary lacks.
+// requireSupport sets t.fatal, which shuts down this server, if this binary doesn't support the cluster version.
 func (t *entryTx) requireSupport(version uint64, release string) error {
 	if version > Version {
 		t.fatal = &gate.NewerDataError{Data: "the Raft log", Release: release, Version: version}
@@ -53,9 +54,9 @@ func (t *entryTx) requireSupport(version uint64, release string) error {
 	return t.fatal
 }
 
-// VersionObstacles returns what an operator must do before the cluster can have a newer version; empty: nothing.
-// An unreachable node is an obstacle even if it has reported support for the version, because the node may have been
-// rolled back since its report.
+// VersionObstacles returns what an operator must do before the cluster can move to a version, or "" if nothing is in
+// the way. An unreachable node is an obstacle even if it has reported support for the version, because it may have been
+// rolled back since.
 func (v View) VersionObstacles(version uint64) string {
 	var outdated, unreachable, steps []string
 	for n := range v.Nodes() {
@@ -78,7 +79,7 @@ func (v View) VersionObstacles(version uint64) string {
 	return strings.Join(steps, "; ")
 }
 
-// maxListedNodes is the largest number of names in a message about the cluster version.
+// maxListedNodes is the most nodes that a message about the cluster version names.
 const maxListedNodes = 10
 
 func listNodes(names []string) string {
@@ -89,7 +90,8 @@ func listNodes(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// DescribeUpgrade says what an unfinished upgrade waits for; empty: no node supports a newer version than the cluster has.
+// DescribeUpgrade explains what an unfinished upgrade is waiting for. It returns "" if no node supports a newer version
+// than the cluster's.
 func (v View) DescribeUpgrade() string {
 	var newest *model.Node
 	for n := range v.Nodes() {
@@ -97,7 +99,6 @@ func (v View) DescribeUpgrade() string {
 			newest = n
 		}
 	}
-
 	if newest == nil {
 		return ""
 	}
@@ -112,10 +113,10 @@ func (v View) nextUpgradeStep(version uint64) string {
 	return cmp.Or(v.VersionObstacles(version), "wait a moment")
 }
 
-// FitToVersion prepares a command and its caller for the log. The log must have no field of a newer cluster version,
-// because an older server would stop at it. Such fields are silently removed from the commands of nodes and of the
-// system. A user gets an error, unless the field is optional. If the whole command is too new, every caller gets an
-// error.
+// FitToVersion prepares a command and its caller for the log, which must not contain fields from a newer cluster
+// version because an older server would stop there. Such fields are silently removed from the commands of nodes and of
+// the system. A user gets an error instead, unless the field is optional. If the whole command is too new, every caller
+// gets an error.
 func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	cluster := v.Cluster()
 	if cluster == nil {
@@ -132,6 +133,7 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		if cmd != nil && (!isUser || f.IsOptional) {
 			continue
 		}
+
 		if v.Cluster() == nil {
 			return nil, by, errNotInitialised()
 		}
@@ -145,8 +147,8 @@ func errNotInitialised() error {
 	return model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 }
 
-// fitRow returns a row without the features of newer cluster versions; nil: the whole table is newer. So servers with
-// different binaries write the same rows, and each server can read the snapshots of the others.
+// fitRow strips the features of newer cluster versions from a row, and returns nil if the whole table is newer. This
+// way servers with different binaries write the same rows, and can read each other's snapshots.
 func (t *entryTx) fitRow(row any) any {
 	if !gate.HasFeatures(row) {
 		return row

@@ -13,16 +13,17 @@ import (
 	"berth/state/memdb"
 )
 
-// eventRow has the events of one log entry.
+// eventRow holds the events of one log entry.
 type eventRow struct {
-	Index  uint64        `cbor:"1,keyasint"`
-	Seq    uint64        `cbor:"2,keyasint"` // number of all events before these, also deleted ones
+	Index uint64 `cbor:"1,keyasint"`
+	// Seq is the number of events that came before these, including deleted ones.
+	Seq    uint64        `cbor:"2,keyasint"`
 	Events []model.Event `cbor:"3,keyasint"`
 }
 
 var events = memdb.NewTable("events", func(e *eventRow) []byte { return memdb.Key(e.Index) })
 
-// addEvent adds an event to the entry.
+// addEvent adds an event to the entry, filling in its ID, time and caller, and the names of its objects.
 func (t *entryTx) addEvent(e model.Event) {
 	e.ID = strconv.FormatUint(t.index, 10) + "." + strconv.Itoa(len(t.events))
 	e.At = t.at
@@ -36,7 +37,7 @@ func (t *entryTx) addEvent(e model.Event) {
 
 // addEventOf adds an event about a row.
 func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
-	// Users don't manage the volumes of an array's members.
+	// Users don't manage the volumes of an array's tasks, so they only hear about those that are lost.
 	if v, ok := row.(*model.Volume); ok && v.Array != "" && !v.IsLost() {
 		return
 	}
@@ -92,8 +93,8 @@ func (t *entryTx) eventOf(kind string, row any, reason, message string) model.Ev
 	return e
 }
 
-// storeEvents writes the events of the entry, and deletes the oldest rows beyond Capacity.Events. Only whole rows are
-// deleted, so slightly fewer events may remain. storeEvents returns the new row; nil: no events.
+// storeEvents writes the entry's events and returns their row, or nil if there are none. It also deletes the oldest
+// events beyond Capacity.Events. It deletes only whole rows, so slightly fewer may remain.
 func (t *entryTx) storeEvents() *eventRow {
 	if len(t.events) == 0 {
 		return nil
@@ -119,8 +120,8 @@ func (t *entryTx) storeEvents() *eventRow {
 	return row
 }
 
-// HasRunStartedSince reports whether a run on a node has begun to run since a time. It knows ended runs only from the
-// stored events.
+// HasRunStartedSince reports whether any run on a node has entered the running phase since the given time. It finds
+// finished runs only as long as their events are stored.
 func (v View) HasRunStartedSince(node string, since time.Time) bool {
 	if memdb.Count(v.NodeRuns(node), func(r *model.Run) bool { return r.Times.Running.After(since) }) > 0 {
 		return true
@@ -138,12 +139,12 @@ type EventRecord struct {
 	model.Event
 	WorkspaceName string
 	NodeName      string
-	User          string // of the run, otherwise the owner of the instance
-	ExitCode      *int   // only in the event that ends a run
+	User          string // the run's user, or else the instance's owner
+	ExitCode      *int   // set only on the event that reports a run's end
 	OOM           bool
 }
 
-// records returns the events of the row with the names that their objects have in a state.
+// records returns the row's events, with the names that their objects have in s.
 func (e *eventRow) records(s announceState) []EventRecord {
 	all := make([]EventRecord, 0, len(e.Events))
 	for _, event := range e.Events {
@@ -175,8 +176,8 @@ func (e *eventRow) records(s announceState) []EventRecord {
 // nextSeq returns the number of the first event after this row.
 func (e *eventRow) nextSeq() uint64 { return e.Seq + uint64(len(e.Events)) }
 
-// parseEventID returns the position of the event after the one with this id: the index of its
-// row and its number in the row.
+// parseEventID returns the position that follows the event with the given ID: the log index of its row, and the next
+// offset within that row. The empty ID stands for the very beginning.
 func parseEventID(after string) (index, n uint64, err error) {
 	if after == "" {
 		return 0, 0, nil
@@ -193,17 +194,16 @@ func parseEventID(after string) (index, n uint64, err error) {
 	return index, n + 1, nil
 }
 
-// HasDeletedEvents reports whether events after the one with this id may have been deleted. With an empty or malformed
-// id, the result is false.
+// HasDeletedEvents reports whether any events after the given ID may have been deleted. It returns false for an empty
+// or malformed ID.
 func (v View) HasDeletedEvents(after string) bool {
 	index, n, _ := parseEventID(after)
 	oldest := memdb.First(events.Scan(v.txn, "id"))
 	return n > 0 && oldest != nil && oldest.Seq > 0 && index < oldest.Index
 }
 
-// Events returns the events after the one with this id, the oldest first. With an empty id, or
-// if the event is already deleted, it returns all stored events. The error for a malformed id
-// is CodeInvalid.
+// Events returns the events after the given ID, oldest first. If the ID is empty or its event has been deleted, it
+// returns all stored events. A malformed ID is an error with CodeInvalid.
 func (v View) Events(after string) (iter.Seq[*model.Event], error) {
 	index, n, err := parseEventID(after)
 	if err != nil {

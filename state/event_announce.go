@@ -9,8 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// announceState implements announce.State, from which events get the texts of their notifications. It also finds the rows
-// that the entry has deleted, so that the notification about a deletion can name the object.
+// announceState implements announce.State, which is what notifications are written from. Its lookups also find the rows
+// that the entry has deleted, so that a notification about a deletion can name the object.
 type announceState struct {
 	View
 	deleted []any
@@ -57,8 +57,8 @@ func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 	}
 }
 
-// WorkspaceFlag returns the value of -w for the commands that a notification suggests. The result is empty if the cluster
-// has no other workspace.
+// WorkspaceFlag returns the value of -w for the commands that a notification suggests. It returns "" if the cluster has
+// no other workspace, since the flag isn't needed then.
 func (s announceState) WorkspaceFlag(id string) string {
 	w := s.Workspace(id)
 	if w == nil || memdb.First(memdb.Filter(s.Workspaces(""), func(other *model.Workspace) bool { return other.ID != id })) == nil {

@@ -13,9 +13,8 @@ import (
 	"berth/state/memdb"
 )
 
-// audits has a record of each command from a person, also of refused commands. An external run is a program outside of
-// berth that asks for permission before each paid call, a "step". Commands about steps have a record only if they were
-// refused (isStep). Changes that the cluster makes by itself are in the events.
+// audits is the audit log. It records the commands that users send, including rejected ones. Changes that the cluster
+// makes on its own appear only as events.
 var audits = &memdb.Table[model.AuditRecord]{
 	Name:   "audits",
 	IsCold: func(*model.AuditRecord) bool { return true },
@@ -25,7 +24,7 @@ var audits = &memdb.Table[model.AuditRecord]{
 	}},
 }
 
-// addAuditRecord writes who asked for the command of this entry, and the result.
+// addAuditRecord records who sent this entry's command, and how it turned out.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
 		return
@@ -52,8 +51,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		n.Action = "enter_" + string(c.Entrance)
 	}
 
-	// The records of other callers than cluster admins are limited. Beyond the limit, one record stands for many
-	// commands.
+	// Everyone but cluster admins has a daily limit on records. Beyond it, one record stands for many commands.
 	if !t.env.isClusterAdmin() {
 		var recorded bool
 		n.Count, recorded = t.countForAudit(res)
@@ -76,8 +74,8 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	}
 }
 
-// isStep reports whether a command is about a step of an external run. Programs make thousands of
-// steps an hour, so only refused steps have audit records. The ledger has the costs of allowed steps.
+// isStep reports whether a command starts or ends a step, which is one paid call by a program that runs outside berth.
+// Such programs take thousands of steps an hour, so only rejected steps are audited. The others are in the ledger.
 func isStep(cmd Command) bool {
 	switch cmd.(type) {
 	case *StartStep, *EndStep:
@@ -86,7 +84,7 @@ func isStep(cmd Command) bool {
 	return false
 }
 
-// targetWorkspace returns the workspace that a command was about; empty: none is known.
+// targetWorkspace returns the workspace that a command was about, or "" if that isn't known.
 func (t *entryTx) targetWorkspace(target string) string {
 	if len(t.events) > 0 && t.events[0].Workspace != "" {
 		return t.events[0].Workspace
@@ -103,19 +101,21 @@ func (t *entryTx) targetWorkspace(target string) string {
 	return ""
 }
 
-// commandTarget returns the first field of a command if that is a text: the id or name of its
-// object.
+// commandTarget returns the ID or name of the object that a command acts on. By convention that's the command's first
+// field. If that field isn't a string, the result is empty.
 func commandTarget(cmd Command) string {
 	v := reflect.ValueOf(cmd).Elem()
 	if v.NumField() == 0 || v.Field(0).Kind() != reflect.String {
 		return ""
 	}
+
+	// The caller chooses the name, so cut it short. The cut may split a UTF-8 sequence.
 	name := v.Field(0).String()
 	return strings.ToValidUTF8(name[:min(len(name), model.MaxName)], "")
 }
 
-// auditActions has the name of each command type in audit records. The names are made of the Go
-// type names, which therefore can't be changed.
+// auditActions maps each command type to its name in audit records, such as "stop_instance". The names are derived from
+// the Go type names, so command types must not be renamed.
 var auditActions = func() map[Type]string {
 	names := map[Type]string{}
 	for _, t := range slices.Sorted(maps.Keys(commandKinds)) {
@@ -131,8 +131,8 @@ var auditActions = func() map[Type]string {
 	return names
 }()
 
-// pruneAudits deletes the records up to a number, except the latest record: the checksum of the
-// next record depends on it.
+// pruneAudits deletes the records up to and including number upTo. It always keeps the latest record, because the next
+// record's hash depends on it.
 func (t *entryTx) pruneAudits(upTo uint64) {
 	last := lastAudit(t)
 	for r := range audits.Scan(t, "id") {
@@ -143,18 +143,20 @@ func (t *entryTx) pruneAudits(upTo uint64) {
 	}
 }
 
-// restoreAudits keeps the present records during a restore. If the snapshot has more records,
-// this is a new cluster that replaces a lost one, and the records of the snapshot stay.
+// restoreAudits carries the current audit log over into a restored state, so that a restore can't erase it. If the
+// snapshot has more records, this is a new cluster that replaces a lost one, and the snapshot's records stay.
 func (t restorer) restoreAudits(present View) {
 	if lastAudit(present) < lastAudit(t) {
 		return
 	}
+
 	audits.DeleteAll(t, "id")
 	for r := range present.Audits(0) {
 		audits.Put(t, r)
 	}
 }
 
+// lastAudit returns the number of the latest audit record, or 0 if there is none.
 func lastAudit(in memdb.Reader) uint64 {
 	if last := audits.Last(in); last != nil {
 		return last.Number
@@ -162,7 +164,7 @@ func lastAudit(in memdb.Reader) uint64 {
 	return 0
 }
 
-// AuditsBefore returns the audit records below a number, the latest first.
+// AuditsBefore returns the audit records with numbers below the given one, newest first.
 func (v View) AuditsBefore(number uint64) iter.Seq[*model.AuditRecord] {
 	return memdb.ScanBelow(audits, v.txn, "id", number)
 }
@@ -170,7 +172,7 @@ func (v View) AuditsBefore(number uint64) iter.Seq[*model.AuditRecord] {
 // CountAudits returns the number of audit records without reading them.
 func (v View) CountAudits() int { return audits.Count(v.txn, "id") }
 
-// Audits returns the audit records from a number on, the oldest first.
+// Audits returns the audit records starting at number from, oldest first.
 func (v View) Audits(from uint64) iter.Seq[*model.AuditRecord] {
 	return audits.ScanFrom(v.txn, "id", from)
 }

@@ -8,28 +8,32 @@ import (
 	"berth/state/memdb"
 )
 
-// The audit log has a fixed size. So the records of each user who isn't a cluster admin are limited: otherwise one
-// member could push out the records of all others.
+// The audit log has a fixed size, so every user except cluster admins can add only so many records a day. Otherwise one
+// member could push out everyone else's records.
 
-// auditClass is a group of commands whose audit records have a common limit.
+// auditClass is a group of commands whose audit records share a limit.
 type auditClass string
 
 const (
+	// auditRefusal covers all rejected commands.
 	auditRefusal auditClass = "refusal"
-	auditOwnWork auditClass = "work"    // the caller's instances and volumes, and runs outside of the cluster
-	auditCleanup auditClass = "cleanup" // stops and deletions of the instances and volumes of others
-	auditOther   auditClass = "other"   // must never happen without a record, so the limit refuses the command
+	// auditOwnWork covers the caller's own instances, volumes and external runs.
+	auditOwnWork auditClass = "work"
+	// auditCleanup covers stopping or deleting other users' instances and volumes.
+	auditCleanup auditClass = "cleanup"
+	// auditOther covers the rest. These commands must never go unrecorded, so they're rejected beyond the limit.
+	auditOther auditClass = "other"
 )
 
-// Up to these limits, every command gets its own audit record. The limits are for one caller, class and UTC day.
+// Up to these limits, every command gets its own audit record. They apply per caller, class and UTC day.
 const (
 	singleRefusals = 100
 	singleChanges  = 1000
 )
 
-// auditCount counts the commands of a caller on the latest day with such a command.
+// auditCount counts a caller's commands of one class, on the latest day that had any.
 type auditCount struct {
-	Owner string     `cbor:"1,keyasint"` // whose commands are counted; see auditCountOf
+	Owner string     `cbor:"1,keyasint"` // the caller, as identified by auditCountOf
 	Day   model.Day  `cbor:"2,keyasint"`
 	Count uint64     `cbor:"3,keyasint"`
 	Class auditClass `cbor:"4,keyasint"`
@@ -37,7 +41,8 @@ type auditCount struct {
 
 var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte { return memdb.Key(c.Owner, string(c.Class)) })
 
-// classifyForAudit returns the class that a command has unless it is refused. The command must not be applied yet.
+// classifyForAudit returns the class that a command will have if it succeeds. Call it before applying the command,
+// which may delete its target or change the owner.
 func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	owner := ""
 	if inst := InstanceOrTask(t.view(), commandTarget(cmd)); inst != nil {
@@ -50,7 +55,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	switch cmd.(type) {
 	case *CreateInstance, *WakeService, *StoreAnswer, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
 		return auditOwnWork
-	case *DrainDevice, *EnableDevice: // a monitoring program may repeat its requests
+	case *DrainDevice, *EnableDevice: // a monitoring tool may keep repeating these
 		return auditOwnWork
 	case *StopInstance, *DeleteInstance, *RemoveVolume:
 		ofOthers = auditCleanup
@@ -65,13 +70,14 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	return ofOthers
 }
 
-// auditCountOf returns today's count of the caller. The service keys of a workspace (API keys for programs, each with its
-// own user) count together, because an admin can create any number of them.
+// auditCountOf returns the caller's count for today. A workspace's service keys are counted together, even though each
+// has its own user, because an admin can create any number of them.
 func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	caller := spaceUse{user: t.env.Principal}
 	if isServiceUser(t, caller.user) {
 		caller.workspace = t.env.Workspace
 	}
+
 	n := auditCount{Owner: spaceOwnerOf(t, caller), Day: model.DayOf(t.at), Class: class}
 	if old := auditCounts.Get(t, "id", n.Owner, string(class)); old != nil && old.Day == n.Day {
 		return *old
@@ -79,8 +85,8 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	return n
 }
 
-// checkAuditLimit refuses an applied command that needs a record beyond the limit. A command that has ended some access
-// passes, so that a thief can't prevent the revocation of a key.
+// checkAuditLimit rejects a command of class auditOther once the caller has reached the limit. Call it after applying
+// the command. Commands that revoke access always pass, so that someone with a stolen key can't block its revocation.
 func (t *entryTx) checkAuditLimit() error {
 	endsAccess := func(e model.Event) bool {
 		return e.Type == "key.revoked" || e.Type == "member.removed" || e.Type == "kill_switch.on"
@@ -92,9 +98,8 @@ func (t *entryTx) checkAuditLimit() error {
 		Advise("Try again after midnight UTC, or ask a cluster admin")
 }
 
-// countForAudit counts the command of a caller, and reports whether the command gets a record. Beyond the limit, a
-// command gets one only each time that the count has doubled, such as at 2000, 4000 and 8000. Within the limit, the
-// returned count is 0.
+// countForAudit counts the caller's command and reports whether it gets a record. Within the limit it always does, and
+// count is 0. Beyond the limit, there's a record only each time the count doubles, such as at 2000, 4000 and 8000.
 func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	class := t.auditClass
 	limit := uint64(singleChanges)

@@ -11,21 +11,22 @@ import (
 	"berth/state/memdb"
 )
 
-// A target is a chat, a mailbox or a webhook of a user (event_notification_target.go). The entry that causes an event queues it
-// for the targets that want it. The leader sends the queue, and stores the result with RecordDelivery.
+// Notifications go to targets, such as a user's chat, mailbox or webhook (event_notification_target.go). The log entry
+// that causes an event also queues it for every target that subscribes to it. The leader sends what's queued, and
+// stores the result with RecordDelivery.
 
-// QueuedNotification is an event that a target hasn't received yet. The queue has copies of the events, because the
-// runs of other users push old events out of the table of events.
+// QueuedNotification is an event that a target hasn't received yet. It holds a copy of the event, because other users'
+// runs could push the original out of the events table first.
 type QueuedNotification struct {
 	Target string      `cbor:"1,keyasint"`
 	Place  QueuePlace  `cbor:"2,keyasint"`
-	Event  model.Event `cbor:"3,keyasint"` // without Message
+	Event  model.Event `cbor:"3,keyasint"` // with an empty Message
 }
 
-// QueuePlace orders the notifications of a target. The zero value comes before all notifications.
+// QueuePlace is a position in a target's queue. The zero value comes before all notifications.
 type QueuePlace struct {
-	Index  uint64 `cbor:"1,keyasint"` // of the log entry
-	Number uint64 `cbor:"2,keyasint"` // of the event in the entry
+	Index  uint64 `cbor:"1,keyasint"` // the log entry's index
+	Number uint64 `cbor:"2,keyasint"` // the event's position within the entry
 }
 
 func (p QueuePlace) isAfter(other QueuePlace) bool {
@@ -36,7 +37,8 @@ var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotif
 	return memdb.Key(q.Target, q.Place.Index, q.Place.Number)
 })
 
-// queueNotifications finds the notifications among the events of the entry, and queues them for the targets that want them.
+// queueNotifications decides which of the entry's events are worth a notification, and queues those for the targets
+// that subscribe to them.
 func (t *entryTx) queueNotifications() {
 	if t.replacement != nil {
 		t.restorer.announceLostWork(t.replaced)
@@ -78,8 +80,8 @@ func (t *entryTx) enqueue(n model.NotificationTarget, q *QueuedNotification) {
 	t.putTarget(&n)
 }
 
-// MayReceive reports whether a target may get the notification of an event at a time: the credential that added the
-// target could read the event then, or the event is the user's own removal.
+// MayReceive reports whether a target may be notified of an event at the given time. It may if the credential that
+// added the target could still read the event, or if the event is about the user's own loss of access.
 func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
 	isReceiver := n.IsAdmin || e.Notification.User == n.User
@@ -94,22 +96,24 @@ func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Ti
 	return !n.HasExpired(at) && isReceiver && (isOwnLoss || v.MayRead(by, e))
 }
 
-// RecordDelivery stores the result of an attempt to reach a target. Without Error, the notifications up to Through leave
-// the queue. Until then they stay, so the next leader repeats a delivery whose result isn't stored.
+// RecordDelivery stores the result of an attempt to reach a target. If Error is empty, the notifications up to Through
+// leave the queue. They stay until then, so a new leader repeats any delivery whose result wasn't stored.
 type RecordDelivery struct {
 	Target  string     `cbor:"1,keyasint"`
 	Through QueuePlace `cbor:"2,keyasint,omitzero"`
-	Dropped int        `cbor:"3,keyasint,omitempty"` // number of dropped notifications that the message has reported
-	Test    uint64     `cbor:"4,keyasint,omitempty"` // PendingTest of the target, if the message was a test
-	Error   string     `cbor:"5,keyasint,omitempty"`
-	// IsDiscarded says that nothing was sent, because the user may not read the notifications any more.
+	// Dropped is the number of dropped notifications that the message told the user about.
+	Dropped int `cbor:"3,keyasint,omitempty"`
+	// Test is the target's PendingTest if the message was a test.
+	Test  uint64 `cbor:"4,keyasint,omitempty"`
+	Error string `cbor:"5,keyasint,omitempty"`
+	// IsDiscarded means that nothing was sent, because the user is no longer allowed to read the notifications.
 	IsDiscarded bool `cbor:"6,keyasint,omitempty"`
 }
 
 func (c *RecordDelivery) apply(t *entryTx) error {
 	old := targets.Get(t, "id", c.Target)
-	if old == nil { // removed during the attempt
-		return nil
+	if old == nil {
+		return nil // the target was removed during the attempt
 	}
 
 	n := *old
@@ -140,7 +144,7 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 	return nil
 }
 
-// QueueOf returns the notifications that a target hasn't received yet, the oldest first.
+// QueueOf returns the notifications that a target hasn't received yet, oldest first.
 func (v View) QueueOf(target string) iter.Seq[*QueuedNotification] {
 	return notificationQueue.Scan(v.txn, "id", target)
 }

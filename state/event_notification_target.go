@@ -10,10 +10,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A notification target is a chat, a mailbox or a webhook to which the leader sends events. event_notification.go fills its
-// queue.
+// A notification target is a chat, mailbox or webhook that the leader sends events to. Each has a queue, which is
+// filled in event_notification.go.
 
-// TopicTargets changes with each notification target, and with its queue.
+// TopicTargets changes whenever a notification target or its queue does.
 const TopicTargets Topic = "notification_targets"
 
 var targets = &memdb.Table[model.NotificationTarget]{
@@ -25,16 +25,18 @@ var targets = &memdb.Table[model.NotificationTarget]{
 	},
 }
 
-// targetSpace is the number of bytes with which a target counts against the quota for the size of the state: 1 KiB for
-// each item of a full queue.
+// targetSpace is how many bytes a target counts toward the metadata quota: 1 KiB for each item in a full queue.
 const targetSpace = model.MaxQueuedNotifications << 10
 
-// AddTarget stores a notification target of the caller. The target gets only what the caller's credential may read, and
-// ends with the credential. A target with the same URL is replaced, and keeps its queue.
+// AddTarget adds a notification target for the caller. The target receives only what the caller's credential can read,
+// and expires with that credential. If the caller already has a target with the same URL, it's replaced but keeps its
+// queue.
 type AddTarget struct {
-	ID          string                   `cbor:"1,keyasint"`
-	Name        string                   `cbor:"2,keyasint,omitempty"` // empty: the name of the service
-	On          []model.NotificationKind `cbor:"3,keyasint,omitempty"` // empty: all that the caller may get
+	ID string `cbor:"1,keyasint"`
+	// Name defaults to the name of the destination's service.
+	Name string `cbor:"2,keyasint,omitempty"`
+	// On lists the kinds of notifications to send. It defaults to all that the caller is allowed to receive.
+	On          []model.NotificationKind `cbor:"3,keyasint,omitempty"`
 	Destination model.Destination        `cbor:"4,keyasint"`
 }
 
@@ -62,8 +64,8 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 		return err
 	}
 
-	// confine gives the target the expiry of the caller's credential. The caller's AllowedIPs are set only for this call,
-	// so that confine reports no change of them.
+	// confine gives the target the expiry of the caller's credential. A target has no clients, so AllowedIPs means
+	// nothing for it. It's set only during that call, so that confine doesn't tell the caller about narrowing it.
 	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
 	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Restrictions)); err != nil {
 		return err
@@ -84,6 +86,7 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	return nil
 }
 
+// isMemberAnywhere reports whether the caller can act as a member of at least one workspace.
 func (t *entryTx) isMemberAnywhere() bool {
 	return memdb.Count(members.Scan(t, "user", t.env.Principal), func(m *model.Member) bool { return t.isMemberOf(m.Workspace) }) > 0
 }
@@ -102,12 +105,13 @@ func (t *entryTx) putTarget(n *model.NotificationTarget) {
 	targets.Put(t, n)
 }
 
-// MaySeeTarget reports whether a caller may see, test and remove a target. A credential for one workspace doesn't reach
-// the user's other targets.
+// MaySeeTarget reports whether a caller may see, test and remove a target. A credential that's limited to one workspace
+// gives no access to the user's other targets.
 func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
 	return by.isClusterAdmin() || by.Role.IsMember() && n.User == by.Principal && (by.Workspace == "" || by.Workspace == n.Workspace)
 }
 
+// requireTarget returns the target that a command names, and makes it the object of the result.
 func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
 	n := targets.Get(t, "id", id)
 	if n == nil || !MaySeeTarget(t.env.Caller, n) {
@@ -136,7 +140,7 @@ func (t *entryTx) removeTarget(n *model.NotificationTarget) {
 	targets.Delete(t, n)
 }
 
-// removeTargets deletes some targets, and returns their number.
+// removeTargets deletes the targets that match, and returns how many there were.
 func (t *entryTx) removeTargets(isRemoved func(*model.NotificationTarget) bool) (count int) {
 	for n := range memdb.Filter(targets.Scan(t, "id"), isRemoved) {
 		t.removeTarget(n)
@@ -168,8 +172,8 @@ func (c *TestTarget) apply(t *entryTx) error {
 	return nil
 }
 
-// restoreTargets replaces the targets and queues of a snapshot by those of the state before the restore, so that no
-// removed target comes back and no notification is sent again. If the snapshot is of another cluster, its targets stay.
+// restoreTargets carries the current targets and queues over into a restored state, so that no removed target comes
+// back and no notification is sent twice. A snapshot from another cluster keeps its own targets.
 func (t restorer) restoreTargets(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
@@ -180,6 +184,7 @@ func (t restorer) restoreTargets(present View) {
 		if w := t.workspace(n.Workspace); n.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
 			continue
 		}
+
 		targets.Put(t, n)
 		for q := range present.QueueOf(n.ID) {
 			notificationQueue.Put(t, q)
@@ -187,8 +192,8 @@ func (t restorer) restoreTargets(present View) {
 	}
 }
 
-// Targets returns all notification targets, the oldest first.
+// Targets returns all notification targets, oldest first.
 func (v View) Targets() iter.Seq[*model.NotificationTarget] { return targets.Scan(v.txn, "id") }
 
-// Target returns the notification target with an id; nil: the id is unknown.
+// Target returns the notification target with the given ID, or nil if there is none.
 func (v View) Target(id string) *model.NotificationTarget { return targets.Get(v.txn, "id", id) }

@@ -6,23 +6,23 @@ import (
 	"berth/model"
 )
 
-// eventReaders says who may read events of a type.
+// eventReaders is the audience of an event type.
 type eventReaders int
 
 const (
 	readByAdmins   eventReaders = iota // cluster admins
 	readByManagers                     // owners and admins of the event's workspace
 	readByMembers                      // members of the event's workspace
-	readByAll                          // everybody; if the event has a workspace, its members
+	readByAll                          // everyone, or only the members if the event has a workspace
 )
 
-// readersOf says who may read each event type. A caller may read an event only if the caller may also list the changed
-// object and all other objects that the message names. Events of other types are for cluster admins.
+// readersOf maps each event type to its audience. A caller may read an event only if they may also list the changed
+// object and every other object that the message names. Types that aren't listed here are for cluster admins only.
 var readersOf = func() map[string]eventReaders {
 	all := map[string]eventReaders{}
 	for _, row := range []struct {
 		readers        eventReaders
-		object, events string
+		object, events string // events is a space-separated list, and each type is named object.event
 	}{
 		{readByAll, "cluster", "clock_reset recovered restored updated"},
 		{readByAll, "device", "cleared conflict drained enabled forgotten healthy missing moved notice replaced unhealthy"},
@@ -49,7 +49,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "workspace", "archived backup_late created deleted updated"},
 		{readByManagers, "key", "created revoked rotated"},
 		{readByManagers, "run", "cost_refused"},
-		// The messages name runs of all workspaces, quarantined containers, shares, logins or join tokens.
+		// These messages name runs from any workspace, quarantined containers, shares, logins or join tokens.
 		{readByAdmins, "device", "released stuck"},
 		{readByAdmins, "node", "adopted hardware_accepted hardware_waiting joined role_changed role_ordered reaped reaping"},
 		{readByAdmins, "image", "reinstated withdrawn"},

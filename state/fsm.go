@@ -15,14 +15,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Store is the state on one server. One goroutine at a time may call Apply and Restore, any
-// number may call View and Snapshot.
+// Store is one server's copy of the state. Only one goroutine at a time may call Apply or Restore. View and Snapshot
+// are safe for concurrent use.
 type Store struct {
 	db atomic.Pointer[database]
 	hooks
 }
 
-// hooks are the functions that a Store calls. Each may be nil.
+// hooks holds a Store's callbacks. Any of them may be nil.
 type hooks struct {
 	onEvents func(logIndex uint64, events []EventRecord)
 	onPanic  PanicHandler
@@ -30,11 +30,11 @@ type hooks struct {
 	plantedBug func(View, Command)
 }
 
-// OnEvents sets a function that gets the Raft log index and the events of each applied entry. The next entry waits until
-// the function returns. Call OnEvents before the first Apply.
+// OnEvents registers a function that receives the Raft log index and events of each applied entry. The next entry waits
+// until it returns. Call OnEvents before the first Apply.
 func (s *Store) OnEvents(observe func(logIndex uint64, events []EventRecord)) { s.onEvents = observe }
 
-// database has the tables since the last restore, and the latest changes of nodes.
+// database holds the tables and a record of which nodes changed recently. A restore replaces it with a new one.
 type database struct {
 	*memdb.DB
 	changes *nodeChanges
@@ -49,19 +49,23 @@ func New() *Store {
 	return s
 }
 
-// position is the position of the state in the log and in time.
+// position records how far the state has advanced, in the log and in time.
 type position struct {
-	Index         uint64 `cbor:"1,keyasint"`
-	At            int64  `cbor:"2,keyasint"`           // µs since 1970; only ResetClock sets it back
-	OutcomeCursor string `cbor:"3,keyasint,omitempty"` // id of the stored request result at which pruneOutcomes continues
-	// LogOffset is the difference between Index and the index of the Raft log. It rises when a
-	// snapshot of a longer log is restored, since indexes in the state never fall.
-	LogOffset   uint64 `cbor:"4,keyasint,omitempty"`
-	ClockResets uint64 `cbor:"5,keyasint,omitempty"`   // number of ResetClock commands that changed At
-	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.UrgentIndex
-	// SnapshotAt is the At of the latest snapshot that was stored beside the backups, or 0 if none was.
+	Index uint64 `cbor:"1,keyasint"`
+	// At is the time of the last entry in Unix microseconds. Only ResetClock moves it backward.
+	At int64 `cbor:"2,keyasint"`
+	// OutcomeCursor is the ID of the outcome at which pruneOutcomes continues.
+	OutcomeCursor string `cbor:"3,keyasint,omitempty"`
+	// LogOffset is how far Index is ahead of the Raft log's index. Indexes in the state never decrease, so it grows
+	// when a snapshot of a longer log is restored.
+	LogOffset uint64 `cbor:"4,keyasint,omitempty"`
+	// ClockResets counts the ResetClock commands that have changed At.
+	ClockResets uint64 `cbor:"5,keyasint,omitempty"`
+	// UrgentIndex is the index of the latest command that calls for a snapshot right away (see View.UrgentIndex).
+	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"`
+	// SnapshotAt is the At of the latest snapshot that was stored with the backups, or 0 if there is none.
 	SnapshotAt int64 `cbor:"711,keyasint,omitempty"`
-	// SnapshotInBucket is that snapshot's folder, if it's in the bucket.
+	// SnapshotInBucket is that snapshot's directory, if it's in the bucket.
 	SnapshotInBucket string `cbor:"712,keyasint,omitempty"`
 }
 
@@ -78,9 +82,8 @@ func positionOf(in memdb.Reader) position {
 	return position{}
 }
 
-// savedTables are the tables of a snapshot, in its order: a new table goes last. Snapshots
-// contain the names of the tables, so a name never changes, even if the Go name of the table
-// does.
+// savedTables lists the tables in a snapshot, in the order they're written. Add new tables at the end. Snapshots
+// contain each table's Name, so that must never change, even if the Go variable is renamed.
 var savedTables = slices.Concat([]memdb.AnyTable{
 	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes, registries,
 }, billing.Tables(), []memdb.AnyTable{
@@ -101,13 +104,13 @@ var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)
 
 var schema = memdb.NewSchema(savedTables, unsavedTables)
 
-// reportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught, and the state
-// keeps the events.
+// reportEvents passes the events in row, which may be nil, to onEvents.
 func (h *hooks) reportEvents(logIndex uint64, row *eventRow, s announceState) {
 	if row == nil || h.onEvents == nil {
 		return
 	}
 
+	// A panic in the observer must not undo the entry. Guard has already reported it, so the error can be dropped.
 	_ = h.onPanic.Guard("event logging", func() error {
 		h.onEvents(logIndex, row.records(s))
 		return nil

@@ -11,14 +11,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Entry is an entry of the Raft log.
+// Entry is a Raft log entry.
 type Entry struct {
 	Index uint64
-	Term  uint64 // of the leader that wrote the entry; 0: unknown
+	Term  uint64 // the term in which the entry was written, or 0 if unknown
 	Data  []byte
 }
 
-// Apply applies one log entry. Errors are those of ApplyBatch.
+// Apply applies one log entry. It fails in the same cases as ApplyBatch.
 func (s *Store) Apply(index uint64, entry []byte) (Result, error) {
 	return s.ApplyInTerm(index, 0, entry)
 }
@@ -28,8 +28,8 @@ func (s *Store) ApplyInTerm(index, term uint64, entry []byte) (Result, error) {
 	return s.applyOne(Entry{index, term, entry}, 0)
 }
 
-// applyOne applies one entry. offset is 0 for entries of the Raft log. Store.Recover applies an entry that isn't in the
-// log: it passes the index of the last log entry, and the offset 1.
+// applyOne applies and commits one entry. offset is 0 for entries from the Raft log. Store.Recover applies an entry
+// that isn't in the log, by passing the index of the last log entry and an offset of 1.
 func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
@@ -38,16 +38,15 @@ func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 	return res, err
 }
 
-// ApplyBatch applies log entries and shows all their changes to readers at once. Results and
-// state don't depend on how the log is divided into batches. An entry at or below the last
-// applied index changes nothing, and its result has only that index.
+// ApplyBatch applies log entries and makes all their changes visible at once. Neither the results nor the state depend
+// on how the log is split into batches. An entry at or below the last applied index changes nothing, and its result
+// contains only that index.
 //
-// The batch ends early after an entry that replaced the whole state, and after an entry for
-// whose time stopAfter returns true (stopAfter may be nil). There is one result for each entry
-// up to there; the caller must pass the other entries again.
+// The batch stops early after an entry that replaces the whole state, or when stopAfter, which may be nil, returns true
+// for an entry's time. There's one result for each entry up to that point, and the caller must pass the rest again.
 //
-// An error means that this server can't apply the next entry, because the entry is damaged or
-// its command is unknown. The daemon must end then.
+// An error means that this server can't apply the next entry, because it's corrupt or its command is unknown. The
+// daemon must then exit.
 func (s *Store) ApplyBatch(entries []Entry, stopAfter func(at time.Time) bool) (results []Result, err error) {
 	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
@@ -66,12 +65,14 @@ func (s *Store) ApplyBatch(entries []Entry, stopAfter func(at time.Time) bool) (
 	return results, nil
 }
 
-// batch is a transaction with several entries.
+// batch is a transaction that spans one or more entries.
 type batch struct {
-	db          *database
-	txn         *memdb.Txn
-	at          time.Time // time of the latest entry
-	replacement *database // database that a restore puts in the place of db; txn belongs to it
+	db  *database
+	txn *memdb.Txn
+	// at is the time of the latest entry.
+	at time.Time
+	// replacement is set after a restore, and takes the place of db on commit. txn then belongs to it.
+	replacement *database
 	hooks
 }
 
@@ -84,8 +85,7 @@ func (b *batch) commit(s *Store) {
 	}
 }
 
-// apply applies an entry; see applyOne for the offset. After an error nothing of the entry is
-// left.
+// apply applies one entry, with offset as in applyOne. If it returns an error, the entry has left no trace.
 func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	env, cmd, err := decodeEntry(e.Data)
 	if err != nil {
@@ -93,17 +93,19 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	}
 
 	before := positionOf(b.txn)
-	if e.Index+offset <= before.logIndex() {
+	if e.Index+offset <= before.logIndex() { // already applied
 		b.at = time.UnixMicro(before.At).UTC()
 		return Result{Index: before.Index}, nil
 	}
 
-	// Indexes in the state never fall, so after a restore or a recovery they can be ahead of the Raft log's indexes.
+	// Indexes in the state never decrease, so after a restore or recovery they can be ahead of the Raft log's.
 	ahead := before.LogOffset + offset
 	now := before
 	now.Index = e.Index + ahead
 	now.At = max(before.At, env.At)
 	now.LogOffset = ahead
+
+	// Forget the undo log of earlier entries, so that rolling back to 0 undoes only this one.
 	b.txn.DiscardUndo()
 	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
 		b.txn.RollbackTo(0)
@@ -116,7 +118,6 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 			position: new(now),
 		})
 	})
-
 	if tx.fatal != nil {
 		b.txn.RollbackTo(0)
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)
@@ -124,6 +125,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 
 	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
+
 	b.txn = tx.Txn
 	b.replacement = tx.replacement
 	b.at = time.UnixMicro(tx.position.At).UTC()
@@ -131,10 +133,11 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	return res, nil
 }
 
-// finish writes what follows from the result of a command.
+// finish does the bookkeeping for a command, whether it succeeded or not: the stored result, billing totals, audit
+// record, notifications and events.
 func (t *entryTx) finish(cmd Command, res Result) {
 	if res.Err != nil {
-		// The writes of a refused command are rolled back. Its result is still stored below, for retries.
+		// Roll back a rejected command's writes. Its result is still stored below, for retries.
 		t.RollbackTo(0)
 		t.events = nil
 		t.openBooks = nil
@@ -149,19 +152,26 @@ func (t *entryTx) finish(cmd Command, res Result) {
 	t.storedEvents = t.storeEvents()
 }
 
-// Result is the result of a log entry. Err is the refusal of the command, for the caller.
+// Result is the outcome of a log entry.
 type Result struct {
-	Index  uint64       `cbor:"1,keyasint"`
-	Object string       `cbor:"2,keyasint,omitempty"` // id of the created or changed object
-	Run    string       `cbor:"3,keyasint,omitempty"` // id of the created run, if any
-	Err    *model.Error `cbor:"4,keyasint,omitempty"`
-	Cost   int64        `cbor:"5,keyasint,omitempty"` // micro-USD that the command EndStep has charged
-	Answer string       `cbor:"6,keyasint,omitempty"` // IdempotencyKey.Answer of the first request; only in replays
-	Notice string       `cbor:"7,keyasint,omitempty"` // for model.NoticeHeader
-	Replay bool         `cbor:"-"`                    // the result is that of an earlier entry for the same request
+	Index uint64 `cbor:"1,keyasint"`
+	// Object is the ID of the object that was created or changed.
+	Object string `cbor:"2,keyasint,omitempty"`
+	// Run is the ID of the run that was created, if any.
+	Run string `cbor:"3,keyasint,omitempty"`
+	// Err tells the caller why the command was rejected.
+	Err *model.Error `cbor:"4,keyasint,omitempty"`
+	// Cost is what an EndStep command charged, in micro-USD.
+	Cost int64 `cbor:"5,keyasint,omitempty"`
+	// Answer is the IdempotencyKey.Answer of the original request. It's set only in replays.
+	Answer string `cbor:"6,keyasint,omitempty"`
+	// Notice is a message for the caller, which the API sends in model.NoticeHeader.
+	Notice string `cbor:"7,keyasint,omitempty"`
+	// Replay is true if the request was a duplicate, and this is the result of the earlier entry.
+	Replay bool `cbor:"-"`
 }
 
-// textSize returns the number of bytes of the texts whose length a user can choose.
+// textSize returns the total size in bytes of the strings whose length a user can influence.
 func (r *Result) textSize() int {
 	size := len(r.Answer) + len(r.Notice)
 	if r.Err != nil {
@@ -173,6 +183,7 @@ func (r *Result) textSize() int {
 	return size
 }
 
+// applyOnce applies a command, unless its request was already applied. In that case it returns the stored result.
 func (t *entryTx) applyOnce(cmd Command) Result {
 	if old, ok := t.previousResult(); ok {
 		return old
@@ -183,7 +194,6 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 	at := t.at
 	position := *t.position
 	if err := t.applyCommand(cmd); err != nil {
-		// finish rolls back the rows. A restore and a reset of the clock have changed more.
 		t.Txn = txn
 		t.replacement = nil
 		t.index = position.Index
@@ -194,8 +204,8 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 	return t.result
 }
 
-// applyCommand applies a command after checking the caller. Before InitCluster, all other commands
-// are refused.
+// applyCommand checks the caller, applies a command and runs the follow-up passes. It rejects every other command until
+// InitCluster has been applied.
 func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
 		return errNotInitialised()
@@ -208,9 +218,8 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		t.auditClass = t.classifyForAudit(cmd)
 	}
 
-	// The error of the command comes before that of the precondition (the version of the object that the caller expects),
-	// so that only a caller with the permission learns the version of the object. In both cases the writes of the command
-	// are rolled back.
+	// The precondition must be checked before the command changes the object. But its error reveals the object's
+	// version, so it's returned only after the command has confirmed that the caller has permission.
 	mismatch := t.checkPrecondition(cmd)
 	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err

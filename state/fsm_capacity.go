@@ -2,13 +2,15 @@ package state
 
 import "berth/state/memdb"
 
-// Capacity holds the limits that are too expensive for tests to fill. They aren't configurable, because all servers must
-// agree on them.
+// Capacity holds the limits that would be too expensive for tests to reach. They aren't configurable in production,
+// because all servers must agree on them.
 type Capacity struct {
-	Events   uint64 // stored events
-	HeldLogs int    // attempts whose logs a job holds, since a job may restart forever
+	// Events is the number of events that are stored.
+	Events uint64
+	// HeldLogs is the number of attempts whose logs a job holds on to. It's limited because a job can restart forever.
+	HeldLogs int
 
-	// The metadata quotas of an owner, by spaceKind.
+	// These are the metadata quotas for each owner, one per spaceKind.
 	ObjectBytes, ProjectBytes, RunBytes, HistoryBytes, RequestBytes int64
 }
 

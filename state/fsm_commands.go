@@ -8,19 +8,19 @@ import (
 	"berth/model"
 )
 
-// Command is a change of the state. Its struct is the body of a log entry.
+// Command is a change to the state. The encoded struct is the body of a log entry.
 type Command interface {
-	// apply changes the state, or returns why the command is refused. The writes of a refused
-	// command are rolled back.
+	// apply changes the state, or returns the reason why the command is rejected. A rejected command's writes are
+	// rolled back.
 	apply(tx *entryTx) error
 }
 
-// Type is the number of a command in the log. The meaning of a number never changes, and no
-// number is used again: a command with another meaning gets a new number.
+// Type is the number that identifies a command in the log. A number never changes its meaning and is never reused, so a
+// command with new semantics needs a new number.
 type Type uint16
 
-// checkNewID refuses an id for a new object if another object (old) has it. The leader makes
-// the ids; a repeated id would overwrite the row of the other object.
+// checkNewID rejects the ID for a new object if it's empty or already in use, that is, if old isn't nil. The leader
+// generates IDs, and a duplicate would overwrite the other object's row.
 func checkNewID[T any](kind, id string, old *T) error {
 	if id == "" || old != nil {
 		return model.Errorf(model.CodeConflict, "%s ID %q is empty or already in use", kind, id).Advise("Try again")
@@ -28,7 +28,7 @@ func checkNewID[T any](kind, id string, old *T) error {
 	return nil
 }
 
-// commandKind is the struct of a command type, and the rule about who may use the command.
+// commandKind describes a command type: the Go type of its body, and the check for who may use it.
 type commandKind struct {
 	body   reflect.Type
 	access func(*entryTx) error
@@ -41,11 +41,12 @@ func forSystem(c Command) commandKind {
 
 func forAdmins(c Command) commandKind { return commandKind{reflect.TypeOf(c), (*entryTx).requireAdmin} }
 
-// forAll is for a command that checks the caller in apply.
+// forAll is for a command that does its own permission check in apply.
 func forAll(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), func(*entryTx) error { return nil }}
 }
 
+// commandKinds lists every command by its permanent number.
 var commandKinds = map[Type]commandKind{
 	1:  forSystem(&InitCluster{}),
 	2:  forSystem(&RaiseVersion{}),
@@ -188,7 +189,7 @@ var commandKinds = map[Type]commandKind{
 	1000: forAll(&WakeService{}),
 }
 
-// newCommand returns an empty command; nil if the type is unknown.
+// newCommand returns an empty command of the given type, or nil if the type is unknown.
 func newCommand(t Type) Command {
 	if kind, ok := commandKinds[t]; ok {
 		return reflect.New(kind.body.Elem()).Interface().(Command)
@@ -196,6 +197,7 @@ func newCommand(t Type) Command {
 	return nil
 }
 
+// commandTypes is the reverse of commandKinds.
 var commandTypes = func() map[reflect.Type]Type {
 	types := map[reflect.Type]Type{}
 	for _, t := range slices.Sorted(maps.Keys(commandKinds)) {
@@ -204,5 +206,5 @@ var commandTypes = func() map[reflect.Type]Type {
 	return types
 }()
 
-// typeOf returns the number of a command in the log.
+// typeOf returns the number that identifies a command in the log.
 func typeOf(cmd Command) Type { return commandTypes[reflect.TypeOf(cmd)] }

@@ -9,11 +9,11 @@ import (
 	"berth/state/memdb"
 )
 
-// derivedTables follow from savedTables. Snapshots don't contain them, and commands never write them.
+// derivedTables are computed from savedTables. Snapshots don't contain them, and commands never write them directly.
 var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks}
 
-// updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. The
-// result is that of updateSpace.
+// updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. It
+// returns the row's quota usage if that has grown (see updateSpace).
 func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	updateStorageSums(txn, was, row)
 	updateStatusCounts(txn, was, row)
@@ -30,20 +30,22 @@ func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 		addBackupUse(txn, rowAs[model.Backup](was), -1)
 		addBackupUse(txn, rowAs[model.Backup](row), 1)
 		if written.Subject.Kind == model.SubjectResults {
+			// The volume itself is unchanged, but whether its results are backed up may not be.
 			v := volumes.Get(txn, "id", written.Subject.ID)
 			updateUnsavedResults(txn, v, v)
 		}
 	}
+
 	return updateSpace(txn, was, row)
 }
 
-// rowAs returns nil for no row.
+// rowAs converts a row to *T. It returns nil if row is nil.
 func rowAs[T any](row any) *T {
 	typed, _ := row.(*T)
 	return typed
 }
 
-// snapshotTx writes the rows of a snapshot, with what follows from them.
+// snapshotTx loads the rows of a snapshot, and rebuilds the derived tables as it goes.
 type snapshotTx struct{ *memdb.Txn }
 
 // PutRow implements memdb.Writer.

@@ -14,37 +14,38 @@ import (
 	"berth/state/memdb"
 )
 
-// Envelope is a log entry: a command, the time, and who asks for the command.
+// Envelope is the content of a log entry: a command, its time and its caller.
 type Envelope struct {
 	Type Type  `cbor:"1,keyasint"`
-	At   int64 `cbor:"2,keyasint"` // µs since 1970 on the leader's clock
+	At   int64 `cbor:"2,keyasint"` // Unix microseconds, by the leader's clock
 	Caller
 	Body cbor.RawMessage `cbor:"8,keyasint"`
 }
 
-// Caller is who asks for a command, as found by the server that authenticated the caller.
+// Caller identifies who sent a command, as established by the server that authenticated them.
 type Caller struct {
 	RequestID      string          `cbor:"3,keyasint,omitempty"`
-	Principal      string          `cbor:"4,keyasint,omitempty"` // name of the user, or id of the node
-	Key            string          `cbor:"5,keyasint,omitempty"` // id of the API key
+	Principal      string          `cbor:"4,keyasint,omitempty"` // a user name or node ID
+	Key            string          `cbor:"5,keyasint,omitempty"` // the API key's ID
 	Role           model.Role      `cbor:"6,keyasint"`
 	IdempotencyKey *IdempotencyKey `cbor:"7,keyasint,omitempty"`
-	Workspace      string          `cbor:"9,keyasint,omitempty"` // id of the only workspace that the caller may use; empty: no such limit
-	Precondition   *Precondition   `cbor:"20,keyasint,omitempty"`
-	// GrantsUntil is the latest expiry of the credentials that a user of the identity provider creates; zero: no limit.
-	// For a caller with an API key, the expiry of that key applies instead.
+	// Workspace is the ID of the only workspace that the caller may use, or empty if there's no such restriction.
+	Workspace    string        `cbor:"9,keyasint,omitempty"`
+	Precondition *Precondition `cbor:"20,keyasint,omitempty"`
+	// GrantsUntil is the latest expiry allowed for credentials that an identity provider's user creates, or zero if
+	// there's no limit. For a caller with an API key, that key's expiry applies instead.
 	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
-	// Run and Instance are set for a run token. For a task or a rank, Instance is the whole job.
+	// Run and Instance are set if the caller used a run token. For a task or rank, Instance is the whole job.
 	Run      string `cbor:"1014,keyasint,omitempty"`
 	Instance string `cbor:"1015,keyasint,omitempty"`
 }
 
-// SecretProposer proposes a command that creates a secret, and returns the secret that is valid: for a repeated
-// request, the secret of the first request.
+// SecretProposer proposes a command that creates a secret, and returns the secret that took effect. For a repeated
+// request, that's the secret from the original request.
 type SecretProposer func(cmd Command, secret string) (Result, string, error)
 
-// Encode returns the log entry of a command. If the entry couldn't be decoded again, the error
-// is CodeInvalid: in the log such an entry would stop every server.
+// Encode returns the log entry for a command. It fails with CodeInvalid if the entry can't be decoded again, because
+// such an entry would stop every server once it was in the log.
 func Encode(cmd Command, by Caller, at time.Time) ([]byte, error) {
 	return encodeEntry(typeOf(cmd), cmd, by, at)
 }
@@ -62,7 +63,8 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 
 	entry := encodeFrame(payload)
 	if _, _, err := decodeEntry(entry); err != nil {
-		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok { // this binary has just written the entry
+		// This binary just wrote the entry, so don't blame a newer version.
+		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok {
 			err = newer.Cause
 		}
 		return nil, model.Errorf(model.CodeInvalid, "can't encode the request for the Raft log: %v", err)
@@ -70,8 +72,7 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 	return entry, nil
 }
 
-// Decode returns the command and the caller of an entry. Servers send each other commands in
-// this form.
+// Decode returns an entry's command and caller. Servers also use this encoding to forward commands to each other.
 func Decode(entry []byte) (Command, Caller, error) {
 	env, cmd, err := decodeEntry(entry)
 	if err != nil {
@@ -80,8 +81,8 @@ func Decode(entry []byte) (Command, Caller, error) {
 	return cmd, env.Caller, nil
 }
 
-// decodeEntry decodes a log entry. After an error the daemon must end: to skip an entry that
-// other servers apply would make the states differ.
+// decodeEntry decodes a log entry. If an entry from the log fails to decode, the daemon must exit: skipping an entry
+// that other servers apply would make their states diverge.
 func decodeEntry(entry []byte) (Envelope, Command, error) {
 	var env Envelope
 	payload, err := decodeFrame(entry)
@@ -102,8 +103,8 @@ func decodeEntry(entry []byte) (Envelope, Command, error) {
 	return env, cmd, nil
 }
 
-// newerEntryError is the error for an entry that this binary can't decode although it isn't damaged: a newer version of
-// berthd has written it.
+// newerEntryError returns the error for an entry that's intact but that this binary can't decode, which means that a
+// newer berthd wrote it.
 func newerEntryError(cause error) error {
 	return &gate.NewerDataError{Data: "the log entry", Cause: cause}
 }
@@ -112,13 +113,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func must[T any](v T, err error) T {
 	if err != nil {
-		panic(err) // only with a wrong constant or type, which every test would show
+		panic(err) // a programming error, which any test would hit
 	}
 	return v
 }
 
-// frameVersion is the first byte of every entry. The CRC-32C of the content follows, so that a damaged entry is never
-// applied (docs/internals/rules/invariants.md, I12).
+// frameVersion is the first byte of every entry. It's followed by the payload's CRC-32C, so that a corrupt entry is
+// never applied (docs/internals/rules/invariants.md, I12).
 const frameVersion = 1
 
 const frameHeader = 5

@@ -7,44 +7,46 @@ import (
 	"berth/state/memdb"
 )
 
-// IdempotencyKey marks requests that a client sends more than once but wants carried out once.
-// Scope is a hash of principal, method, path and key. Body is a hash of the request's body.
+// IdempotencyKey identifies a request that a client may send several times but wants carried out only once.
 type IdempotencyKey struct {
+	// Scope is a hash of the principal, method, path and key.
 	Scope string `cbor:"1,keyasint"`
-	Body  string `cbor:"2,keyasint"`
-	// Answer is a part of the response that the state doesn't have otherwise, such as the secret of a new API key. The
-	// server has encrypted Answer. A repeated request gets Answer in its Result.
+	// Body is a hash of the request body.
+	Body string `cbor:"2,keyasint"`
+	// Answer is a part of the response that isn't otherwise in the state, such as a new API key's secret. The server
+	// encrypts it. A repeated request gets it back in Result.Answer.
 	Answer string `cbor:"3,keyasint,omitempty"`
 }
 
-// How long outcomes are stored (docs/internals/rules/reports.md).
 const (
+	// Outcomes are kept this long by request ID and by idempotency key (docs/internals/rules/reports.md).
 	requestRetention     = 10 * time.Minute
 	idempotencyRetention = 24 * time.Hour
-	// outcomesScannedPerEntry is how many outcomes each entry checks for expiry. An entry adds
-	// at most two.
+
+	// outcomesScannedPerEntry is how many outcomes each entry checks for expiry. An entry adds at most two.
 	outcomesScannedPerEntry = 8
 )
 
-// outcome is the stored result of a request. A retry gets the same result, and the command
-// isn't applied again.
+// outcome is the stored result of a request. A retry gets the same result, and the command isn't applied again.
 type outcome struct {
-	ID     string `cbor:"1,keyasint"` // request id, or "key:" and the scope of an idempotency key
-	Until  int64  `cbor:"2,keyasint"` // µs since 1970
+	// ID is the request ID, or "key:" followed by an idempotency key's scope.
+	ID string `cbor:"1,keyasint"`
+	// Until is when the outcome expires, in Unix microseconds.
+	Until  int64  `cbor:"2,keyasint"`
 	Body   string `cbor:"3,keyasint,omitempty"`
 	Result Result `cbor:"4,keyasint"`
-	User   string `cbor:"5,keyasint,omitempty"` // whose state quota the outcome uses; empty: no quota
-	// Workspace is set if the caller's API key is limited to a workspace, whose quota the outcome then uses. Otherwise
-	// an admin of the workspace would get a further quota with each API key for a program, because each such key has its
-	// own user.
+	// User is the user whose metadata quota the outcome counts toward, or empty if it isn't counted.
+	User string `cbor:"5,keyasint,omitempty"`
+	// Workspace is set if the caller's API key is limited to a workspace, and the outcome then counts toward that
+	// workspace's quota. Each service key has its own user, so otherwise an admin could get more quota by adding keys.
 	Workspace string `cbor:"6,keyasint,omitempty"`
 }
 
 var outcomes = memdb.NewTable("outcomes", func(o *outcome) []byte { return memdb.Key(o.ID) })
 
-// previousResult returns the result of a request that the log already has.
+// previousResult returns the stored result if this entry repeats an earlier request.
 func (t *entryTx) previousResult() (Result, bool) {
-	if o := outcomes.Get(t, "id", t.env.RequestID); o != nil { // no outcome has an empty id
+	if o := outcomes.Get(t, "id", t.env.RequestID); o != nil { // an empty ID matches nothing
 		return o.replay(), true
 	}
 	if t.env.IdempotencyKey == nil {
@@ -59,7 +61,8 @@ func (v View) Outcome(idem IdempotencyKey) (Result, bool) {
 	return idempotentResult(v.txn, idem, v.Index(), v.At())
 }
 
-// idempotentResult returns the stored result for an idempotency key at an index and time.
+// idempotentResult returns the result stored for an idempotency key, unless it has expired by the given time. If the
+// key was used for a different request, the result is an error with the given index.
 func idempotentResult(in memdb.Reader, idem IdempotencyKey, index uint64, at time.Time) (Result, bool) {
 	o := outcomes.Get(in, "id", "key:"+idem.Scope)
 	switch {
@@ -115,9 +118,8 @@ func (t *entryTx) storeOutcome(r Result) {
 	}
 }
 
-// pruneOutcomes checks the next few outcomes and deletes the expired ones. After the last outcome the search begins
-// again. So no index by time is needed, and since an entry checks more outcomes than it adds, every outcome is checked
-// in the end.
+// pruneOutcomes checks the next few outcomes and deletes those that have expired, wrapping around at the end of the
+// table. Each entry checks more outcomes than it adds, so all of them are reached eventually, without an index by time.
 func (t *entryTx) pruneOutcomes() {
 	var old []*outcome
 	checked := 0
@@ -139,8 +141,8 @@ func (t *entryTx) pruneOutcomes() {
 	}
 }
 
-// StoreAnswer changes nothing. A request whose effect isn't a command proposes StoreAnswer afterwards, so that the state
-// has a result for the idempotency key of the request.
+// StoreAnswer is a command that changes nothing. A request that does its work without a command proposes it afterward,
+// so that a result is stored under the request's idempotency key.
 type StoreAnswer struct{}
 
 func (*StoreAnswer) apply(*entryTx) error { return nil }

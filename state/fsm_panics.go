@@ -2,16 +2,17 @@ package state
 
 import "berth/model"
 
-// PanicHandler tells the operator about a panic in a rule (the code that applies a command to the state). what names the
-// work that has failed. The handler is called before the stack is unwound, so the handler can read the stack.
+// PanicHandler tells the operator about a panic while a command was being applied. what names the work that failed. The
+// handler is called before the stack is unwound, so it can capture a stack trace.
 type PanicHandler func(what string, value any)
 
-// Guard calls do, and turns a panic into an error with model.CodeRuleFailed. The error doesn't contain the value of the
-// panic, which may differ between servers. With a nil handler the panic goes on, so that tests fail.
+// Guard calls do, and turns a panic into an error with model.CodeRuleFailed. The error omits the panic's value, which
+// may differ between servers. A nil handler lets the panic propagate, so that tests fail.
 func (h PanicHandler) Guard(what string, do func() error) (err error) {
 	if h == nil {
 		return do()
 	}
+
 	defer func() {
 		if value := recover(); value != nil {
 			h(what, value)
@@ -22,15 +23,15 @@ func (h PanicHandler) Guard(what string, do func() error) (err error) {
 	return do()
 }
 
-// OnPanic makes the store refuse a command whose rules panic. Call OnPanic before the first Apply.
+// OnPanic makes the store reject a command that panics, instead of crashing. Call it before the first Apply.
 func (s *Store) OnPanic(h PanicHandler) { s.onPanic = h }
 
-// PlantBug is for tests: bug is called after all writes of each accepted command, and may panic. Call PlantBug before the
-// first Apply.
+// PlantBug is for tests. It registers a function that's called after each accepted command has finished writing, and
+// that may panic. Call it before the first Apply.
 func (s *Store) PlantBug(bug func(View, Command)) { s.plantedBug = bug }
 
-// applyOrRefuse applies a command in a transaction from begin, which rolls back all earlier attempts. After a panic the
-// command is refused. The rules are deterministic, so all servers refuse the same commands.
+// applyOrRefuse applies a command, and rejects it if it panics. The rules are deterministic, so all servers reject the
+// same commands. Each call to begin rolls back the previous attempt and returns a fresh transaction.
 func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, res Result) {
 	what := auditActions[typeOf(cmd)]
 	err := b.onPanic.Guard(what, func() error {
@@ -43,11 +44,11 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 		}
 		return nil
 	})
-
 	if err == nil {
 		return tx, res
 	}
 
+	// The command panicked. Start over, and record only the rejection.
 	tx = begin()
 	res = Result{Index: tx.index, Err: model.ErrorOf(err)}
 	if b.onPanic.Guard(what, func() error { tx.finish(cmd, res); return nil }) != nil {

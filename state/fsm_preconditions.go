@@ -7,13 +7,14 @@ import (
 	"berth/model"
 )
 
-// Precondition makes a command depend on the modify index of its object, as If-Match and If-None-Match do in HTTP.
+// Precondition makes a command conditional on its object's modify index, like If-Match and If-None-Match in HTTP.
 type Precondition struct {
 	Match     *IndexSet `cbor:"1,keyasint,omitempty"` // the object must be in the set
 	NoneMatch *IndexSet `cbor:"2,keyasint,omitempty"` // the object must not be in the set
 }
 
-// IndexSet is a set of versions of an object. A missing object is in no set.
+// IndexSet is a set of an object's versions, identified by modify index. A missing object is never in the set, even if
+// Any is true.
 type IndexSet struct {
 	Any     bool     `cbor:"1,keyasint,omitempty"`
 	Indexes []uint64 `cbor:"2,keyasint,omitempty"`
@@ -23,8 +24,8 @@ func (s *IndexSet) contains(index uint64) bool {
 	return index != 0 && (s.Any || slices.Contains(s.Indexes, index))
 }
 
-// Check returns an error with CodeVersionMismatch if the precondition is false for an object with this modify index.
-// The index of a missing object is 0.
+// Check returns an error with CodeVersionMismatch unless the precondition holds for an object with this modify index.
+// Pass 0 for a missing object.
 func (p *Precondition) Check(index uint64) error {
 	switch {
 	case p.Match != nil && index == 0:
@@ -38,7 +39,7 @@ func (p *Precondition) Check(index uint64) error {
 	return nil
 }
 
-// checkPrecondition checks the precondition of the entry, before the command is applied.
+// checkPrecondition checks the entry's precondition, if it has one. Call it before applying the command.
 func (t *entryTx) checkPrecondition(cmd Command) error {
 	if t.env.Precondition == nil {
 		return nil
@@ -55,8 +56,8 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	return t.env.Precondition.Check(row.Elem().FieldByName("ModifyIndex").Uint())
 }
 
-// rowOf returns the row with a modify index that a command changes: a nil pointer if the row is missing, and nil if
-// the command has no such row. The first field of most commands is the key of the row (commandTarget).
+// rowOf returns the row that a command's precondition applies to. It returns a typed nil pointer if that row doesn't
+// exist, and an untyped nil if the command doesn't support preconditions.
 func (t *entryTx) rowOf(cmd Command) any {
 	id := commandTarget(cmd)
 	secret := func(workspace string, shared bool) *model.NamedSecret {

@@ -11,20 +11,21 @@ import (
 	"berth/state/memdb"
 )
 
-// The whole replicated state is in the memory of each server, so users must not make it grow without end. "Space" is the
-// estimated number of bytes of their rows, and has nothing to do with disks. Each write updates the sums (updateSpace),
-// and checkSpace refuses a command that exceeds a quota.
+// Every server keeps the whole replicated state in memory, so users must not be able to grow it without bound. This
+// file implements their metadata quotas. "Space" here is the estimated size of rows in memory, and has nothing to do
+// with disks. updateSpace maintains the totals on every write, and checkSpace rejects a command that exceeds a quota.
 
-// usedSpace is how many bytes of the replicated state an owner uses. An owner is one of:
-//   - a workspace that a cluster admin has created;
-//   - all workspaces together that a user has created without being a cluster admin;
-//   - a user, for API keys that are valid in all workspaces, and for requests with such keys.
+// usedSpace is the total size of one owner's rows of one kind. An owner is one of:
+//   - a workspace that a cluster admin created;
+//   - all the workspaces that one ordinary user created, taken together;
+//   - a user, for API keys that are valid in all workspaces and for requests made with them.
 //
-// Rows with a User count the part that one user has in these workspaces. Every write updates the sums. Snapshots don't
-// contain the sums, so a restore computes them again.
+// Snapshots don't contain these totals, so a restore recomputes them.
 type usedSpace struct {
-	Owner string // see spaceOwnerOf
-	User  string // whose rows are counted; empty: all rows of the owner
+	// Owner identifies the owner, as returned by spaceOwnerOf.
+	Owner string
+	// User is empty in the owner's overall total. Otherwise the total covers only this user's rows.
+	User  string
 	Kind  spaceKind
 	Rows  int64
 	Bytes int64
@@ -32,18 +33,18 @@ type usedSpace struct {
 
 var usedSpaces = memdb.NewTable("spaces", func(s *usedSpace) []byte { return memdb.Key(s.Owner, s.User, string(s.Kind)) })
 
-// spaceKind is a kind of rows with a common limit.
+// spaceKind is a category of rows that share a quota.
 type spaceKind string
 
 const (
-	spaceObjects  spaceKind = "objects"  // instances, volumes, names of images, members, keys, secrets
-	spaceProjects spaceKind = "projects" // separate limit, because projects have no quota per member
-	spaceRuns     spaceKind = "runs"     // that haven't ended
-	spaceHistory  spaceKind = "history"  // ended jobs and runs, volumes of jobs, usage; see historySpaceOf
-	spaceRequests spaceKind = "requests" // with an Idempotency-Key
+	spaceObjects  spaceKind = "objects"  // instances, volumes, image names, members, keys and secrets
+	spaceProjects spaceKind = "projects" // projects, which are separate because they have no per-member quota
+	spaceRuns     spaceKind = "runs"     // queued and active runs
+	spaceHistory  spaceKind = "history"  // finished jobs and runs, job volumes and usage records
+	spaceRequests spaceKind = "requests" // the stored results of requests with an Idempotency-Key
 )
 
-// spaceLimit is the space that each owner may use for a kind of rows.
+// spaceLimit is the quota for one kind of rows, with the wording for messages about it.
 type spaceLimit struct {
 	bytes        int64
 	what, advice string
@@ -67,31 +68,32 @@ func spaceLimitOf(in memdb.Reader, kind spaceKind) spaceLimit {
 	return spaceLimit{}
 }
 
-// enterpriseFactor multiplies the limits of a workspace with the plan enterprise.
+// enterpriseFactor multiplies the quotas of a workspace on the enterprise plan.
 const enterpriseFactor = 16
 
-// memberDivisor limits a member who is neither owner nor admin to a quarter of the space of the workspace.
+// memberDivisor limits a member who is neither owner nor admin to a quarter of the workspace's quota.
 const memberDivisor = 4
 
-// Bytes that a row needs besides its texts, with indexes and derived rows.
+// These are the estimated sizes of rows in bytes, including indexes and derived rows but not variable-length strings.
 const (
 	rowSpace     = 2 << 10
 	outcomeSpace = 512
-	networkSpace = 64 // the text of an IP network, and its header
-	// workspaceSpace is large because all lists of workspaces and the metrics grow with them.
+	networkSpace = 64 // one entry in a list of allowed IP networks
+	// workspaceSpace is large because every workspace also adds to all workspace lists and to the metrics.
 	workspaceSpace = 256 << 10
 )
 
-// spaceUse says how much space a row uses, and whose. The zero value means that the row has other limits.
+// spaceUse is the size of one row and the quota that it counts toward. It's zero for rows that are bounded some other
+// way.
 type spaceUse struct {
-	workspace string // empty: the row belongs to the user alone
-	user      string // empty: the row belongs to the whole workspace
+	workspace string // empty if the row belongs to the user alone
+	user      string // empty if the row belongs to the whole workspace
 	kind      spaceKind
 	bytes     int
 }
 
-// checkSpace refuses the log entry of a user if a row that the entry has added exceeds a limit. Rows that the cluster
-// itself adds, such as restarted runs, are never refused.
+// checkSpace rejects a user's command if any row that it added or enlarged is over a quota. Rows that the cluster adds
+// on its own, such as restarted runs, are never rejected.
 func (t *entryTx) checkSpace() error {
 	if !t.env.Role.IsMember() {
 		return nil
@@ -104,6 +106,7 @@ func (t *entryTx) checkSpace() error {
 	return nil
 }
 
+// checkSpaceOf returns an error if any of the quotas that s counts toward is exceeded.
 func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 	if s.kind == spaceHistory || s.kind == spaceRuns { // each run becomes history
 		if err := checkHistory(in, s); err != nil || s.kind == spaceHistory {
@@ -129,7 +132,7 @@ func spaceError(name string, sum usedSpace, limit spaceLimit) error {
 		words.Bytes(limit.bytes), name, sum.Rows, limit.what).Advise("%s", limit.advice)
 }
 
-// checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.
+// checkRequestSpace rejects a new request with an Idempotency-Key if the user has sent too many of them.
 func (t *entryTx) checkRequestSpace() error {
 	if t.env.IdempotencyKey == nil || !t.env.Role.IsMember() {
 		return nil
@@ -137,11 +140,13 @@ func (t *entryTx) checkRequestSpace() error {
 	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
 }
 
+// spaceUseOf estimates a row's size, and determines whose quota it counts toward.
 func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
 		size := rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyRestrictions.AllowedIPs)
-		if r.Array != "" { // the row comes and goes with the run, and arrayUpdate.addMember checks only the space for runs
+		if r.Array != "" {
+			// A task's row comes and goes with its run, and adding a task checks only the quota for runs.
 			return spaceUse{r.Workspace, r.Owner, spaceRuns, size}
 		}
 		if !r.EndedAt.IsZero() {
@@ -183,7 +188,8 @@ func spaceUseOf(row any) spaceUse {
 	case *billing.Usage:
 		return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 	case *model.LedgerEntry:
-		if r.Model != "" { // each language model has its own entries, and callers can invent any number of model names
+		if r.Model != "" {
+			// Each language model gets its own entries, and callers can make up any number of model names.
 			return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 		}
 	case *outcome: // the stored result of a request, for retries
@@ -194,7 +200,7 @@ func spaceUseOf(row any) spaceUse {
 	return spaceUse{}
 }
 
-// spaceOwnerOf returns whose space a row uses.
+// spaceOwnerOf returns the usedSpace.Owner that a row counts toward.
 func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 	if s.workspace == "" {
 		return "user " + s.user
@@ -205,9 +211,8 @@ func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 	return s.workspace
 }
 
-// LimitOwner returns whose limits a workspace uses, such as "workspace vision" or "all workspaces of user anna". The
-// workspaces that an ordinary user has created share their limits, because the user could otherwise get more space by
-// creating more workspaces.
+// LimitOwner names the owner of a workspace's quotas, such as "workspace vision" or "workspaces created by anna". All
+// workspaces that an ordinary user creates share their quotas, so that the user can't get more space by creating more.
 func (v View) LimitOwner(workspaceID string) string {
 	return ownerName(v.txn, spaceOwnerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
@@ -219,14 +224,15 @@ func ownerName(in memdb.Reader, owner string) string {
 	return owner
 }
 
-// updateSpace updates the sums after a write; nil stands for no row. It returns the space of the
-// row if the row has become larger, or has left the history.
+// updateSpace updates the totals after a write. before is nil for a new row, and after is nil for a deleted one. If the
+// row has grown or has left the history, its quota needs checking, and updateSpace returns its new usage.
 func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	from := spaceUseOf(before)
 	to := spaceUseOf(after)
 	if from == to {
 		return spaceUse{}
 	}
+
 	addSpace(txn, from, -1)
 	addSpace(txn, to, 1)
 	if to.bytes > from.bytes || from.kind == spaceHistory && to.kind != spaceHistory {
@@ -235,10 +241,12 @@ func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	return spaceUse{}
 }
 
+// addSpace adds a row to the totals of its owner and its user, or subtracts it if sign is -1.
 func addSpace(txn *memdb.Txn, s spaceUse, sign int64) {
 	if s.kind == "" {
 		return
 	}
+
 	owner := spaceOwnerOf(txn, s)
 	addToSum(txn, usedSpace{Owner: owner, Kind: s.kind}, s, sign)
 	if s.workspace != "" && s.user != "" {
@@ -250,6 +258,7 @@ func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 	if old := usedSpaces.Get(txn, "id", sum.Owner, sum.User, string(sum.Kind)); old != nil {
 		sum = *old
 	}
+
 	sum.Rows += sign
 	sum.Bytes += sign * int64(s.bytes)
 	if sum.Rows == 0 {
@@ -259,8 +268,8 @@ func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 	usedSpaces.Put(txn, &sum)
 }
 
-// spaceOf returns the space that the owner of a row uses, and the limit. With a user it is the
-// space of this user's rows.
+// spaceOf returns the total and the quota for the owner and kind of s. If user isn't empty, it returns that user's
+// total and share of the quota instead.
 func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spaceLimit) {
 	limit = spaceLimitOf(in, s.kind)
 	if w := workspaces.Get(in, "id", s.workspace); w != nil && w.Plan == model.PlanEnterprise {
@@ -269,14 +278,15 @@ func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spa
 	if user != "" {
 		limit.bytes /= memberDivisor
 	}
+
 	if found := usedSpaces.Get(in, "id", spaceOwnerOf(in, s), user, string(s.kind)); found != nil {
 		sum = *found
 	}
 	return sum, limit
 }
 
-// limitedMember returns the user of a row if this user may have only a part of the workspace's
-// space: so no member can stop the work of the others. Owners and admins may use all.
+// limitedMember returns the row's user if they're limited to a share of the workspace's quota, and "" otherwise. The
+// limit keeps one member from blocking everyone else's work. Owners and admins may use the whole quota.
 func limitedMember(in memdb.Reader, s spaceUse) string {
 	if m := members.Get(in, "id", s.workspace, s.user); m != nil && m.Role == model.RoleMember {
 		return s.user
@@ -284,9 +294,9 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 	return ""
 }
 
-// historySpaceOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their
-// own, so nobody is refused for the history of others. If the histories of all users together exceed the space of the
-// workspace, that space is divided equally among the users: otherwise many users could fill the memory of the servers.
+// historySpaceOf returns the history total and quota for the row's user. Each user has their own quota, so nobody is
+// rejected because of someone else's history. But once all users together exceed the workspace's quota, it's divided
+// equally among them. Otherwise enough users could fill the servers' memory.
 func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
@@ -308,8 +318,8 @@ func isNearlyFull(sum usedSpace, limit spaceLimit) bool {
 	return model.IsNearlyFull(sum.Bytes, limit.bytes)
 }
 
-// NearlyFullSpaces returns a message for each limit of space of a workspace that is nearly reached, with the user whose
-// limit it is; an empty user: the limit is that of the whole workspace.
+// NearlyFullSpaces yields a user and a message for each of a workspace's metadata quotas that's nearly used up. The
+// user is empty if it's the quota of the whole workspace.
 func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	return func(yield func(user, message string) bool) {
 		for row := range usedSpaces.Scan(v, "id", spaceOwnerOf(v, spaceUse{workspace: workspace})) {
@@ -329,19 +339,19 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	}
 }
 
-// ExcessRuns returns ended runs that may be deleted before their retention is over, the oldest first: as many as are
-// needed until the history of each owner, and of each user, takes only half of its space.
+// ExcessRuns returns the finished runs that may be deleted before their retention is over, oldest first. A full history
+// would block new runs, so it returns enough to bring every owner and user down to half of their history quota.
 func (v View) ExcessRuns() iter.Seq[*model.Run] {
 	return func(yield func(*model.Run) bool) {
+		// Don't scan the runs unless some total is above half of the smallest quota.
 		isLarge := func(sum *usedSpace) bool {
 			return sum.Kind == spaceHistory && sum.Bytes > capacityOf(v).HistoryBytes/2/memberDivisor
 		}
-
 		if memdb.Count(usedSpaces.Scan(v.txn, "id"), isLarge) == 0 {
 			return
 		}
 
-		freed := map[usedSpace]int64{} // bytes by sum
+		freed := map[usedSpace]int64{} // the bytes that the runs so far will take off each total
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
 			s := spaceUseOf(r)
 			all, limit := spaceOf(v.txn, s, "")

@@ -11,17 +11,16 @@ import (
 	"berth/state/memdb"
 )
 
-// Snapshot is the state at one index. Taking one costs nothing, and Apply goes on while a
-// snapshot is written.
+// Snapshot is the state at one index. Taking one is free, and Apply can continue while it's being written.
 type Snapshot struct{ txn *memdb.Txn }
 
-// Snapshot returns the present state.
+// Snapshot returns a snapshot of the current state.
 func (s *Store) Snapshot() *Snapshot { return &Snapshot{s.db.Load().Read()} }
 
-// Snapshot returns the state of this view.
+// Snapshot returns a snapshot of the state in this view.
 func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
 
-// Write writes the snapshot to a file. Equal states give equal bytes.
+// Write encodes the snapshot to w. Equal states produce identical bytes.
 func (s *Snapshot) Write(w io.Writer) error {
 	version := uint64(1)
 	if c := (View{txn: s.txn}).Cluster(); c != nil {
@@ -30,8 +29,8 @@ func (s *Snapshot) Write(w io.Writer) error {
 	return schema.WriteSnapshot(w, s.txn, version)
 }
 
-// Restore replaces the whole state by that of a snapshot file, and wakes all watchers. After
-// an error the state is unchanged.
+// Restore replaces the whole state with the snapshot read from r, and wakes all watchers. If it fails, the state is
+// unchanged.
 func (s *Store) Restore(r io.Reader) error {
 	db := newDatabase()
 	txn := db.Begin()
@@ -39,13 +38,14 @@ func (s *Store) Restore(r io.Reader) error {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 	restoreAssignedTimes(txn)
+
 	db.Commit(txn)
 	s.db.Swap(db).Close()
 	return nil
 }
 
-// ReadRaftGroup returns the identity of the set of servers that the latest `berthd recover` has begun, from a snapshot
-// file; zero: there was no recovery. It reads only the beginning of the file.
+// ReadRaftGroup returns the Raft group that the latest `berthd recover` started, or the zero value if the cluster was
+// never recovered. It reads only the beginning of the snapshot.
 func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 	txn := newDatabase().Begin()
 	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {
@@ -75,7 +75,7 @@ func (v View) undeletedInstances() iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 }
 
-// SealingKeys returns the ids of the keys that encrypt the secrets in the state.
+// SealingKeys returns the sorted IDs of all keys that secrets in the state are encrypted with.
 func (v View) SealingKeys() []string {
 	ids := map[string]bool{}
 	for i := range instances.Scan(v.txn, "id") {

@@ -10,17 +10,18 @@ import (
 	"berth/state/memdb"
 )
 
-// The state reads no clock, so nothing expires by itself: all work that is due by time needs the log entry Tick.
+// The state never reads a clock, so nothing expires by itself. Everything that happens at a set time needs a Tick.
 
-// Tick does what is due by now, such as deletions and warnings. The leader proposes it at the time of
-// View.NextTickAt. An earlier Tick changes nothing. A volume is deleted only after a warning, given at least
-// PurgeWarning before, even if there was no leader for a while.
+// Tick does the work that has come due, such as deletions and warnings. The leader proposes it at View.NextTickAt, and
+// an earlier one changes nothing. Even if there was no leader for a while, a volume is deleted only after a warning
+// that came at least PurgeWarning before.
 type Tick struct {
-	Part int `cbor:"1,keyasint,omitempty"` // the only kind of work to do, from 1 to TickParts; 0: all kinds
+	// Part selects a single timer, from 1 to TickParts. If it's 0, all timers run.
+	Part int `cbor:"1,keyasint,omitempty"`
 }
 
-// maxExpiredPerTick limits the work of one entry, so that other entries don't wait long. The
-// rest is done by the next Tick.
+// maxExpiredPerTick limits the work in one entry, so that other entries don't have to wait long. The next Tick does the
+// rest.
 const maxExpiredPerTick = 1000
 
 func (c *Tick) apply(t *entryTx) error {
@@ -28,6 +29,7 @@ func (c *Tick) apply(t *entryTx) error {
 	if c.Part > 0 && c.Part <= len(timers) {
 		timers = timers[c.Part-1 : c.Part]
 	}
+
 	for range maxExpiredPerTick {
 		if !slices.ContainsFunc(timers, func(each timer) bool { return each.step() }) {
 			break
@@ -39,9 +41,9 @@ func (c *Tick) apply(t *entryTx) error {
 // TickParts returns the highest value of Tick.Part.
 func TickParts() int { return len(new(entryTx).timers()) }
 
-// NextTickAt returns when the next Tick has something to do; zero: nothing is due at any
-// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices,
-// TopicReservations and TopicImageNames.
+// NextTickAt returns when a Tick will next have something to do, or the zero time if nothing is scheduled. The answer
+// changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices, TopicReservations and
+// TopicImageNames.
 func (v View) NextTickAt() (at time.Time) {
 	for _, each := range new(entryTx).timers() {
 		at = earliestKnown(at, each.dueAt(v))
@@ -49,14 +51,16 @@ func (v View) NextTickAt() (at time.Time) {
 	return at
 }
 
-// timer is one kind of work that becomes due by time.
+// timer is one kind of scheduled work.
 type timer struct {
-	dueAt func(View) time.Time // zero: never, unless the state changes
-	step  func() bool          // does one piece of the work; false: nothing is due
+	// dueAt returns when work is next due, or the zero time if none is scheduled.
+	dueAt func(View) time.Time
+	// step does one piece of work, and reports whether any was due.
+	step func() bool
 }
 
-// timers is the only list of the work of a Tick. Only the step functions use t, so other callers may pass an empty
-// entryTx.
+// timers lists everything that a Tick does. Only the step functions use t, so callers that don't need them can use an
+// empty entryTx.
 func (t *entryTx) timers() []timer {
 	return []timer{
 		newTimer(t, firstDue(volumes, "due", volumeDueAt), t.volumes.tick),
@@ -64,8 +68,8 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.tickWarning),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.tick),
 		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
-		// A run that has failed on one node or GPU has now worked long enough elsewhere to show that the hardware is at
-		// fault.
+		// This fires when a run that failed on one node or GPU has worked long enough elsewhere to show that the
+		// hardware is at fault.
 		newTimer(t, nextProof, t.runs.tickFailures),
 		{View.calendarDueAt, t.calendar.tick},
 		newTimer(t, firstDue(runs, "reclaimed", preemptionExpiresAt), t.runs.tickPreemption),
@@ -79,7 +83,7 @@ func (t *entryTx) timers() []timer {
 	}
 }
 
-// nextDue returns the object that is due first, and its time; zero: there is none.
+// nextDue returns the object that's due first, and when. The time is zero if there is none.
 type nextDue[T any] = func(memdb.Reader) (T, time.Time)
 
 // newTimer returns a timer that calls tick for each object whose time has come.
@@ -100,7 +104,7 @@ func newTimer[T any](t *entryTx, next nextDue[T], tick func(T)) timer {
 	}
 }
 
-// firstDue reads the first row of an index by time.
+// firstDue returns a nextDue that reads the first row of an index that's sorted by due time.
 func firstDue[T any](table *memdb.Table[T], index string, dueAt func(*T) time.Time) nextDue[*T] {
 	return func(in memdb.Reader) (*T, time.Time) {
 		if row := memdb.First(table.Scan(in, index)); row != nil {
@@ -110,15 +114,19 @@ func firstDue[T any](table *memdb.Table[T], index string, dueAt func(*T) time.Ti
 	}
 }
 
-// dueKey is the key of a row in an index by time; nil: nothing is ever due.
+// dueKey returns a row's key in an index that's sorted by due time. For the zero time it returns nil, which leaves the
+// row out of the index.
 func dueKey(at time.Time, id string) []byte {
 	return memdb.KeyIf(!at.IsZero(), uint64(max(0, at.UnixMicro())), id) // #nosec G115 -- not negative
 }
 
-// runDueAt returns when a Tick has something to do for a run: a start timeout, the end of an external run without
-// renewal, the expiry of an unreported step (see StartStep and closeMeter), the removal of a denied external run, the
-// deletion of a log, the stop of an idle run, or the end of the wait for the ranks of a gang.
-// An external run runs outside of berth. Its client renews it, and reports steps such as calls of a language model.
+// runDueAt returns when a Tick next has something to do for a run. That can be:
+//   - deleting its log;
+//   - stopping it because it's idle;
+//   - giving up on the other ranks of its gang;
+//   - failing it because it has been queued too long;
+//   - for an external run, which works outside berth, ending it because its client didn't renew it, expiring a step
+//     whose cost wasn't reported (see StartStep and closeMeter), or removing it if it was denied.
 func runDueAt(r *model.Run) time.Time {
 	if r.Log == model.LogKept && r.Phase.IsTerminal() {
 		return r.LogExpiresAt
@@ -132,6 +140,7 @@ func runDueAt(r *model.Run) time.Time {
 	return earliestKnown(r.ExpiresAt, r.StepsExpireAt)
 }
 
+// tick does the work that runDueAt has scheduled for a run.
 func (t runRules) tick(r *model.Run) {
 	switch {
 	case r.Phase == model.PhasePending:
@@ -148,7 +157,7 @@ func (t runRules) tick(r *model.Run) {
 	case !r.StepsExpireAt.IsZero():
 		t.settleSteps(r)
 	case r.Kind == model.KindExternal:
-		runs.Delete(t, r) // a denied run is part of no count and no total
+		runs.Delete(t, r) // this is a denied run, which no count or total includes
 	default:
 		t.expireLog(r)
 	}

@@ -17,21 +17,22 @@ type entryTx struct {
 	*memdb.Txn
 	rules
 
-	// Set before the command is applied:
+	// These fields are set before the command is applied.
 	env      Envelope
 	index    uint64
 	term     uint64
 	at       time.Time
-	position *position // after this entry
+	position *position // the position after this entry
 
-	auditClass auditClass // empty: the audit records of the caller have no limit
+	// auditClass selects the limit on the caller's audit records. It's empty if there's no limit.
+	auditClass auditClass
 
-	// Collected while the command is applied, and dropped if the command is refused:
+	// These fields are filled while the command is applied, and dropped if it's rejected.
 	workLists
 	result     Result
 	events     []model.Event
-	openBooks  *billing.Books // cached budgets and totals; see entryTx.books
-	derivedIDs uint64         // number of ids from derivedID
+	openBooks  *billing.Books // budgets and totals, cached by entryTx.books
+	derivedIDs uint64         // how many IDs derivedID has returned
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -44,25 +45,26 @@ type entryTx struct {
 	storedEvents *eventRow // set by finish; nil: the entry has no events
 }
 
-// view returns the state with the writes of this entry so far.
+// view returns the state including this entry's writes so far.
 func (t *entryTx) view() View { return View{txn: t.Txn} }
 
-// PutRow writes a row and updates what is derived from the rows of its table.
+// PutRow implements memdb.Writer. It writes a row, and keeps the derived tables and work lists up to date.
 func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
-	// During an upgrade, fitRow removes the fields that older servers don't know; nil: they don't know the whole table.
+	// During an upgrade, strip the fields that older servers don't know.
 	if row = t.fitRow(row); row == nil {
 		return nil
 	}
+
 	if t.openBooks != nil && (to == workspaces || to == clusters) {
 		t.openBooks.LimitsChanged()
 	}
+
 	was = t.Txn.PutRow(to, row)
 	t.noteWrite(to, was, row)
 	return was
 }
 
-// DeleteRow removes a row, if it exists, and updates what is derived from the rows of its
-// table.
+// DeleteRow deletes a row if it exists, and keeps the derived tables and work lists up to date.
 func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 	if was = t.Txn.DeleteRow(in, row); was != nil {
 		t.noteWrite(in, was, nil)
@@ -70,27 +72,27 @@ func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 	return was
 }
 
-// The rules of the state are methods of these types, one type for each kind of object. Each has
-// access to the whole transaction and to the rules of the other kinds.
+// The state's rules are methods on these types, one for each kind of object. Each can reach the whole transaction,
+// including the rules for the other kinds.
 type (
 	runRules        struct{ *entryTx }
 	placer          struct{ *entryTx } // puts runs on nodes
-	restarter       struct{ *entryTx } // makes the next runs of instances
+	restarter       struct{ *entryTx } // creates an instance's next run
 	instanceRules   struct{ *entryTx }
 	dependencyRules struct{ *entryTx }
 	deviceRules     struct{ *entryTx }
 	volumeRules     struct{ *entryTx }
 	nodeRules       struct{ *entryTx }
-	orphanRules     struct{ *entryTx } // containers without a run
+	orphanRules     struct{ *entryTx } // handles containers that have no run
 	keyRules        struct{ *entryTx }
 	workspaceRules  struct{ *entryTx }
 	restorer        struct{ *entryTx }
 	arrayRules      struct{ *entryTx }
-	calendarRules   struct{ *entryTx } // reservations
-	retentionRules  struct{ *entryTx } // the deletion of ended jobs
+	calendarRules   struct{ *entryTx } // handles reservations
+	retentionRules  struct{ *entryTx } // deletes finished jobs
 )
 
-// rules has the rules for all kinds of objects.
+// rules is embedded in entryTx, so that code can write t.runs.put or t.nodes.put.
 type rules struct {
 	runs         runRules
 	placer       placer
@@ -109,7 +111,7 @@ type rules struct {
 	retention    retentionRules
 }
 
-// withRules gives a transaction its rules.
+// withRules initializes t.rules and returns t.
 func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
 		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
@@ -119,7 +121,7 @@ func withRules(t *entryTx) *entryTx {
 	return t
 }
 
-// withSavepoint calls a function, and rolls back its writes if it returns a reason.
+// withSavepoint calls do, and rolls back its writes and events if it returns a reason for failing.
 func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
 	t.flushBooks() // changes from before the savepoint must survive the rollback
 	savepoint := t.Savepoint()
@@ -136,10 +138,9 @@ func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string
 	return reason, why
 }
 
-// derivedID returns an id for a run that the entry creates without a request, such as a
-// restart. All servers derive the same id. It is a UUIDv8 (RFC 9562 §5.8) of the entry's time
-// in ms, so that it sorts among the leader's UUIDv7s, and a hash of the cluster, the
-// incarnation, the index of the entry and the number of earlier ids in the entry.
+// derivedID returns an ID for a run that wasn't created by a request, such as a restart. All servers derive the same
+// ID. It's a UUIDv8 (RFC 9562 §5.8) that starts with the entry's time, so that it sorts among the leader's UUIDv7s. The
+// rest is a hash of the cluster ID, the incarnation, the entry's index and the number of IDs derived so far.
 func (t *entryTx) derivedID() string {
 	c := t.cluster()
 	sum := sha256.Sum256(memdb.Key(c.ID, c.Incarnation, t.index, t.derivedIDs))
@@ -147,11 +148,12 @@ func (t *entryTx) derivedID() string {
 	ms := uint64(max(0, t.at.UnixMilli())) // #nosec G115 -- not negative
 	id := append(binary.BigEndian.AppendUint64(nil, ms<<16)[:6], sum[:10]...)
 	id[6] = id[6]&0x0f | 0x80 // version 8
-	id[8] = id[8]&0x3f | 0x80 // variant of RFC 9562
+	id[8] = id[8]&0x3f | 0x80 // RFC 9562 variant
+
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
-// forkAt returns a transaction for the next entry, whose writes are never committed.
+// forkAt returns a scratch transaction for trying out the next entry. Its writes are never committed.
 func (v View) forkAt(now time.Time) *entryTx {
 	return withRules(&entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1})
 }

@@ -7,26 +7,26 @@ import (
 	"berth/state/memdb"
 )
 
-// View is the read-only state at one log index. A view needs no lock and never changes. The returned rows are shared:
-// don't change them. A method for one row returns nil if there is none.
+// View is the read-only state at one log index. It never changes and needs no lock. The rows that it returns are
+// shared, so don't modify them. Methods that look up a single row return nil if it doesn't exist.
 type View struct {
 	txn *memdb.Txn
 	db  *database
 }
 
-// View returns the present state.
+// View returns the current state.
 func (s *Store) View() View {
 	db := s.db.Load()
 	return View{txn: db.Read(), db: db}
 }
 
-// Tables makes a View a memdb.Reader.
+// Tables implements memdb.Reader.
 func (v View) Tables() *memdb.Txn { return v.txn }
 
 // Index returns the index of the last entry.
 func (v View) Index() uint64 { return positionOf(v.txn).Index }
 
-// At returns the time of the last entry. Only ResetClock sets it back.
+// At returns the time of the last entry. Only ResetClock moves it backward.
 func (v View) At() time.Time {
 	if at := positionOf(v.txn).At; at != 0 {
 		return time.UnixMicro(at).UTC()
@@ -43,8 +43,8 @@ func (v View) WithTime(now time.Time) View {
 	return View{txn: txn, db: v.db}
 }
 
-// Epoch returns the index of the last entry with the incarnation, a number that rises with each restore or recovery of
-// the cluster.
+// Epoch returns the index of the last entry together with the cluster's incarnation, which increases with each restore
+// or recovery.
 func (v View) Epoch() gpu.Epoch {
 	e := gpu.Epoch{Index: v.Index()}
 	if c := v.Cluster(); c != nil {
@@ -53,12 +53,12 @@ func (v View) Epoch() gpu.Epoch {
 	return e
 }
 
-// LogIndex returns the index of the last entry in the Raft log. View.Index is higher after a
-// snapshot of a longer log was restored.
+// LogIndex returns the Raft log index of the last entry. View.Index is higher than that if a snapshot of a longer log
+// was restored.
 func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
 
-// TryCommands returns the first refusal that commands would get if they were the next log entries; nil: none. Nothing changes.
-// The commands need their ids.
+// TryCommands does a dry run of commands as if they were the next log entries, and returns the first rejection, if any.
+// The caller must fill in any IDs that the commands need.
 func (v View) TryCommands(by Caller, now time.Time, commands ...Command) error {
 	t := v.forkAt(now)
 	t.env, t.position = Envelope{Caller: by}, new(positionOf(v))

@@ -2,10 +2,10 @@ package state
 
 import "context"
 
-// Topic is a table whose changes can be waited for.
+// Topic names a table that readers can watch for changes.
 type Topic = string
 
-// The topics.
+// These are the topics for View.Wait and View.Changed.
 const (
 	TopicAll           Topic = "meta" // changes with each entry
 	TopicWorkspaces    Topic = "workspaces"
@@ -31,11 +31,11 @@ const (
 	TopicCacheClears    Topic = "cache_clears"
 )
 
-// Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error
-// only if ctx ends.
+// Wait blocks until one of the topics has changed since this view, the cluster is restored, or ctx is done. It returns
+// an error only in the last case.
 func (v View) Wait(ctx context.Context, topics ...Topic) error {
 	return v.db.Wait(ctx, v.txn, topics...)
 }
 
-// Changed reports whether a topic has changed since this view.
+// Changed reports whether any of the topics has changed since this view.
 func (v View) Changed(topics ...Topic) bool { return v.db.Changed(v.txn, topics...) }

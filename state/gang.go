@@ -8,11 +8,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang is a job, or a task of an array, with several containers that work together, as in distributed training. One log
-// entry places all ranks or none, and they end together. Each rank has its own row, runs, logs and volume. A gang always
-// has all of its ranks: their rows are created and deleted together with its own.
+// A gang is a job, or a task of an array, whose containers work together, as in distributed training. Each container is
+// a rank, with its own instance row, runs, logs and volume. One log entry places all ranks or none, and they stop
+// together. A gang always has all of its ranks, because their rows are created and deleted along with its own.
 
-// gangRanks returns all ranks, in order, of a gang or of a rank's gang. Any other instance is returned alone.
+// gangRanks returns a gang's ranks in order, given the gang or any of its ranks. For any other instance, it returns
+// just that instance.
 func gangRanks(in memdb.Reader, inst *model.Instance) []*model.Instance {
 	if inst.Group == "" && !inst.IsGang() {
 		return []*model.Instance{inst}
@@ -20,7 +21,7 @@ func gangRanks(in memdb.Reader, inst *model.Instance) []*model.Instance {
 	return slices.Collect(instances.Scan(in, "gang", cmp.Or(inst.Group, inst.ID)))
 }
 
-// gangOf returns the gang of a stored rank. Any other instance is returned unchanged.
+// gangOf returns the gang that a rank belongs to. Any other instance is returned unchanged.
 func gangOf(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst.Group == "" {
 		return inst
@@ -28,7 +29,7 @@ func gangOf(in memdb.Reader, inst *model.Instance) *model.Instance {
 	return cmp.Or(instances.Get(in, "id", inst.Group), inst)
 }
 
-// newRanks returns the ranks for a new gang. Any other instance is returned alone.
+// newRanks returns the ranks for a new gang. For any other instance, it returns just that instance.
 func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	if !inst.IsGang() {
 		return append(ranks, inst)
@@ -39,8 +40,8 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	return ranks
 }
 
-// followRanks sets the fields of a gang that summarize its ranks. The gang's Run is the deciding run, which has ended only
-// if all ranks have. The caller writes the gang.
+// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. Its Run becomes the
+// decidingRun, which is a finished run only if all ranks have finished.
 func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
 	var latest []*model.Run
 	desired := model.DesiredRunning
@@ -77,7 +78,8 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 	gang.Code = first.Code
 }
 
-// updateGang rewrites a gang after a change to its ranks, or carries out its deletion. It ignores other IDs.
+// updateGang refreshes a gang after its ranks have changed, or carries out its deletion. It does nothing if id isn't a
+// gang.
 func (t instanceRules) updateGang(id string) {
 	gang := instances.Get(t, "id", id)
 	if gang == nil || !gang.IsGang() {
@@ -91,11 +93,13 @@ func (t instanceRules) updateGang(id string) {
 		}
 	}
 
+	// Check that a rank really changed, because the placement that queued this gang may have been rolled back.
 	ranks := gangRanks(t, gang)
 	if slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.ModifyIndex == t.index }) { // a placement may have been rolled back
 		t.put(gang)
 	}
 
+	// The rows go all at once, when the last rank has finished.
 	if deleted && !slices.ContainsFunc(ranks, t.isLive) {
 		for _, m := range append(ranks, instances.Get(t, "id", id)) {
 			t.remove(m)
@@ -103,9 +107,9 @@ func (t instanceRules) updateGang(id string) {
 	}
 }
 
-// decidingRun returns the run whose status is the status of a gang: the first run that is ready to start and waits for
-// the other ranks, or else the first run that hasn't started, or else the first run that hasn't ended, or else the run
-// that has ended the gang.
+// decidingRun returns the run whose status is shown as the gang's. That's the first run that's ready and waiting for
+// the other ranks, or else the first that hasn't started, or else the first that's still running. If all have finished,
+// it's the run that caused the gang to end.
 func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
 		return latest[at]
@@ -119,8 +123,8 @@ func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	return inst.FindEndCause(latest)
 }
 
-// FirstRank returns rank 0 of a gang, which gets the requests about one container. Any other instance, and nil, is
-// returned unchanged.
+// FirstRank returns a gang's rank 0, which handles the requests that need a single container. Any other instance, or
+// nil, is returned unchanged.
 func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst == nil || !inst.IsGang() {
 		return inst
@@ -128,8 +132,8 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	return cmp.Or(InstanceOrTask(in, model.RankRef(inst.ID, 0)), inst)
 }
 
-// eachRank calls do for each rank, with an ID for its next run. The named rank, or else rank 0, gets the given ID, and
-// decides the run in the entry's result.
+// eachRank calls do for each of named's gangRanks, with an ID for that rank's next run. The named rank, or rank 0 if
+// named is the gang, gets the given run ID and determines t.result.Run. The other ranks get derived IDs.
 func (t instanceRules) eachRank(named *model.Instance, run string, do func(rank *model.Instance, run string) error) error {
 	result := t.result.Run
 	for _, m := range gangRanks(t, named) {
@@ -150,7 +154,7 @@ func (t instanceRules) eachRank(named *model.Instance, run string, do func(rank 
 	return nil
 }
 
-// Gang returns the latest runs of a gang's ranks, by rank.
+// Gang returns the latest run of each of a gang's ranks, in rank order.
 func (v View) Gang(group string) (ranks []*model.Run) {
 	for inst := range instances.Scan(v.txn, "gang", group) {
 		if run := v.Run(inst.Run); run != nil {

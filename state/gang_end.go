@@ -8,15 +8,16 @@ import (
 	"berth/state/memdb"
 )
 
-// If one rank of a gang fails or is stopped, all ranks stop. In a gang with a
-// launcher, only rank 0 runs the command, as with mpirun, and its success stops the other ranks too.
+// If one rank of a gang fails or is stopped, all ranks stop. In a gang with a launcher, only rank 0 runs the command,
+// as with mpirun, so its success also stops the other ranks.
 
-// stopGangs stops the other ranks of each gang in which the current log entry has ended or stopped a rank. It is
-// called after the command, so that a run which the command itself stops keeps the command's reason.
+// stopGangs stops the remaining ranks of each gang in which this entry has stopped or ended a rank. It runs after the
+// command, so that any run the command itself stops keeps the command's reason.
 func (t instanceRules) stopGangs() {
 	for len(t.gangEndingRuns) > 0 {
 		run := runs.Get(t, "id", t.gangEndingRuns[0])
 		t.gangEndingRuns = t.gangEndingRuns[1:]
+
 		how := "is stopping"
 		if run.Phase.IsTerminal() {
 			how = "ended (" + string(run.Phase) + ")"
@@ -40,8 +41,7 @@ func (t instanceRules) stopGangs() {
 // stopsOtherRanks reports whether the other ranks of a run's gang must stop.
 func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
 
-// endsGang reports whether a run has ended or is stopping so that the other ranks can't go
-// on. A run that has succeeded doesn't end the gang.
+// endsGang reports whether a run is stopping or has ended without success, so that the other ranks can't continue.
 func endsGang(run *model.Run) bool {
 	if run.Phase.IsTerminal() {
 		return run.Phase != model.PhaseSucceeded
@@ -54,8 +54,8 @@ func isSucceededLauncher(run *model.Run) bool {
 	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
 }
 
-// gangEndCause returns the run whose end decides whether the gang restarts. The result is nil until the last rank has
-// ended, and if a rank is deleted or stopped for good.
+// gangEndCause returns the run whose outcome decides whether the gang restarts. It returns nil until all ranks have
+// finished, and also if any rank is deleted or stopped for good. For an instance that isn't a rank, it returns last.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
 		return last
@@ -68,7 +68,8 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 	return inst.FindEndCause(t.view().Gang(inst.Group))
 }
 
-// WithGangs returns the runs that end if some active runs are stopped: these runs, and the other ranks of their gangs.
+// WithGangs returns every run that would end if the given active runs were stopped: the runs themselves and the other
+// ranks of their gangs. It leaves out runs that were already told to stop.
 func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
 	for _, run := range stopped {
 		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {

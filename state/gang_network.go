@@ -10,10 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// The ranks of a gang (jobs that start and end together) share a VXLAN network, and ping each other before their start.
-// If a ping fails, both nodes store a "failed path", and gangs avoid this pair of nodes for a while.
+// The ranks of a gang share a VXLAN network, and ping each other before they start. If a ping fails, both nodes record
+// a "failed path", and gangs avoid that pair of nodes for a while.
 
-// connectGang gives each rank of a placed gang a VXLAN network identifier (VNI) and the places of all ranks.
+// connectGang assigns each rank of a newly placed gang a VXLAN network identifier (VNI), and tells it where all the
+// other ranks are.
 func (t placer) connectGang(placements []Placement) {
 	ranks := make([]model.PlacedRank, len(placements))
 	vnis := t.takeVNIs(len(placements))
@@ -41,7 +42,8 @@ func (t placer) connectGang(placements []Placement) {
 	}
 }
 
-// commonRDMA returns the kind of RDMA that the nodes of all ranks give to the workspace of a gang; empty: none.
+// commonRDMA returns the kind of RDMA that every rank's node offers to the gang's workspace, or "" if they don't all
+// offer the same.
 func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 	w := workspaces.Get(t, "id", runs.Get(t, "id", ranks[0].Run).Workspace)
 	link := nodes.Get(t, "id", ranks[0].Node).RDMAFor(w)
@@ -53,9 +55,9 @@ func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 	return link
 }
 
-// takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
-// around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
-// skips every VNI to which a live rank can send.
+// takeVNIs allocates count VNIs from the cluster's counter. A VNI isn't reused until the counter wraps around, because
+// a container that the cluster has given up on may still be sending to it. After wrapping, the counter skips the VNIs
+// that live ranks can send to.
 func (t placer) takeVNIs(count int) (vnis []uint32) {
 	isLive := map[uint32]bool{}
 	for run := range runs.Scan(t, "connected") {
@@ -77,13 +79,13 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 	return vnis
 }
 
-// vnisPerIncarnation is how many VNIs are skipped for each step of Cluster.Incarnation, which rises with each restore or
-// recovery. If log entries were lost, the gangs of these entries may still run and use their VNIs. The incarnation then
-// rises by 1000 (incarnationGap), so a million VNIs are skipped.
+// vnisPerIncarnation is how many VNIs are skipped for each increment of Cluster.Incarnation. If a restore or recovery
+// loses log entries, the gangs that they placed may still be running and using their VNIs. In that case the incarnation
+// jumps by 1000 (incarnationGap), which skips about a million VNIs.
 const vnisPerIncarnation = 1024
 
-// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
-// nodes is known.
+// checkGangPaths returns why the suggested nodes can't carry a gang's traffic between them. The reason is empty if no
+// problem is known.
 func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Text) {
 	var hosts []fit.GangNode
 	for i := range ranks {
@@ -112,13 +114,15 @@ func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 	}
 }
 
-// hasStayedUp reports whether a node has been reachable, with unchanged readiness, since a time. Pings also fail during
-// the outage of a host, which is no reason to avoid the host later.
+// hasStayedUp reports whether a node has been reachable, with no change in readiness, since the given time. Pings also
+// fail while a node is down, and that's no reason to avoid it later.
 func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 	node := nodes.Get(in, "id", id)
 	return node != nil && node.Reachable && !node.Since.After(since)
 }
 
+// addFailedPath records that a node couldn't reach peer's node. It replaces any earlier record for that pair, and drops
+// expired ones.
 func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU int) {
 	n := *nodes.Get(t, "id", node)
 	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })

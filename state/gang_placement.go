@@ -9,8 +9,7 @@ import (
 	"berth/state/billing"
 )
 
-// placeGang places all ranks of a gang. If one rank can't be placed, none is, and the runs
-// of all ranks wait with the reason.
+// placeGang places all ranks of a gang or none. If any rank can't be placed, they all keep waiting with its reason.
 func (t placer) placeGang(ranks []Placement) {
 	reason, why := t.checkGangPaths(ranks)
 	if reason == "" {
@@ -27,26 +26,27 @@ func (t placer) placeGang(ranks []Placement) {
 // placeFunc places a run, or returns why the run can't be placed.
 type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)
 
-// tryPlaceGang places one rank after another. It returns the reason at the first that can't
-// be placed; the caller must roll back the others.
+// tryPlaceGang places the ranks one at a time. If one can't be placed, it returns the reason, and the caller must roll
+// back the earlier ones.
 func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string, why message.Text) {
 	first := runs.Get(t, "id", ranks[0].Run)
 	if len(ranks) != first.Size {
 		return model.ReasonWaitingForGang, message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
 	}
 
-	laterRate := int64(0) // price per hour of the ranks that aren't placed yet
+	laterRate := int64(0) // the hourly price of the ranks that aren't placed yet
 	for i := range ranks {
 		laterRate += quoteFor(t, &first.Resources, &ranks[i].Suggestion).Rate
 	}
 
 	for i := range ranks {
 		s := &ranks[i].Suggestion
-		run := t.pendingRun(&ranks[i])
-		if run == nil || s.Kind != SuggestPlace { // a run that is named twice isn't pending any more
+		run := t.pendingRun(&ranks[i]) // nil if the run is listed twice, since it's no longer pending
+		if run == nil || s.Kind != SuggestPlace {
 			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
 		}
 
+		// The budgets must be able to pay for this rank and all later ones together.
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
 
@@ -70,8 +70,8 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 	return "", message.Text{}
 }
 
-// leadingGangSize returns how many of the first placements belong to one gang, if at least one of them has a node. It
-// returns 0 otherwise: the placements then assign no run to a node, and are applied one by one.
+// leadingGangSize returns how many placements at the start of the list belong to one gang. It returns 0 if none of them
+// puts a run on a node, because they can then be applied one by one.
 func (t placer) leadingGangSize(placements []Placement) (n int) {
 	group := ""
 	placed := false
@@ -91,14 +91,15 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 	return n
 }
 
-// GangRefusal returns why the next log entry would refuse to place a gang on these nodes and devices; empty: it would
-// place the gang. With ignoresDevices the devices needn't be free yet, and only limits are checked.
+// GangRefusal returns why the next log entry would refuse to place a gang on these nodes and devices. The reason is
+// empty if it would succeed. If ignoresDevices is true, the devices don't have to be free yet, and only limits count.
 func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
 	place := t.placer.place
 	if ignoresDevices {
 		place = t.placer.assignWithoutDevices
 	}
+
 	reason, why := t.placer.checkGangPaths(ranks)
 	if reason == "" {
 		reason, why = t.placer.tryPlaceGang(ranks, place)

@@ -9,19 +9,19 @@ import (
 	"berth/state/memdb"
 )
 
-// The processes of a gang start together. The ranks first wait until all containers exist, and then until all ranks
-// can ping each other. The nodes report these stages, and the log entry with the last report ends the wait (Run.GangWait)
-// of all ranks. A wait never begins again, so a rank that starts late after a crash or a change of the leader doesn't
-// wait for ranks that are running.
+// A gang's processes start together. The ranks first wait until all containers exist, and then until they can all ping
+// each other. The nodes report each stage, and the log entry with the last report clears Run.GangWait on every rank.
+// The wait never starts over, so a rank that's delayed by a crash or leader change doesn't wait for ranks that are
+// already running.
 
-// readiness is the stage that a rank of a gang has reached before its start.
+// readiness is how far a rank has come toward starting.
 type readiness int
 
 const (
-	rankUnprepared readiness = iota
-	rankCreated
-	rankConnected
-	rankStarted
+	rankUnprepared readiness = iota // it has no container yet, or its node's report can't be trusted
+	rankCreated                     // its container exists
+	rankConnected                   // it can ping the other ranks
+	rankStarted                     // it's past the point of starting
 )
 
 // readinessOf returns the readiness of a rank's run. run is nil if the run was deleted from the history.
@@ -39,12 +39,13 @@ func readinessOf(in memdb.Reader, run *model.Run) readiness {
 	return rankUnprepared
 }
 
-// awaitsGang reports whether a run is active, isn't being stopped, and waits for the start of its gang.
+// awaitsGang reports whether a run is active, isn't being stopped, and is waiting for its gang to start.
 func awaitsGang(run *model.Run) bool {
 	return run.GangWait != "" && run.Phase.IsActive() && !endsGang(run)
 }
 
-// MissingRanks returns the runs for which a ready rank of a gang waits, by rank; nil: the run waits for no rank.
+// MissingRanks returns the runs that a ready rank is waiting for, in rank order. It returns nil if the run isn't ready
+// itself, or isn't waiting.
 func MissingRanks(in memdb.Reader, run *model.Run) (missing []*model.Run) {
 	if !awaitsGang(run) || readinessOf(in, run) == rankUnprepared {
 		return nil
@@ -58,6 +59,7 @@ func unreadyRanks(in memdb.Reader, run *model.Run) (unready []*model.Run) {
 	if run.GangWait == model.GangAwaitsPings {
 		wanted = rankConnected
 	}
+
 	for i := range run.Ranks {
 		if m := runs.Get(in, "id", run.Ranks[i].Run); readinessOf(in, m) < wanted {
 			unready = append(unready, m)
@@ -66,7 +68,7 @@ func unreadyRanks(in memdb.Reader, run *model.Run) (unready []*model.Run) {
 	return unready
 }
 
-// advanceGangs updates the waits of the gangs with ranks on a node, after a change of the node or of its runs.
+// advanceGangs advances every waiting gang that has a rank on the node. Call it when the node or its runs have changed.
 func (t runRules) advanceGangs(node string) {
 	for run := range runs.Scan(t, "connected", node) {
 		if awaitsGang(run) {
@@ -75,6 +77,7 @@ func (t runRules) advanceGangs(node string) {
 	}
 }
 
+// advanceGang moves a run's gang to the stage of waiting that matches the readiness of its ranks.
 func (t runRules) advanceGang(run *model.Run) {
 	least := rankStarted
 	most := rankUnprepared
@@ -92,7 +95,7 @@ func (t runRules) advanceGang(run *model.Run) {
 
 	wait := run.GangWait
 	deadline := run.GangDeadline
-	if most > rankUnprepared && deadline.IsZero() && !lacksVolume { // a move may take hours
+	if most > rankUnprepared && deadline.IsZero() && !lacksVolume {
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
 
@@ -115,7 +118,7 @@ func (t runRules) advanceGang(run *model.Run) {
 	}
 }
 
-// setGangWait writes the wait of all ranks of a run's gang.
+// setGangWait stores the stage and deadline of the wait on every rank of a run's gang.
 func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time.Time) {
 	for i := range run.Ranks {
 		if m := runs.Get(t, "id", run.Ranks[i].Run); m != nil {
@@ -127,8 +130,8 @@ func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time
 	}
 }
 
-// failUnreadyRanks ends the ranks that have kept a gang waiting until its deadline, which also ends the gang. No
-// confirmation of the nodes is needed, because no process has started.
+// failUnreadyRanks fails the ranks that kept a gang waiting past its deadline, which ends the whole gang. It doesn't
+// need confirmation from their nodes, because no process has started.
 func (t runRules) failUnreadyRanks(run *model.Run) {
 	t.setGangWait(run, run.GangWait, time.Time{})
 	for _, m := range unreadyRanks(t, run) {

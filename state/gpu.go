@@ -13,23 +13,23 @@ import (
 	"berth/state/memdb"
 )
 
-// A device is a GPU, or a MIG slice with its GPU as Parent. A holder is a run with a share of the device, in thousandths
-// ("milli"). The placement adds the holder (reserve). After the end of the run the holder stays (markReleasing), until the
-// node confirms that no process is left (release).
+// A device is a GPU or a MIG slice, whose Parent is its GPU. A holder is a run that has a share of a device, measured
+// in thousandths ("milli"). Placing a run makes it a holder (reserve). It stays one after it ends (markReleasing),
+// until the node confirms that none of its processes are left (release).
 
 var devices = &memdb.Table[gpu.Device]{
 	Name: "devices",
 	Indexes: []memdb.Index[gpu.Device]{
 		{Name: "id", Key: func(d *gpu.Device) []byte { return memdb.Key(d.UUID) }},
 		{Name: "node", Key: func(d *gpu.Device) []byte { return memdb.Key(d.Node, d.UUID) }},
-		// faulty: the devices that are missing or unhealthy
+		// Devices that are missing or unhealthy.
 		{Name: "faulty", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(!d.FaultySince.IsZero(), d.UUID) }},
-		// suspicious: the devices that get new runs although several runs in a row have failed there
+		// Devices that still get new runs, although several in a row have failed on them.
 		{Name: "suspicious", Key: func(d *gpu.Device) []byte {
 			return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
 		}},
 		{Name: "drain_due", Key: func(d *gpu.Device) []byte { return dueKey(drainDueAt(d), d.UUID) }},
-		// repair: the devices with an active repair, or with the drain of a repair
+		// Devices that are being repaired, or are drained for a repair.
 		{Name: "repair", Key: func(d *gpu.Device) []byte {
 			return memdb.KeyIf(d.RepairOrder.IsActive() || d.RepairDrain() != "", d.Node, d.UUID)
 		}},
@@ -37,8 +37,8 @@ var devices = &memdb.Table[gpu.Device]{
 	},
 }
 
-// reserve gives a run all its devices, or none and the reason. This function alone adds
-// holders, so it ensures that at most 1000 milli of a device are held.
+// reserve gives a run all the devices it wants, or gives it none and returns the reason. No other function adds
+// holders, so this is what ensures that no more than 1000 milli of a device are held.
 func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch) (reason, message string) {
 	if !matchesRequest(run, want) {
 		return "bad_suggestion", "the GPUs chosen by the scheduler don't match the request"
@@ -65,7 +65,7 @@ func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.Devi
 	return "", ""
 }
 
-// matchesRequest reports whether devices are distinct, and whether their number and shares are what a run asks for.
+// matchesRequest reports whether the devices are distinct, and match the number and share that the run asked for.
 func matchesRequest(run *model.Run, want []model.DeviceAllocation) bool {
 	seen := map[string]bool{}
 	for _, a := range want {
@@ -80,8 +80,7 @@ func matchesRequest(run *model.Run, want []model.DeviceAllocation) bool {
 // acceptedDeviceProblems are the problems that check ignores. Only the scheduler avoids devices with these problems.
 const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.DeviceStuck
 
-// check returns why a run can't hold a share of a device now; empty: the run can hold it. milli
-// is the share in thousandths.
+// check returns why a run can't hold milli thousandths of a device right now. The reason is empty if it can.
 func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, message string) {
 	device := fit.Device{Status: fit.DeviceStatus(d), HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
 	device.IsExclusive = d.IsExclusive()
@@ -120,15 +119,14 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	return "", ""
 }
 
-// isParentOrSliceHeld reports whether a run holds the parent of a slice, or a slice of a
-// parent. A device and its slices can't be held at once.
+// isParentOrSliceHeld reports whether any run holds this slice's GPU, or one of this GPU's slices. A GPU and its slices
+// can't be held at the same time.
 func (t deviceRules) isParentOrSliceHeld(d *gpu.Device) bool {
 	isHeld := func(o *gpu.Device) bool { return o != nil && o.Node == d.Node && len(o.Holders) > 0 }
 	return d.Parent != "" && isHeld(devices.Get(t, "id", d.Parent)) || memdb.Count(devices.Scan(t, "parent", d.UUID), isHeld) > 0
 }
 
-// markReleasing marks the devices of an ended run: their node still has to confirm that nothing
-// of the run is left.
+// markReleasing marks a finished run's devices as waiting for the node to confirm that nothing of the run is left.
 func (t deviceRules) markReleasing(run *model.Run) {
 	for _, a := range run.Devices {
 		d := devices.Get(t, "id", a.UUID)
@@ -147,8 +145,8 @@ func (t deviceRules) markReleasing(run *model.Run) {
 	}
 }
 
-// release removes an ended run from a device, or marks the device as stuck, as the node has
-// reported. A report can't release the devices of an active run.
+// release applies a node's report that a finished run has let go of a device, or that the device is stuck. A report
+// can't release the devices of an active run.
 func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	d := devices.Get(t, "id", rel.Device)
 	run := runs.Get(t, "id", rel.Run)
@@ -177,7 +175,6 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		Node:    node,
 		Message: t.devices.name(d) + " released",
 	}
-
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
 		e.Serials = t.serials(&n)
@@ -187,7 +184,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	t.updateUnreleased(run)
 }
 
-// updateUnreleased marks an ended run as released when none of its devices is held any more.
+// updateUnreleased clears a finished run's Unreleased flag once it no longer holds any device. run may be nil.
 func (t deviceRules) updateUnreleased(run *model.Run) {
 	if run == nil || !run.Unreleased {
 		return
@@ -205,9 +202,8 @@ func (t deviceRules) updateUnreleased(run *model.Run) {
 	t.runs.put(&n)
 }
 
-// put writes a device with the state that follows from the other fields, and with the time since which the device has
-// faults. A missing device that nothing uses is deleted instead if it is a MIG device, was replaced, or is new hardware
-// that no cluster admin has accepted.
+// put stores a device, after updating its derived fields State, Since and FaultySince. If the device is missing, unused
+// and not worth remembering, put deletes it instead.
 func (t deviceRules) put(d *gpu.Device) {
 	if d.Parent != "" {
 		t.inheritDrains(d)
@@ -236,7 +232,7 @@ func (t deviceRules) put(d *gpu.Device) {
 // name returns the name of a device for messages.
 func (t deviceRules) name(d *gpu.Device) string { return deviceName(t, d) }
 
-// require returns the device that a command names.
+// require returns the device that a command names, and makes it the object of the result.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {
@@ -255,7 +251,7 @@ func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
 	return holders
 }
 
-// requireGPU returns the GPU that a command names, and refuses a MIG slice. action names the command in the error.
+// requireGPU is like require, but rejects a MIG slice. action is the verb for the error message.
 func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
 	d, err := t.require(uuid)
 	if err == nil && d.Parent != "" {
@@ -264,9 +260,10 @@ func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
 	return d, err
 }
 
+// Device returns the GPU or MIG slice with the given UUID, or nil if there is none.
 func (v View) Device(uuid string) *gpu.Device { return devices.Get(v.txn, "id", uuid) }
 
-// Devices returns all devices by UUID.
+// Devices returns all devices, sorted by UUID.
 func (v View) Devices() iter.Seq[*gpu.Device] { return devices.Scan(v.txn, "id") }
 
 // NodeDevices returns the devices of a node.

@@ -13,18 +13,21 @@ import (
 	"berth/state/memdb"
 )
 
-// A GPU can have several drains at once. Each has an owner: a user and a "source", a name that the user chooses, such as
-// that of a monitoring tool. The GPU gets runs again after the end of its last drain.
+// A GPU can have several drains at once. Each is owned by a user and a "source", which is a name that the user chooses,
+// such as that of a monitoring tool. The GPU gets runs again once its last drain has ended.
 
-// DrainDevice takes a GPU with its MIG slices out of use: no run starts there, and the remaining runs are stopped at a
-// deadline. A second command of the same user and source changes the drain of the first.
+// DrainDevice takes a GPU and its MIG slices out of service. No new runs start there, and any that remain are stopped
+// at a deadline. Repeating the command with the same user and source updates the existing drain.
 type DrainDevice struct {
-	UUID            string    `cbor:"1,keyasint"`
-	Source          string    `cbor:"2,keyasint,omitempty"`
-	Reason          string    `cbor:"3,keyasint,omitempty"` // empty: an existing drain keeps its reason
-	DeadlineSeconds int64     `cbor:"4,keyasint,omitempty"` // until the runs are stopped; 0: stop them now
-	DurationSeconds int64     `cbor:"5,keyasint,omitempty"` // until the drain ends; 0: at Until
-	Until           time.Time `cbor:"6,keyasint,omitzero"`  // zero: no end
+	UUID   string `cbor:"1,keyasint"`
+	Source string `cbor:"2,keyasint,omitempty"`
+	// Reason explains the drain. If it's empty, an existing drain keeps its reason.
+	Reason string `cbor:"3,keyasint,omitempty"`
+	// DeadlineSeconds is how long the GPU's runs may continue. If it's 0, they're stopped now.
+	DeadlineSeconds int64 `cbor:"4,keyasint,omitempty"`
+	// The drain ends after DurationSeconds, or else at Until. If both are zero, it lasts until it's removed.
+	DurationSeconds int64     `cbor:"5,keyasint,omitempty"`
+	Until           time.Time `cbor:"6,keyasint,omitzero"`
 }
 
 func (c *DrainDevice) apply(t *entryTx) error {
@@ -40,7 +43,6 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		DurationSeconds: c.DurationSeconds,
 		Until:           c.Until,
 	}
-
 	if err := request.Validate(t.at); err != nil {
 		return err
 	}
@@ -54,14 +56,14 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		Deadline:        t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second),
 		IsRateLimited:   !t.env.isClusterAdmin(),
 	}
-
 	if c.DurationSeconds > 0 {
 		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
 	}
 
 	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
 	limit := maxDrains
-	if drain.IsRateLimited { // the caller is a program, and must leave room for the drains of cluster admins
+	if drain.IsRateLimited {
+		// The caller is an automated tool, so leave some drains for the cluster admins.
 		limit /= 2
 	}
 
@@ -74,7 +76,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	return nil
 }
 
-// maxDrains is the largest number of drains of one GPU.
+// maxDrains is the most drains that one GPU can have.
 const maxDrains = 16
 
 // requireDrainable returns the GPU that a command names, if the caller may drain GPUs.
@@ -85,8 +87,8 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 	return t.requireGPU(uuid, "drain")
 }
 
-// drain adds a drain to a GPU, or replaces the drain of the same owner. A program may repeat its request any number of
-// times: a repetition doesn't postpone the deadline, and causes no event if it only extends the drain (Until).
+// drain adds a drain to a GPU, or replaces the one with the same owner. A tool can safely repeat its request: that
+// doesn't postpone the deadline, and there's no new event if it only extends the drain.
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	n := *d
 	isNews := true
@@ -113,7 +115,7 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	t.enforceDeadlines(&n)
 }
 
-// putDrained writes a GPU whose drains have changed, and its slices, which have copies of the drains.
+// putDrained stores a GPU whose drains have changed. It also rewrites the GPU's slices, which keep copies of them.
 func (t deviceRules) putDrained(d *gpu.Device) {
 	t.put(d)
 	for slice := range devices.Scan(t, "parent", d.UUID) {
@@ -139,7 +141,7 @@ func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 	return all
 }
 
-// describeDrain tells the users of a drained GPU when their runs are stopped.
+// describeDrain tells a drained GPU's users whether and when their runs will be stopped.
 func describeDrain(in memdb.Reader, d *gpu.Device) string {
 	text := deviceName(in, d) + " has been " + d.DescribeDrains()
 	if deadline := d.DrainDeadline(); !deadline.IsZero() {
@@ -148,9 +150,8 @@ func describeDrain(in memdb.Reader, d *gpu.Device) string {
 	return text + ". The run will continue"
 }
 
-// GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty if
-// no GPU is drained, or if a GPU of the run has a fault that matters more: the drain has no deadline, or the run is to be
-// moved because of the fault.
+// GPUDrainMessage says who drained a GPU that the instance is using, and when its run will be stopped. It returns "" if
+// none of its GPUs is drained, or if a GPU fault matters more than the drain.
 func (v View) GPUDrainMessage(inst *model.Instance) string {
 	run := v.Run(inst.Run)
 	if run == nil || !isActiveAndNotStopping(run) {
@@ -167,7 +168,7 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 	}
 }
 
-// drainedGPUOf returns the drained device of a run with the earliest deadline; nil: no device of the run is drained.
+// drainedGPUOf returns the run's drained device with the earliest deadline, or nil if none is drained.
 func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
@@ -179,10 +180,11 @@ func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 	return first
 }
 
-// enforceDeadlines stops the runs of a GPU if the deadline of a drain has come. The desired state of their instances
-// stays "running", so they start again on other GPUs. A program that drains all GPUs by mistake must not empty the
-// cluster. So programs may stop the runs of only some GPUs at a time (evictionLimit), and the deadlines of their other
-// drains are postponed.
+// enforceDeadlines stops a GPU's runs if the deadline of one of its drains has arrived. Their instances still want to
+// be running, so they start again on other GPUs.
+//
+// A tool that drains every GPU by mistake must not empty the cluster. So drains from tools are subject to the
+// evictionLimit, and their deadlines are postponed until it allows them.
 func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	n, active := *d, runsOnGPU(t, d)
 	n.Drains = slices.Clone(d.Drains)
@@ -214,7 +216,7 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	}
 }
 
-// EnableDevice ends the drain of a GPU that the caller has made under the name of a source, or all drains.
+// EnableDevice removes the drain that the caller put on a GPU with the given Source, or all of its drains.
 type EnableDevice struct {
 	UUID   string `cbor:"1,keyasint"`
 	Source string `cbor:"2,keyasint,omitempty"`
@@ -238,8 +240,7 @@ func (c *EnableDevice) apply(t *entryTx) error {
 	return nil
 }
 
-// endDrains removes the drains of a GPU for which isEnded is true. After the last drain, the node tests the GPU before
-// the next run. how is the end of the event's message, such as "has reached its end".
+// endDrains removes the GPU's drains that match. how completes the event's message, as in "drain set by X expired".
 func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how string) {
 	n := *d
 	owners := []string{}
@@ -251,7 +252,6 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 			n.Drains = append(n.Drains, drain)
 		}
 	}
-
 	if len(owners) == 0 {
 		return
 	}
@@ -272,13 +272,14 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 	t.addEventOf("device.enabled", &n, "", t.name(&n)+": "+note)
 }
 
-// drainDueAt returns when a Tick (the leader's command for work that is due) has to stop the runs of a drained GPU, or
-// to end a drain; zero: never.
+// drainDueAt returns when a Tick next has to stop a drained GPU's runs or end one of its drains. It returns the zero
+// time if neither is scheduled.
 func drainDueAt(d *gpu.Device) time.Time {
-	// A MIG slice has only copies of the drains of its GPU.
+	// A MIG slice only has copies of its GPU's drains.
 	if d.Parent != "" {
 		return time.Time{}
 	}
+
 	at := d.DrainDeadline()
 	for _, drain := range d.Drains {
 		at = earliestKnown(at, drain.Until)
@@ -286,6 +287,7 @@ func drainDueAt(d *gpu.Device) time.Time {
 	return at
 }
 
+// tickDrains does the work that drainDueAt has scheduled for a GPU.
 func (t deviceRules) tickDrains(d *gpu.Device) {
 	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
 		t.endDrains(d, isOver, "expired")
@@ -294,8 +296,8 @@ func (t deviceRules) tickDrains(d *gpu.Device) {
 	}
 }
 
-// restoreDrains copies the drains, and the repairs that cause drains, from the present state into a restored state: a
-// restore doesn't repair hardware.
+// restoreDrains carries the current drains, and the repairs behind them, over into a restored state. Restoring a
+// snapshot doesn't fix any hardware.
 func (t deviceRules) restoreDrains(present View) {
 	for current := range present.Devices() {
 		restored := devices.Get(t, "id", current.UUID)

@@ -11,9 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
-// EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes only runs
-// that would fit on other GPUs. A run stays if the fault policy, the state of its GPUs or the rate limit (evictionLimit)
-// doesn't allow the eviction.
+// EvictRuns stops runs whose GPUs are broken, so that they start again on other GPUs. The leader proposes only runs
+// that would fit elsewhere. A run is left alone if its fault policy, the state of its GPUs or the evictionLimit doesn't
+// allow the eviction.
 type EvictRuns struct {
 	Runs []string `cbor:"1,keyasint"`
 }
@@ -38,9 +38,8 @@ func (c *EvictRuns) apply(t *entryTx) error {
 	return nil
 }
 
-// wantsEviction reports whether the fault policy moves a run from its faulty GPUs.
-// The policy (OnFault) of the run has precedence over that of the host. Without both, a started run moves only if it is a
-// job and its GPU is lost.
+// wantsEviction reports whether the fault policy calls for moving a run off its faulty GPUs. The run's OnFault takes
+// precedence over its node's. If neither is set, a started run moves only if it's a job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst := instanceOfLatest(in, run)
 	node := nodes.Get(in, "id", run.Node)
@@ -67,25 +66,25 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	return run.Kind == model.KindJob && gpus[0].IsLost()
 }
 
-// mayCauseGPUFaults reports whether so many runs in a row had a broken GPU that the program may be the cause. gpus has the
-// faulty GPUs of the run.
+// mayCauseGPUFaults reports whether so many attempts in a row have hit a broken GPU that the workload may be the cause.
+// gpus is the run's faultyDevicesOf, and must not be empty.
 func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
 
-// mayRunAgain reports whether a run may start again after the failure of its GPU.
+// mayRunAgain reports whether a run would be retried after its GPU failed.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
 	return !hasStarted(run) || RestartsAfterGPUFailure(inst, run)
 }
 
-// RestartsAfterGPUFailure reports whether a started run is retried if its GPU fails, which the restart policy treats
-// like the loss of a node. The fault policy "evict" overrides the restart policy, but only if it was set for the run
-// itself, and not for its workspace or its host.
+// RestartsAfterGPUFailure reports whether a started run is retried if its GPU fails. The restart policy treats that
+// like losing a node. The fault policy "evict" overrides the restart policy, but only if it was set on the run itself
+// rather than on its workspace or node.
 func RestartsAfterGPUFailure(inst *model.Instance, run *model.Run) bool {
 	return run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
-// faultyGPUsOfGang returns the faulty GPUs of a run, or of all runs of its gang, the most serious fault first.
+// faultyGPUsOfGang is like faultyDevicesOf, but covers the whole gang if the run is part of one.
 func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	inst := instances.Get(in, "id", run.Instance)
 	if inst == nil || inst.Group == "" {
@@ -108,8 +107,8 @@ func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	return gpus
 }
 
-// faultyDevicesOf returns the GPUs of a run whose hardware or driver has a fault, the most serious fault first. For a
-// MIG slice it returns the GPU.
+// faultyDevicesOf returns the run's devices that have a hardware or driver fault, most serious first. If a MIG slice's
+// GPU has a fault, it returns the GPU instead of the slice.
 func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
@@ -143,7 +142,7 @@ func compareFaults(a, b *gpu.Device) int {
 	return cmp.Compare(rank(a), rank(b))
 }
 
-// runsOnFaultyGPUs returns the active runs that use faulty GPUs, in the order of their ids.
+// runsOnFaultyGPUs returns the active runs that use faulty GPUs, sorted by ID.
 func runsOnFaultyGPUs(in memdb.Reader) (all []*model.Run) {
 	for d := range devices.Scan(in, "faulty") {
 		for _, h := range holdersOf(in, d) {
@@ -152,18 +151,22 @@ func runsOnFaultyGPUs(in memdb.Reader) (all []*model.Run) {
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
 	return slices.Compact(all)
 }
 
-// EvictionPlan has the runs that leave their broken GPUs.
+// EvictionPlan says which runs to evict from broken GPUs, and when.
 type EvictionPlan struct {
-	Now     []string  // ids of the runs to evict now, one of each gang
-	Waiting int       // number of runs that the limit delays
-	Next    time.Time // when the limit allows the next eviction; zero: no run waits
+	// Now holds the IDs of the runs to evict now. It has at most one run per gang.
+	Now []string
+	// Waiting is the number of runs that the rate limit is holding back.
+	Waiting int
+	// Next is when the limit allows the next of those evictions, or zero if no run is waiting.
+	Next time.Time
 }
 
-// PlanEvictions returns the runs that leave their broken GPUs. canMove reports whether another place could hold a run.
+// PlanEvictions decides which runs to evict from broken GPUs. canMove reports whether a run would fit somewhere else.
 func (v View) PlanEvictions(now time.Time, canMove func(*model.Run) bool) (plan EvictionPlan) {
 	var limit *evictionLimit
 	isPlanned := map[string]bool{} // by gang

@@ -10,16 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// evictionLimit bounds the number of GPUs whose runs are evicted (stopped, to start again on other GPUs) within
-// evictionWindow. A bug of a driver that reports all GPUs as broken can't empty a cluster.
+// evictionLimit caps the number of GPUs whose runs are evicted within evictionWindow. It keeps a driver bug that
+// reports every GPU as broken from emptying the cluster.
 type evictionLimit struct {
-	most   int
-	recent []*gpu.Device // GPUs with an eviction within the window, the earliest first
+	most   int           // the number of GPUs allowed per window
+	recent []*gpu.Device // the GPUs with an eviction in the window, oldest first
 }
 
 const (
 	evictionWindow  = 5 * time.Minute
-	evictionDivisor = 4 // a quarter of the GPUs, at least one
+	evictionDivisor = 4 // the limit is a quarter of all GPUs, but at least one
 	// EvictionLimitMessage describes this limit to users.
 	EvictionLimitMessage = "evictions are limited to 25% of GPUs every 5m"
 )
@@ -28,8 +28,7 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	l := &evictionLimit{}
 	total := 0
 	for d := range devices.Scan(in, "id") {
-		// Not counted: MIG slices, GPUs that were taken out of their host, and new GPUs that no cluster admin has
-		// accepted.
+		// Don't count MIG slices, GPUs that were removed from their node, or GPUs that no admin has accepted yet.
 		if d.Parent == "" && !d.LeftHost && !d.Unaccepted {
 			total++
 		}
@@ -43,20 +42,22 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	return l
 }
 
-// allowedAt returns from when on the runs of some GPUs may be evicted; zero: now. If there was no eviction within the
-// window, the runs of any number of GPUs may be evicted together: otherwise a run with many GPUs could never move.
+// allowedAt returns the earliest time at which the runs on these GPUs may be evicted, or the zero time if they may be
+// now. If the window has no evictions, any number of GPUs is allowed at once. Otherwise a run with many GPUs could
+// never move.
 func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 	added := memdb.Count(slices.Values(gpus), func(d *gpu.Device) bool { return !slices.ContainsFunc(l.recent, isSameDevice(d)) })
 	excess := len(l.recent) + added - l.most
 	if len(l.recent) == 0 || added == 0 || excess <= 0 {
 		return time.Time{}
 	}
+
 	// Wait until enough of the oldest evictions have left the window.
 	return l.recent[min(excess, len(l.recent))-1].EvictedAt.Add(evictionWindow)
 }
 
-// emptiedGPUs returns all GPUs that lose a run if some runs are stopped, with the GPUs of the runs' gangs. For a MIG
-// slice it returns the GPU.
+// emptiedGPUs returns every GPU that would lose a run if these runs were stopped, including the GPUs of the rest of
+// their gangs. A MIG slice counts as its GPU.
 func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 	for _, run := range stopped {
 		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {
@@ -77,7 +78,7 @@ func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 	return gpus
 }
 
-// markEmptied makes GPUs count for evictionLimit from now on.
+// markEmptied records an eviction on each GPU, so that it counts toward the evictionLimit.
 func (t deviceRules) markEmptied(gpus []*gpu.Device) {
 	for _, d := range gpus {
 		n := *d
@@ -90,7 +91,7 @@ func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
 	return func(o *gpu.Device) bool { return o.UUID == d.UUID }
 }
 
-// count records in l that the runs of these GPUs are evicted at the given time. It doesn't change the state.
+// count records an eviction on each GPU in l only. Use markEmptied to record it in the state.
 func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
 		n := *d

@@ -12,13 +12,14 @@ import (
 	"berth/state/memdb"
 )
 
-// GPUFaultMessage returns since when a GPU of an instance's run has a fault, and what will happen to the run; empty:
-// the GPUs have no fault. canMove reports whether another place could hold a run.
+// GPUFaultMessage describes a fault on a GPU that the instance is using, and what will happen to its run. It returns ""
+// if there's no fault. canMove reports whether a run would fit somewhere else.
 func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
 	run := v.Run(inst.Run)
 	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredRunning {
 		return ""
 	}
+
 	faulty := faultyDevicesOf(v.txn, run)
 	if len(faulty) == 0 {
 		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
@@ -47,7 +48,7 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 	return "The run won't be moved"
 }
 
-// describeFault says since when a GPU has a fault, for the users of its runs.
+// describeFault tells a GPU's users what's wrong with it and since when.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
 	name := deviceName(in, d)
 	since := words.Time(d.FaultySince)
@@ -55,7 +56,7 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)
-	case d.FaultySince.IsZero(): // the fault concerns only runs with several GPUs
+	case d.FaultySince.IsZero(): // the fault affects only multi-GPU runs
 		return fmt.Sprintf("%s needs repair (%s)", name, words.Reason(problem.Reason))
 	case d.IsLost():
 		return fmt.Sprintf("%s was lost at %s", name, since)
@@ -65,7 +66,7 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 	return fmt.Sprintf("%s has needed repair since %s (%s)", name, since, words.Reason(problem.Reason))
 }
 
-// describeSharedGPU returns which GPU of a run a process outside of berth uses too; empty: none.
+// describeSharedGPU returns a warning if a process outside berth is using one of the run's GPUs, and "" otherwise.
 func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
@@ -77,7 +78,7 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// describeMultiGPUFault returns which GPU of a run doesn't work together with the other GPUs of the run; empty: none.
+// describeMultiGPUFault returns a warning if one of the run's GPUs can't work with the others, and "" otherwise.
 func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		// IsKeptOff: the GPU has a fault that allows only runs with one GPU. IsRoutine: the cause is only a normal wait,
@@ -90,8 +91,8 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// setBrokenReasons stores in the billing records (meters) of the runs on a broken device why these runs aren't charged.
-// The node measures and reports for how long the device is broken.
+// setBrokenReasons notes on the billing meter of each run on a broken device why that time isn't charged. How long the
+// device is broken is measured and reported by the node.
 func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
@@ -110,7 +111,7 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	}
 }
 
-// addRunFaultEvents tells the users of devices that the devices have a new fault, with one event for each run.
+// addRunFaultEvents tells the users of these devices about a new fault, with at most one event per run.
 func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 	isTold := map[string]bool{}
 	for _, d := range faulty {
@@ -120,8 +121,8 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 				continue
 			}
 
+			// Unlike Problem, ShownProblem includes the faults that affect only multi-GPU runs.
 			message := describeFault(t, d)
-			// ShownProblem also includes faults that affect only runs with several GPUs, and Problem doesn't.
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
 			}

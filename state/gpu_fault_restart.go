@@ -11,15 +11,15 @@ import (
 	"berth/state/memdb"
 )
 
-// Runs whose GPU has failed start again, and this restart doesn't count for max_restarts.
+// A run whose GPU has failed is restarted, and that restart doesn't count toward max_restarts.
 
-// maxGPUFailures is how many runs of an instance in a row may end because of a GPU without using up a restart. After
-// that the program may be the cause of the faults.
+// maxGPUFailures is how many runs of an instance in a row can be lost to a GPU failure without using up a restart.
+// Beyond that, the workload may be what's causing the faults.
 const maxGPUFailures = 3
 
-// restartAfterGPUFailure starts an instance again whose run has ended because a GPU failed. If it returns false, the
-// caller applies the normal restart policy. That also happens after a GPU failure, if the program of the run may be the
-// cause, or if the next run may start on the same GPU.
+// restartAfterGPUFailure restarts an instance whose run was ended by a GPU failure, and reports whether it did. If not,
+// the caller applies the normal restart policy. That can happen even after a GPU failure, if the workload may be the
+// cause or the next run could land on the same GPU.
 func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run) bool {
 	if !hasGPUFailed(t, inst, ended) || !mayRunAgain(inst, ended) {
 		return false
@@ -42,8 +42,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	return true
 }
 
-// gpuFailuresUntil returns how many runs in a row before this run have ended because a GPU failed. The count is 0 if
-// this run has run long (hasRunLong) by the time "at".
+// gpuFailuresUntil returns how many runs in a row before this one were ended by a GPU failure. The count resets to 0 if
+// this run has been up for a long time (hasRunLong) as of at.
 func gpuFailuresUntil(run *model.Run, at time.Time) int {
 	if hasRunLong(run, at) {
 		return 0
@@ -51,9 +51,10 @@ func gpuFailuresUntil(run *model.Run, at time.Time) int {
 	return run.GPUFailures
 }
 
-// delayAfterUnusableGPUs returns when the next run may start, and the time as text, if the latest runs of an instance
-// have ended before their start because of their GPUs. The first such end causes no delay. Without the later delays, a
-// node that accepts runs and fails them at once could cause a fast, endless loop of placements.
+// delayAfterUnusableGPUs backs off when an instance's runs keep ending before they start because their GPUs are
+// unusable. It returns the earliest start of the next run, and a phrase such as " at 12:00" for the message. The first
+// such failure causes no delay. Without the backoff, a node that accepts runs and fails them at once could cause a
+// fast, endless loop of placements.
 func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time, text string) {
 	count := 0
 	for run := ended; run != nil && count < maxUnusableGPUs && hasEndedBeforeStart(run); run = runs.Get(t, "id", run.Replaces) {
@@ -62,27 +63,28 @@ func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time
 	if count < 2 {
 		return notBefore, ""
 	}
+
 	notBefore = t.at.Add(model.RestartDelay(count - 1))
 	return notBefore, " at " + words.ExactTime(notBefore)
 }
 
-// maxUnusableGPUs is the number of unusable GPUs in a row after which the delay has reached [model.MaxRestartDelay].
+// maxUnusableGPUs is the number of unusable GPUs in a row at which the delay reaches [model.MaxRestartDelay].
 const maxUnusableGPUs = 8
 
-// hasEndedBeforeStart reports whether a run has ended before its start because its place couldn't be used.
+// hasEndedBeforeStart reports whether a run ended before it started because its node or GPUs were unusable.
 func hasEndedBeforeStart(run *model.Run) bool {
 	return isRefusedByNode(run) || !hasStarted(run) && run.StopReason == model.ReasonGPUFailed
 }
 
-// isRefusedByNode reports whether the node of a run has given the run back before its start, because of a fault of a
-// GPU, the host or the network.
+// isRefusedByNode reports whether a run was handed back before it started, because of a GPU, host or network fault or
+// because it was requeued for its inputs.
 func isRefusedByNode(run *model.Run) bool {
 	reasons := []string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable}
 	return !hasStarted(run) && slices.Contains(reasons, run.Reason) || wasRequeuedForInputs(run)
 }
 
-// hasGPUFailed reports whether a run, or a rank of its gang, has ended because a GPU failed. The failure of one GPU
-// often ends the process of another rank first.
+// hasGPUFailed reports whether a GPU failure ended the run or any rank of its gang. All ranks are checked because one
+// GPU's failure often crashes another rank's process first.
 func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool {
 	isProcessFailure := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
 	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
@@ -92,7 +94,7 @@ func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool 
 	})
 }
 
-// brokenGPUOf returns the broken GPU of a run with the most serious fault; nil: no GPU of the run is broken.
+// brokenGPUOf returns the run's most seriously broken GPU, or nil if none is broken.
 func brokenGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
 	if faulty := faultyDevicesOf(in, run); len(faulty) > 0 && faulty[0].Problem().Severity.IsBroken() {
 		return faulty[0]
@@ -100,8 +102,8 @@ func brokenGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
 	return nil
 }
 
-// blamedGPUOf returns the GPU that explains a failure of a run: a broken GPU, or for a run with several GPUs, a GPU
-// whose copies to other GPUs fail; nil: there is none.
+// blamedGPUOf returns the GPU that would explain the run's failure, or nil if there is none. That's a broken GPU or, in
+// a multi-GPU run, one that fails to copy data to other GPUs.
 func blamedGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
 	if d := brokenGPUOf(in, run); d != nil {
 		return d

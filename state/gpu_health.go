@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// ClearDevice clears the faults of a device that are known only from past driver events or failed runs. The node of the
-// device carries out the order. Faults that the driver still shows stay.
+// ClearDevice tells a device's node to clear the faults that are known only from past driver events or failed runs.
+// Faults that the driver still reports remain.
 type ClearDevice struct {
 	UUID string `cbor:"1,keyasint"`
 }
@@ -18,6 +18,7 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	d := *old
 	d.Cleared = t.epoch()
 	t.devices.put(&d)
@@ -26,7 +27,7 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	return nil
 }
 
-// setHealth stores the health of a device as its node has judged it.
+// setHealth stores a device's health as reported by its node, and adds events if it has changed.
 func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	d := devices.Get(t, "id", h.Device)
 	if d == nil || d.Node != node {
@@ -34,6 +35,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	}
 
 	d = t.setNotices(d, h.Notices)
+
 	n := *d
 	n.Tolerated = h.Tolerated
 	if h.HealthCheck != nil {
@@ -49,8 +51,8 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	n.Repair = h.Repair
 	n.CanClear = h.CanClear
 
-	// A test is no fault, but a device with a fault stays unhealthy until the end of its test. A routine reason
-	// (IsRoutine) stands for a normal wait, such as for a test, and causes no event.
+	// Being tested isn't a fault, but a device that had a fault stays unhealthy until its test is over. A routine
+	// reason stands for a normal wait, such as for a test, and causes no event.
 	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
 	if n.IsBeingTested() && !hadFault {
 		n.Health = gpu.Healthy
@@ -76,8 +78,8 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	t.addRunFaultEvents(&n)
 }
 
-// setNotices stores the notices of a device, and returns the new row. A notice is a finding that doesn't keep runs off
-// the device. A notice with a new reason gets an event.
+// setNotices stores a device's notices and returns its current row. A notice is a finding that doesn't keep runs off
+// the device. Each notice with a new reason gets an event.
 func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device {
 	if slices.Equal(d.Notices, notices) {
 		return d
@@ -86,6 +88,7 @@ func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device
 	n := *d
 	n.Notices = notices
 	t.put(&n)
+
 	for _, notice := range notices {
 		if !slices.ContainsFunc(d.Notices, func(old gpu.Notice) bool { return old.Reason == notice.Reason }) {
 			t.addEventOf("device.notice", &n, notice.Reason, t.name(&n)+": "+notice.Message)

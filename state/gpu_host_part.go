@@ -8,13 +8,15 @@ import (
 	"berth/state/memdb"
 )
 
-// A part of each host belongs to its GPUs (fit.GPUPart). This file applies that rule to the nodes and runs of the state.
+// Part of each node's CPU, memory and storage is set aside for the runs that use its GPUs (see fit.GPUPart). This file
+// applies that rule to the nodes and runs in the state.
 
 func gpuPartOf(in memdb.Reader, node *model.Node) fit.GPUPart {
 	return fit.GPUPartOf(&node.Facts, slices.Collect(devices.Scan(in, "node", node.ID)))
 }
 
-// GrantOn returns the resources that a run would get on a node; r itself if the node is unknown.
+// GrantOn returns the resources that a run requesting r would get on a node, with CPU and memory filled in if r leaves
+// them open. If the node is unknown, it returns r unchanged.
 func GrantOn(in memdb.Reader, node string, r model.Resources) model.Resources {
 	if r.CPUMilli != 0 && r.MemoryMiB != 0 {
 		return r
@@ -34,7 +36,7 @@ func withGrantOn(in memdb.Reader, node string, run *model.Run) *model.Run {
 	return &n
 }
 
-// ActiveResources returns the granted resources of each active run of a node.
+// ActiveResources returns the resources granted to each active run on a node.
 func ActiveResources(in memdb.Reader, node string) (all []*model.Resources) {
 	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
@@ -44,18 +46,18 @@ func ActiveResources(in memdb.Reader, node string) (all []*model.Resources) {
 	return all
 }
 
-// keptForGPUs returns the capacity of a node that belongs to its GPUs, and that no run uses.
+// keptForGPUs returns the node's unused capacity that's set aside for its GPUs.
 func keptForGPUs(in memdb.Reader, node *model.Node) fit.Capacity {
 	return gpuPartOf(in, node).Kept(ActiveResources(in, node.ID), freeStorage(in, node)).AtLeastZero()
 }
 
-// spareStorage returns the MiB that data may take on a node without a run: backups, and moved or restored volumes.
+// spareStorage returns how many MiB a node can spare for data without a run: backups, and moved or restored volumes.
 func spareStorage(in memdb.Reader, node *model.Node) int64 {
 	return freeStorage(in, node) - gpuPartOf(in, node).MinFreeStorage(ActiveResources(in, node.ID))
 }
 
-// keptFrom returns the free capacity of a node that a run may not use, because it belongs to the GPUs. previous is the run
-// whose place a restart keeps, or nil. A restart may have again what the previous run had without GPUs.
+// keptFrom returns the node's free capacity that a run can't use because it's set aside for the GPUs. Runs with GPUs
+// can use everything. For a restart that keeps its place, previous is the run before it. Otherwise it's nil.
 func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previous *model.Run) fit.Capacity {
 	if granted.GPUCount > 0 {
 		return fit.Capacity{}
@@ -75,7 +77,8 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 	}
 }
 
-// FactsFor returns the facts of a node with the most memory and storage that a run could get there.
+// FactsFor returns a copy of a node's facts, with memory and storage reduced to the most that a run requesting r could
+// get there.
 func FactsFor(in memdb.Reader, node *model.Node, r *model.Resources) *model.NodeFacts {
 	f := node.Facts
 	if r.GPUCount == 0 {

@@ -9,19 +9,19 @@ import (
 	"berth/model"
 )
 
-// setInventory stores the devices that the driver of a node lists. A device that isn't listed
-// any more stays, marked as missing, since a run may hold it. A device of another node stays
-// there, unless it has left its host.
+// setInventory stores the devices that a node's driver lists. A device that's no longer listed is kept and marked as
+// missing, since a run may still hold it. A device that's registered on another node stays there, unless it's known to
+// have been removed from that node.
 func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	listed := map[string]bool{}
-	added := map[string]string{}
+	added := map[string]string{} // the UUIDs of new devices, keyed by PCI address
 	var foreign, moved []string
 	from := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
 
-		// A new device of a worker gets no runs until it is accepted, normally by a cluster admin. revokeGPU takes this
-		// acceptance back when a GPU leaves its node.
+		// A new device on a worker gets no runs until it's accepted, normally by a cluster admin. revokeGPU withdraws
+		// that acceptance when a GPU leaves its node.
 		n := gpu.Device{
 			Info:       info,
 			Node:       node.ID,
@@ -73,7 +73,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	t.deleteMissing(node)
 }
 
-// addConflictEvent tells the operator that a node lists devices of other nodes.
+// addConflictEvent tells the operator that a node lists devices that are registered on another node.
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{
@@ -87,7 +87,7 @@ func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	})
 }
 
-// listNames returns a short list of the names of stored devices.
+// listNames returns an abbreviated list of the devices' names, for messages. The devices must exist.
 func (t deviceRules) listNames(uuids []string) string {
 	var names []string
 	for _, uuid := range uuids {
@@ -96,10 +96,8 @@ func (t deviceRules) listNames(uuids []string) string {
 	return shortList(names)
 }
 
-// markMissing marks the devices of a node that aren't listed. A GPU leaves a host only while the
-// host is off. So a device has left its host if the driver doesn't list it after a boot. An empty
-// list doesn't count: the driver may not work. added has the GPUs that are new on the node, by PCI
-// address.
+// markMissing marks the node's devices that its driver no longer lists. added holds the UUIDs of the node's new GPUs,
+// keyed by PCI address, and is used to recognize replacements.
 func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added map[string]string) {
 	var missing []*gpu.Device
 	var names []string
@@ -116,6 +114,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		}
 		t.put(&n)
 		t.setBrokenReasons(&n)
+
 		switch {
 		case n.ReplacedBy != "":
 			t.nodes.revokeGPU(&n)
@@ -140,8 +139,8 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 	t.addRunFaultEvents(missing...)
 }
 
-// deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG slices have new UUIDs,
-// and a hostile node can report any number of invented devices. Devices in use stay.
+// deleteMissing deletes missing, unused devices until a node has at most model.MaxNodeDevices. They can pile up because
+// every new MIG slice has a new UUID, and because a hostile node can make up any number of devices.
 func (t deviceRules) deleteMissing(node *model.Node) {
 	all := slices.Collect(devices.Scan(t, "node", node.ID))
 	excess := len(all) - model.MaxNodeDevices
@@ -153,7 +152,7 @@ func (t deviceRules) deleteMissing(node *model.Node) {
 	}
 }
 
-// ForgetDevice deletes a device that was taken out of its host.
+// ForgetDevice deletes a device that has been physically removed from its node.
 type ForgetDevice struct {
 	UUID string `cbor:"1,keyasint"`
 }

@@ -10,14 +10,15 @@ import (
 	"berth/model"
 )
 
-// While a run is over a limit on GPU memory (see model/gpu_memory_limit.go), its node reports each measurement. Only a report
-// stops the run, and never a Tick, so an unknown amount stops nothing. The other runs on the same GPU are its neighbours.
+// While a run is over a GPU memory limit (see model/gpu_memory_limit.go), its node reports every measurement. Only such
+// a report can stop the run, never a Tick, so a run is never stopped while its usage is unknown. The other runs on the
+// same GPU are called its neighbors.
 
-// neighbourFailureTime is how long after a report of overuse the failure of a neighbour counts as its result. A program
-// needs some time to end, and its node to report the end.
+// neighbourFailureTime is how long after a report of overuse a neighbor's failure is blamed on it. A process takes some
+// time to exit, and its node takes some time to report that.
 const neighbourFailureTime = 2 * time.Minute
 
-// applyGPUMemory applies a node's measurement of a run.
+// applyGPUMemory applies a node's measurement of a run's GPU memory usage.
 func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) == 0 {
@@ -41,17 +42,20 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	}
 }
 
-// countOveruse updates a run's warning to w (nil: within its limits), and stops its instance when the time is used up. No
-// restart follows, because the next run would use as much memory.
+// countOveruse adds up the time that a run has spent over its limit, and replaces its warning with w, which is nil if
+// the run is within its limits. When the allowed time is used up, it stops the instance. There's no restart, because
+// the next run would use just as much memory.
 func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
 	n, old := *run, run.Warnings.OfOveruse()
 	n.Overuse = run.Overuse.Advance(old != nil, t.at)
 	n.Overuse.TotalMS = max(n.Overuse.TotalMS, min(countedByNodeMS, model.MaxOveruseTime.Milliseconds()))
 	switch {
 	case w == nil && old == nil:
+		// The run was within its limits and still is.
 	case w == nil:
 		t.withdrawWarning(&n, old.Reason, "GPU memory usage is back within the limit")
 	case old != nil && old.Reason == w.Reason:
+		// The warning still applies, so only store the time.
 		t.put(&n)
 	default:
 		n.Warnings, w.EndsAt = n.Warnings.Without(cmp.Or(old, w).Reason), t.at.Add(n.Overuse.Left())
@@ -63,7 +67,8 @@ func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS
 	}
 }
 
-// followOveruseStop stops the instance of a run that its node has already stopped for overuse, and returns the current run.
+// followOveruseStop stops the instance if the report says that its node has already stopped the run for overuse. It
+// returns the run's current row.
 func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.Run {
 	if !model.IsOveruse(r.Reason) || !run.Phase.IsActive() || run.StopReason != "" {
 		return run
@@ -72,7 +77,8 @@ func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.R
 	return runs.Get(t, "id", run.ID)
 }
 
-// setOverFraction notes on a device whether a holder is above its fraction. Meanwhile the device gets no new runs.
+// setOverFraction records whether a run, which must hold the device, is using more than its fraction. While it is, the
+// device gets no new runs.
 func (t deviceRules) setOverFraction(d *gpu.Device, run string, isOver bool) {
 	if i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run }); d.Holders[i].IsOverFraction != isOver {
 		n := *d
@@ -82,7 +88,7 @@ func (t deviceRules) setOverFraction(d *gpu.Device, run string, isOver bool) {
 	}
 }
 
-// markNeighbours notes on the other runs of a device that a run is above its fraction now.
+// markNeighbours records on the device's other runs that overuser is taking some of their GPU memory right now.
 func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
 		if run := runs.Get(t, "id", h.Run); run != nil && run.ID != overuser && run.Phase.IsActive() {
@@ -93,8 +99,8 @@ func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
 	}
 }
 
-// blameNeighbour returns the message for a failure that another run may have caused by taking GPU memory; empty: the
-// failure has another cause, or the run was above its own share too.
+// blameNeighbour returns the message for a failure that another run may have caused by taking GPU memory. It returns ""
+// if the failure has another cause, or if the run was over its own fraction too.
 func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 	if at.Sub(run.GPUMemoryTakenAt) > neighbourFailureTime || !model.IsProcessFailure(r.Reason) || r.OOM ||
 		run.Warnings.Of(model.ReasonOverGPUFraction) != nil {
@@ -103,9 +109,9 @@ func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 	return fmt.Sprintf("another run on the same GPU exceeded its GPU memory limit: %s", r.Message)
 }
 
-// restartNeighbour starts an instance again whose run has failed with model.ReasonGPUMemoryTaken. The restart doesn't
-// count for max_restarts. Jobs always go back to the queue, and other instances if they would after the loss of their
-// node. If the result is false, the caller applies the normal restart policy.
+// restartNeighbour restarts an instance whose run failed with model.ReasonGPUMemoryTaken, and reports whether it did.
+// If not, the caller applies the normal restart policy. Jobs are always requeued, and other instances are if they would
+// be after losing their node. The restart doesn't count toward max_restarts.
 func (t restarter) restartNeighbour(inst *model.Instance, ended *model.Run) bool {
 	mayRestart := inst.Kind == model.KindJob || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 	if ended.Reason != model.ReasonGPUMemoryTaken || !mayRestart {

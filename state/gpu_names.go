@@ -45,8 +45,8 @@ var hardwareCommand = regexp.MustCompile(`(berth admin (?:device (?:clear|enable
 func (v View) WithHardwareNames(text string) string { return withHardwareNames(v.txn, text) }
 
 func withHardwareNames(in memdb.Reader, text string) string {
-	if !strings.Contains(text, "berth admin ") { // true of most events
-		return text
+	if !strings.Contains(text, "berth admin ") {
+		return text // most events end here, without the cost of the regexp
 	}
 
 	return hardwareCommand.ReplaceAllStringFunc(text, func(match string) string {

@@ -6,12 +6,11 @@ import (
 	"berth/model"
 )
 
-// applyProgramError tells the users of a run that the driver of a GPU has reported an error of a program. The report
-// may arrive after the end of the run.
+// applyProgramError tells a run's users that the GPU driver has reported an error in their program. The report may
+// arrive after the run has ended.
 func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
+	// Ignore reports about another placement of the run, and about external runs, which have no GPUs in the cluster.
 	run := runs.Get(t, "id", r.Run)
-	// Ignore a report about another placement of the run (Epoch). An external run is outside of the cluster and has no
-	// GPU.
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Kind == model.KindExternal {
 		return
 	}
@@ -46,12 +45,12 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 	}
 }
 
-// hasRecentProgramError reports whether the driver reported an error of a program shortly before a time.
+// hasRecentProgramError reports whether the driver reported an error in the run's program shortly before at.
 func hasRecentProgramError(run *model.Run, at time.Time) bool {
 	return run.ProgramError != nil && at.Sub(run.ProgramError.At) <= model.ProgramErrorFailureGap
 }
 
-// explainFailure adds the probable cause to the message of a run that failed at a time.
+// explainFailure appends the likely cause, if one is known, to the message for a run that failed at the given time.
 func explainFailure(run *model.Run, message string, at time.Time) string {
 	if !hasRecentProgramError(run, at) {
 		return message

@@ -13,17 +13,20 @@ import (
 	"berth/state/memdb"
 )
 
-// A repair (gpu.RepairOrder) has the steps waiting → resetting → testing, or with a reboot of the host, draining →
-// rebooting → testing. The state keeps new runs away by drains, and ends the first step when no run is in the way
-// (advanceRepairs). The node carries out the other steps, and reports their results (applyRepairResult).
+// A repair (gpu.RepairOrder) goes through the steps waiting → resetting → testing, or draining → rebooting → testing if
+// the node has to reboot. The state handles the first step: it drains the GPU to keep new runs away, and moves on once
+// no run is in the way (advanceRepairs). The node carries out the other steps and reports back (applyRepairResult).
 
-// RepairDevice orders the repair of a GPU: its node resets and tests the GPU when no run uses the GPU any more. For a
-// repair in progress, the command only adds permissions or shortens the wait.
+// RepairDevice requests the repair of a GPU. Its node resets and tests it once no run is using it. If a repair is
+// already in progress, the command can only allow more or bring the deadline forward.
 type RepairDevice struct {
-	UUID            string   `cbor:"1,keyasint"`
-	Reboot          bool     `cbor:"2,keyasint,omitempty"` // the host may be rebooted if a reset doesn't help
-	StopServices    []string `cbor:"3,keyasint,omitempty"`
-	DeadlineSeconds *int64   `cbor:"4,keyasint,omitempty"` // until the runs in the way are stopped; nil: never
+	UUID string `cbor:"1,keyasint"`
+	// Reboot allows rebooting the node if a reset doesn't help.
+	Reboot       bool     `cbor:"2,keyasint,omitempty"`
+	StopServices []string `cbor:"3,keyasint,omitempty"`
+	// DeadlineSeconds is how long to wait before stopping the runs that are in the way. If it's nil, they're never
+	// stopped.
+	DeadlineSeconds *int64 `cbor:"4,keyasint,omitempty"`
 }
 
 func (c *RepairDevice) apply(t *entryTx) error {
@@ -72,7 +75,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	return nil
 }
 
-// CancelRepair ends a repair in progress, or lets runs use a GPU again whose repair has failed. Faults of the GPU stay.
+// CancelRepair cancels a repair in progress, or puts a GPU back in service after a failed one. The GPU's faults remain.
 type CancelRepair struct {
 	UUID string `cbor:"1,keyasint"`
 }
@@ -95,7 +98,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	return nil
 }
 
-// putRepair writes the order of a GPU if the order has changed.
+// putRepair stores a GPU's repair order if it has changed.
 func (t deviceRules) putRepair(d *gpu.Device, o gpu.RepairOrder) {
 	if d.RepairOrder != nil && d.RepairOrder.Step != o.Step {
 		o.Since = t.at
@@ -112,6 +115,7 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 	o.Step = step
 	o.Message = message
 	t.putRepair(d, o)
+
 	switch step {
 	case gpu.RepairSucceeded:
 		t.resume(devices.Get(t, "id", d.UUID))
@@ -123,7 +127,7 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 	}
 }
 
-// applyRepairResult applies a node's result of the current step of a repair.
+// applyRepairResult applies a node's report on the current step of a repair. result may be nil.
 func (t deviceRules) applyRepairResult(node, uuid string, result *gpu.RepairResult) {
 	d := devices.Get(t, "id", uuid)
 	if result == nil || d == nil || d.Node != node || !d.RepairOrder.IsForNode() || d.RepairOrder.Epoch != result.Epoch || d.RepairOrder.Step != result.Step {
@@ -136,8 +140,8 @@ func (t deviceRules) applyRepairResult(node, uuid string, result *gpu.RepairResu
 	}
 }
 
-// advanceRepairs is called after each command. advanceRepairs begins the steps that repairs have waited for, and updates
-// the drains that follow from the repairs.
+// advanceRepairs moves each repair to its next step if nothing is in the way anymore, and updates the drains that
+// repairs need. It runs after every command.
 func (t deviceRules) advanceRepairs() {
 	for d := range devices.ScanFrom(t, "repair") {
 		if d.RepairOrder.IsActive() {
@@ -145,6 +149,7 @@ func (t deviceRules) advanceRepairs() {
 		}
 	}
 
+	// Iterate over a copy, because the writes below can add to changedNodes.
 	for _, id := range slices.Clone(t.changedNodes) {
 		if n := nodes.Get(t, "id", id); n != nil && (n.IsDrainedForRepair || memdb.First(devices.Scan(t, "repair", id)) != nil) {
 			own := slices.Collect(devices.Scan(t, "node", id))
@@ -154,6 +159,7 @@ func (t deviceRules) advanceRepairs() {
 	}
 }
 
+// advanceRepair advances one GPU's active repair, and updates the message that says what it's waiting for.
 func (t deviceRules) advanceRepair(d *gpu.Device) {
 	o, node := *d.RepairOrder, nodes.Get(t, "id", d.Node)
 	switch {
@@ -187,8 +193,8 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	t.putRepair(d, o)
 }
 
-// whyNoReset returns what a reset waits for; empty: nothing. A run whose GPU the node can't release (Stuck) is no
-// obstacle: the reset may free the GPU.
+// whyNoReset returns what a reset is waiting for, or "" if it can go ahead. A stuck run, whose GPU the node can't
+// release, isn't an obstacle, because the reset may be what frees the GPU.
 func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 	var holders []string
 	for d := range devices.Scan(t, "node", node.ID) {
@@ -208,7 +214,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 	return describeWait(node, o, len(holders))
 }
 
-// stopRunsForReboot stops the runs of a host if the deadline of its repair has passed.
+// stopRunsForReboot stops all of a node's runs if the repair's deadline has passed.
 func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 	for run := range runs.Scan(t, "node", node.ID) {
 		if run.Phase.IsActive() && !o.Deadline.IsZero() && !o.Deadline.After(t.at) {
@@ -250,7 +256,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	return ""
 }
 
-// describeWait returns the runs or the node that a repair waits for; empty: none.
+// describeWait describes the unreachable node or the runs that a repair is waiting for. It returns "" if there are
+// none.
 func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	switch {
 	case !node.Reachable:
@@ -263,7 +270,7 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	return words.Count(runs, "run") + " to finish (deadline " + words.Time(o.Deadline) + ")"
 }
 
-// updateRepairDrains gives the GPUs of a node the drains that follow from their repairs.
+// updateRepairDrains gives each of a node's GPUs the drains that the node's repairs need. own is all of its devices.
 func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 	for _, d := range own {
 		n := *d
@@ -275,7 +282,8 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 	}
 }
 
-// updateRepairDrain drains a node while a repair needs the host. The drain of an operator isn't changed.
+// updateRepairDrain keeps a node drained for as long as a repair needs to reboot it. It leaves an operator's drain
+// alone. own is all of the node's devices.
 func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 	n := *old
 	needed := false
@@ -297,6 +305,7 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 	n.DrainDeadline = deadline
 	n.DrainDeadlinePassed = false
 	t.put(&n)
+
 	if needed {
 		t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" for a reboot to repair a GPU")
 	} else {

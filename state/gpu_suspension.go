@@ -9,26 +9,23 @@ import (
 	"berth/state/memdb"
 )
 
-// gpu_suspension_evidence.go collects the failures. A suspension ends when a GPU passes the test that its node runs after
-// suspensionTime, when the host reboots, or by the command of an operator.
+// A device or node (a "place") is suspended when runs fail there that work elsewhere. It then gets no new runs. The
+// suspension ends when a GPU passes the health check that its node runs after suspensionTime, when the node reboots, or
+// when an operator lifts it. gpu_suspension_evidence.go collects the failures that this file acts on.
 
-// A device or a node is suspended if runs fail there that work elsewhere. A suspended place (a device or a node) gets no
-// new runs. The failed runs must come from several people (neededPeople), and only a part of all places may be suspended
-// at a time (suspensionDivisor).
 const (
-	// provenRetries failures in a row prove a fault of the place, if the retry of each failed run has worked elsewhere.
+	// provenRetries is how many failures in a row prove a fault if each failed run then worked on a retry elsewhere.
 	provenRetries = 3
-	// manyFailures failures in a row prove a fault of the place, if other runs of the same users work elsewhere. Some
-	// runs of a hyperparameter tick may fail because of their parameters, so the number is higher.
+	// manyFailures is how many failures in a row prove a fault if other runs by the same users work elsewhere. It's
+	// higher because some runs in a hyperparameter sweep may fail on account of their parameters.
 	manyFailures = 10
-	// neededPeople is the number of different people whose runs must have failed. In a cluster with fewer people, fewer
-	// are enough.
+	// neededPeople is how many different people's runs must have failed, unless the cluster has fewer people than that.
 	neededPeople = 2
-	// suspensionDivisor limits the suspended devices, and the suspended nodes, to a quarter of all, but at least one.
+	// suspensionDivisor limits suspensions to a quarter of all devices and a quarter of all nodes, but at least one.
 	suspensionDivisor = 4
 )
 
-// suspendIfAtFault keeps new runs off a place if runs fail there that work elsewhere.
+// suspendIfAtFault suspends a place if its failures prove that it's at fault.
 func (t runRules) suspendIfAtFault(p runPlace) {
 	if p.isSuspended() || !isAtFault(t, p, t.at) || !maySuspend(t, p) {
 		return
@@ -53,8 +50,8 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 	t.addEventOf("node.cordoned", &n, gpu.ReasonRunsFail, "node "+n.Name+" cordoned automatically: "+n.CordonReason)
 }
 
-// suspensionTime returns the time after which the node tests a suspended place. The time doubles with each earlier
-// suspension, because the test may pass although runs keep failing.
+// suspensionTime returns how long the node waits before it tests a suspended place. The time doubles with each earlier
+// suspension, because the test may pass even though runs keep failing.
 func suspensionTime(earlier int) time.Duration {
 	return min(10*time.Minute<<min(earlier, 8), 24*time.Hour)
 }
@@ -66,22 +63,24 @@ func (p runPlace) isSuspended() bool {
 	return p.node.Cordoned
 }
 
-// isAtFault reports whether the failures of a place prove a fault of the place at a time.
+// isAtFault reports whether, as of the given time, the failures on a place prove that the place caused them.
 func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 	if !p.failures().AreSuspicious() || hasWorkingRun(in, p, at) {
 		return false
 	}
+
 	retried := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.RetryWorked })
 	if len(retried) >= provenRetries && areIndependent(in, p, retried) {
 		return true
 	}
+
 	others := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.OtherWorked })
 	return len(p.failures()) >= manyFailures && len(others) > 0 && areIndependent(in, p, others)
 }
 
-// hasWorkingRun reports whether a run works on a place at a time, and was placed there after the first failure. For a device,
-// each running program counts: its end will show whether the device works. For a node, young runs don't count, because
-// a broken node may always have a run that is about to fail.
+// hasWorkingRun reports whether a run that was placed after the first failure is working there. On a device, any
+// running run counts, because its outcome will show whether the device works. On a node, young runs don't count,
+// because a broken node may always have one that's about to fail.
 func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	first := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
@@ -93,6 +92,7 @@ func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	return false
 }
 
+// failedRuns returns the runs behind those of a place's failures for which isProven is true.
 func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool) (failed []*model.Run) {
 	for _, f := range p.failures() {
 		if run := runs.Get(in, "id", f.Run); run != nil && isProven(&f) {
@@ -102,8 +102,8 @@ func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool
 	return failed
 }
 
-// areIndependent reports whether enough people are behind the failed runs. Runs that all used the same device say
-// nothing about the node.
+// areIndependent reports whether the failed runs, of which there must be at least one, come from enough different
+// people to count as evidence.
 func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
 	isUsedByAll := func(a model.DeviceAllocation) bool {
 		return !slices.ContainsFunc(failed, func(run *model.Run) bool { return !usesDevice(run, a.UUID) })
@@ -111,6 +111,7 @@ func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
 	if p.device == nil && slices.ContainsFunc(failed[0].Devices, isUsedByAll) {
 		return false
 	}
+
 	people := map[string]bool{}
 	for _, run := range failed {
 		people[personBehind(in, run)] = true
@@ -143,9 +144,10 @@ func countPeople(in memdb.Reader) int {
 	return max(1, len(people))
 }
 
-// maySuspend reports whether enough other places of the same kind stay in use.
+// maySuspend reports whether one more place of this kind can be suspended without exceeding the limit.
 func maySuspend(in memdb.Reader, p runPlace) bool {
 	if p.device != nil {
+		// A new or changed device gets no runs until a cluster admin accepts it, so it isn't part of the total.
 		all := devices.Scan(in, "id")
 		// A new or changed device gets no runs until a cluster admin accepts it, so it doesn't count.
 		accepted := memdb.Count(all, func(d *gpu.Device) bool { return !d.Unaccepted })
@@ -155,8 +157,8 @@ func maySuspend(in memdb.Reader, p runPlace) bool {
 	return memdb.Count(all, func(n *model.Node) bool { return n.CordonReason != "" }) < max(1, countRows(all)/suspensionDivisor)
 }
 
-// requireTest orders the node to test a device after a delay. From then on, the node starts no run on the device before
-// the device has passed. The caller writes d.
+// requireTest asks the node to test a device after a delay, and to start no runs on it until it has passed. It modifies
+// d, which the caller must store.
 func (t deviceRules) requireTest(d *gpu.Device, delay time.Duration) {
 	d.TestOrder = gpu.TestOrder{Epoch: t.epoch(), DelaySeconds: int64(delay / time.Second)}
 }
@@ -170,7 +172,7 @@ func (t deviceRules) requireTests(node string, delay time.Duration) {
 	}
 }
 
-// applyHealthCheck ends the suspension of a device and of its node if the device has passed the ordered test.
+// applyHealthCheck lifts the suspension of a device, and of its node, if the device has passed the requested test.
 func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	d := devices.Get(t, "id", h.Device)
 	result := h.HealthCheck
@@ -193,7 +195,7 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	}
 }
 
-// resume lets new runs start on a device again.
+// resume lifts a device's suspension and forgets its failures.
 func (t deviceRules) resume(d *gpu.Device) {
 	if len(d.RunFailures) > 0 || !d.RunsFailSince.IsZero() {
 		n := *d
@@ -203,8 +205,8 @@ func (t deviceRules) resume(d *gpu.Device) {
 	}
 }
 
-// resumeNode ends an automatic cordon (see suspendIfAtFault), but not the cordon of an operator, and forgets the
-// failures on a node.
+// resumeNode lifts an automatic cordon (see suspendIfAtFault) and forgets the node's failures. An operator's cordon
+// stays. It modifies n, which the caller must store.
 func resumeNode(n *model.Node) {
 	n.Cordoned = n.Cordoned && n.CordonReason == ""
 	n.CordonReason = ""
@@ -212,7 +214,7 @@ func resumeNode(n *model.Node) {
 	n.FailedPaths = nil
 }
 
-// resumeAll lets new runs start on all devices of a node again, because the host or its driver was started anew.
+// resumeAll resumes all of a node's devices. Call it when the node has rebooted or its driver was restarted.
 func (t deviceRules) resumeAll(node string) {
 	for d := range devices.Scan(t, "node", node) {
 		t.resume(d)

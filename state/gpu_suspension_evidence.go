@@ -10,27 +10,29 @@ import (
 	"berth/state/memdb"
 )
 
-// The state remembers which runs have failed soon after their start on a "place": a device or a node. A place where
-// each program fails at once is always free, and would get most of the work. A failure counts against the place only if
-// the program works elsewhere: a broken image or a bug fails everywhere.
-// So a quick failure is added to the list of its place, and is marked when a comparable run works on another place. A run
-// that works on the place itself clears the list. gpu_suspension.go takes a place out of use because of the marks.
+// The state remembers which runs failed soon after starting on each device and node, here called a "place". A place
+// where everything fails at once is always free, so it would attract most of the work. But a failure counts against the
+// place only if the workload works elsewhere, since a broken image or a bug fails everywhere.
+//
+// So a quick failure is added to its place's list, and is marked as proven when a comparable run works somewhere else.
+// A run that works on the place itself clears the list. gpu_suspension.go decides when the marks justify a suspension.
 
-// runPlace is a device or a node on which runs fail.
+// runPlace is a device or node that runs can fail on.
 type runPlace struct {
-	device *gpu.Device // nil: the place is the node
+	device *gpu.Device // nil if the place is the node itself
 	node   *model.Node
 }
 
-// noteEndOnPlaces stores what the end of a run says about its node and its devices. lived is the age of the process.
+// noteEndOnPlaces records what a finished run says about its node and devices. lived is how long its process ran.
 func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	places := placesOf(t, run)
-	if len(places) == 0 { // the run was on no node
-		return
+	if len(places) == 0 {
+		return // the run was never placed, or its node is gone
 	}
 
 	switch {
 	case run.Phase == model.PhaseSucceeded || lived >= gpu.QuickFailureTime:
+		// The run worked. That clears its own places, and may be evidence against others.
 		for _, p := range places {
 			t.forgetFailures(p)
 		}
@@ -45,20 +47,21 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	}
 }
 
-// mayPlaceBeCause reports whether the node or a device may be the reason why a run has failed. Limits of the run and
-// known faults of GPUs are other reasons.
+// mayPlaceBeCause reports whether a run's node or device could be why it failed. That's not the case if the run hit one
+// of its own limits, or if the failure is explained by a known GPU problem.
 func mayPlaceBeCause(run *model.Run) bool {
 	return run.Phase == model.PhaseFailed && !run.OOM &&
 		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed,
 			model.ReasonGPUMemoryTaken}, run.Reason)
 }
 
-// placesOf returns the node and the devices of a run.
+// placesOf returns a run's devices, followed by its node.
 func placesOf(in memdb.Reader, run *model.Run) (places []runPlace) {
 	node := nodes.Get(in, "id", run.Node)
 	if node == nil {
 		return nil
 	}
+
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node {
 			places = append(places, runPlace{d, node})
@@ -94,7 +97,7 @@ func (p runPlace) id() string {
 	return p.node.ID
 }
 
-// includes reports whether a run was on the device or the node.
+// includes reports whether a run was placed on this device or node.
 func (p runPlace) includes(run *model.Run) bool {
 	if p.device != nil {
 		return usesDevice(run, p.device.UUID)
@@ -106,7 +109,7 @@ func usesDevice(run *model.Run, uuid string) bool {
 	return slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool { return a.UUID == uuid })
 }
 
-// setFailures writes the failures of a place, and returns the place with its new row.
+// setFailures stores a place's failures, and returns the place with its updated row.
 func (t runRules) setFailures(p runPlace, failures gpu.RunFailures) runPlace {
 	if p.device != nil {
 		d := *devices.Get(t, "id", p.device.UUID)
@@ -114,13 +117,14 @@ func (t runRules) setFailures(p runPlace, failures gpu.RunFailures) runPlace {
 		t.devices.put(&d)
 		return runPlace{&d, p.node}
 	}
+
 	n := *nodes.Get(t, "id", p.node.ID)
 	n.RunFailures = failures
 	nodes.Put(t, &n)
 	return runPlace{nil, &n}
 }
 
-// forgetFailures removes the failures and the count of suspensions of a place on which a run has worked.
+// forgetFailures clears a place's failures and its count of suspensions, after a run has worked there.
 func (t runRules) forgetFailures(p runPlace) {
 	if d := p.device; d != nil && (len(d.RunFailures) > 0 || d.Suspensions > 0) {
 		n := *d
@@ -135,13 +139,15 @@ func (t runRules) forgetFailures(p runPlace) {
 	}
 }
 
-// Bounds of the failures that a place remembers. The failures of one person can't replace all failures of other people.
+// A place remembers only this many failures. The limit per person keeps one person's failures from pushing out everyone
+// else's.
 const (
 	maxFailures          = 16
 	maxFailuresPerPerson = 12
 )
 
-// addFailure returns the failures with that of a run. The first failure stays, because it says since when runs fail.
+// addFailure returns failures with run appended, dropping older ones to stay within the limits. It always keeps the
+// first failure, which shows how long runs have been failing.
 func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.RunFailures {
 	person := personBehind(in, run)
 	same := 1
@@ -162,14 +168,15 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	return added
 }
 
-// personBehind returns who is responsible for a run. A suspension needs failures of several people, so one person must
-// not appear as several. A user who has created a workspace can add service users (accounts for programs) there, so all
-// its runs count for this creator. In a workspace that a cluster admin has created, CreatedBy is empty, and all service
-// users without a sponsor together count as one person.
+// personBehind returns who is responsible for a run. A suspension takes failures from several people, so one person
+// must not be able to pose as several by adding service keys, each of which has its own user.
 func personBehind(in memdb.Reader, run *model.Run) string {
+	// In a workspace that an ordinary user created, every run counts as that user's.
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
 		return w.CreatedBy
 	}
+
+	// In a workspace that a cluster admin created, all service users without a sponsor count as one person.
 	person := PersonOf(in, run.User)
 	if isServiceUser(in, person) {
 		return "workspace " + run.Workspace
@@ -177,7 +184,7 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 	return person
 }
 
-// noteWorkingRun stores the result of markFailures.
+// noteWorkingRun stores the marks that a working run puts on a place's failures, and returns the updated place.
 func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	marked := markFailures(t, p, works)
 	if slices.Equal(marked, p.failures()) {
@@ -186,8 +193,8 @@ func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	return t.setFailures(p, marked)
 }
 
-// markFailures returns the failures of a place, with a mark on each failure for which showsFaultOf is true. "works" is a
-// run that works elsewhere.
+// markFailures returns a copy of a place's failures, marking each one that works, a run that's working elsewhere,
+// proves to be the place's fault.
 func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures {
 	failures := slices.Clone(p.failures())
 	for i := range failures {
@@ -200,7 +207,7 @@ func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures
 	return failures
 }
 
-// noteWorkingRuns calls noteWorkingRun for all comparison runs that have worked until now.
+// noteWorkingRuns calls noteWorkingRun for each of the place's comparisonRuns that has worked so far.
 func (t runRules) noteWorkingRuns(p runPlace) runPlace {
 	for _, run := range comparisonRuns(t, p) {
 		if hasWorked(run, t.at) {
@@ -210,8 +217,8 @@ func (t runRules) noteWorkingRuns(p runPlace) runPlace {
 	return p
 }
 
-// comparisonRuns returns the runs that may show a fault of a suspicious place: the retries of the failed runs and, after many
-// failures, all active runs of their workspaces.
+// comparisonRuns returns the runs that could prove a suspicious place to be at fault. These are the retries of its
+// failed runs and, once there are manyFailures, all active runs in the same workspaces.
 func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 	if !p.failures().AreSuspicious() {
 		return nil
@@ -236,7 +243,8 @@ func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 	return all
 }
 
-// nextRun returns the run of the same instance that follows a run; nil: there is none.
+// nextRun returns the run that replaced this one, or nil if there is none. It searches back from the instance's latest
+// run, for at most maxEarlierRuns.
 func nextRun(in memdb.Reader, run *model.Run) *model.Run {
 	inst := instances.Get(in, "id", run.Instance)
 	if inst == nil {
@@ -253,7 +261,7 @@ func nextRun(in memdb.Reader, run *model.Run) *model.Run {
 	return nil
 }
 
-// hasWorked reports whether a run has succeeded, or has run for at least gpu.QuickFailureTime by the time "at".
+// hasWorked reports whether a run has succeeded, or has run for at least gpu.QuickFailureTime as of the given time.
 func hasWorked(run *model.Run, at time.Time) bool {
 	if run.Phase.IsTerminal() {
 		at = run.Times.Ended
@@ -261,10 +269,7 @@ func hasWorked(run *model.Run, at time.Time) bool {
 	return run.Phase == model.PhaseSucceeded || !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
 }
 
-// showsFaultOf reports whether the working run "works" proves that p has caused the failure of the run "failed". It does
-// if the same user ran the same image elsewhere, and created that run before the failure, so the working run can't
-// contain a fix for the failure. The working run must not have started before the first failed run there was placed:
-// otherwise the cause could be a later outage of a disk or a server that all new runs need.
+// showsFaultOf reports whether works, a run that has worked, proves that p is what made the other run fail.
 func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	if p.includes(works) || works.Workspace != failed.Workspace || works.User != failed.User || works.Spec.Image != failed.Spec.Image {
 		return false
@@ -274,8 +279,8 @@ func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !started.Before(first.Times.Assigned))
 }
 
-// nextProof returns the next time at which a run elsewhere will have run for gpu.QuickFailureTime, and so shows a fault
-// of a suspicious place, and this place. A zero time means never, unless the state changes.
+// nextProof returns the next suspicious place that will get new evidence against it, and when. That happens once a
+// comparable run elsewhere has run for gpu.QuickFailureTime. The time is zero if there's no such run.
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
 		for _, run := range comparisonRuns(in, p) {
@@ -289,7 +294,7 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	return place, at
 }
 
-// tickFailures suspends a place after a run elsewhere has become old enough.
+// tickFailures records the evidence that nextProof was waiting for, and suspends the place if that's enough.
 func (t runRules) tickFailures(p runPlace) {
 	t.suspendIfAtFault(t.noteWorkingRuns(p))
 }

@@ -10,11 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// maxImageNames limits the number of image names that are valid for the whole cluster.
+// maxImageNames limits the number of cluster-wide image names.
 const maxImageNames = 10_000
 
-// imageNames maps the names of imported images to digests. The key is the complete reference with its scope. The scope
-// says for whom the name is valid: the cluster, a workspace, or one member of a workspace.
+// imageNames maps the names of imported images to digests. The key is the full reference including its scope, which
+// says who the name applies to: the cluster, a workspace, or one member of a workspace.
 var imageNames = &memdb.Table[model.ImageName]{
 	Name: TopicImageNames,
 	Indexes: []memdb.Index[model.ImageName]{
@@ -25,10 +25,10 @@ var imageNames = &memdb.Table[model.ImageName]{
 	},
 }
 
-// NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
+// NamedImage is an image's name and digest, as a server read them from an imported archive.
 type NamedImage struct {
 	Reference string            `cbor:"1,keyasint"`
-	Digest    string            `cbor:"2,keyasint"` // empty: remove the name
+	Digest    string            `cbor:"2,keyasint"` // empty to remove the name
 	Setup     *model.SetupImage `cbor:"940,keyasint,omitempty"`
 	Blobs     []model.ImageBlob `cbor:"4,keyasint,omitempty"`
 }
@@ -47,12 +47,12 @@ func (c *SetImageNames) apply(t *entryTx) error {
 	return nil
 }
 
-// SetWorkspaceImageNames maps image names to digests in a workspace. With an Owner, the names have an effect only in
-// the instances of this member: otherwise a member could choose the images of other members. For the whole workspace, a
-// member can set only the name of an image that the member gives (IsPublisherOf).
+// SetWorkspaceImageNames maps image names to digests within a workspace. If Owner is set, the names apply only to that
+// member's instances, so that a member can't choose the images that others run. The only workspace-wide names that an
+// ordinary member can set are those of the images they publish (see IsPublisherOf).
 type SetWorkspaceImageNames struct {
 	Workspace string       `cbor:"1,keyasint"`
-	Owner     string       `cbor:"2,keyasint,omitempty"` // empty: the whole workspace
+	Owner     string       `cbor:"2,keyasint,omitempty"` // empty for the whole workspace
 	Images    []NamedImage `cbor:"3,keyasint"`
 }
 
@@ -81,6 +81,7 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 	return nil
 }
 
+// setImageName points a name in the given scope at image.Digest, or removes the name if the digest is empty.
 func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	reference, err := oci.ParseReference(image.Reference)
 	if err != nil {
@@ -94,8 +95,10 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 
 	old := imageNames.Get(t, "id", scope.StoredName(name))
 	t.result.Object = name
+
+	// Other members can read the event, and must not learn the digest of a private image.
 	shown := name
-	if scope.Owner != "" { // other members read the event, and must not learn the digest
+	if scope.Owner != "" {
 		shown, _, _ = strings.Cut(name, "@")
 	}
 
@@ -145,24 +148,22 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		SavedBy:      t.env.Instance,
 		SavedInScope: t.view().NameScope(t.env.Run, ""),
 	}
-
 	imageNames.Put(t, row)
 	t.renewSetupImage(row)
+
 	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
 		message = fmt.Sprintf("private image %s saved by %s", shown, t.env.Principal)
 	}
-
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil
 }
 
-// ImageName returns the row, with the digest, for the name under which nodes store an image; nil: nobody has imported
-// an image under this name.
+// ImageName looks up an image by the name that nodes store it under. It returns nil if no image has that name.
 func (v View) ImageName(stored string) *model.ImageName { return imageNames.Get(v.txn, "id", stored) }
 
-// IsPublisherOf reports whether a name of a workspace is for the images that a user gives (oci.Reference.PublishedBy), and nobody
-// else has set the name.
+// IsPublisherOf reports whether a workspace-wide name is one that the user publishes images under (see
+// oci.Reference.IsPublishedBy), and nobody else has set it.
 func (v View) IsPublisherOf(user, workspace, name string) bool {
 	reference, err := oci.ParseReference(name)
 	if err != nil || !reference.IsPublishedBy(user) {
@@ -172,20 +173,22 @@ func (v View) IsPublisherOf(user, workspace, name string) bool {
 	return old == nil || old.User == user
 }
 
-// IsImportedImage reports whether the image with this digest was imported for the instances of owner in a
-// workspace; empty owner: for any member. Registries may not have such an image, so runs need a node that
-// has the image. Imports for other users don't count: otherwise a user could import a common image, and the
-// runs of other users with this image would wait for that node.
+// IsImportedImage reports whether the image with this digest was imported for owner's instances in a workspace, or for
+// any member's if owner is empty. Registries may not have such an image, so its runs need a node that does.
+//
+// Imports for other users don't count. Otherwise one user could import a common image, and make everyone else's runs of
+// it wait for that node.
 func (v View) IsImportedImage(digest, workspace, owner string) bool {
 	return memdb.Count(imageNames.Scan(v.txn, "digest", digest), func(n *model.ImageName) bool { return isImageFor(n, workspace, owner) }) > 0
 }
 
+// isImageFor reports whether a name applies to owner in a workspace, or to any of its members if owner is empty.
 func isImageFor(n *model.ImageName, workspace, owner string) bool {
 	return n.Workspace == "" || n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner)
 }
 
-// ImportScope returns the scope in which an image was imported for a user: for the user alone, or for the
-// workspace. The zero value stands for the whole cluster, and for an image that nobody has imported.
+// ImportScope returns the scope in which an image was imported for a user: the user's own, or else their workspace's.
+// It returns the zero scope if the image was imported for the whole cluster, or not at all.
 func (v View) ImportScope(digest string, user oci.Scope) (found oci.Scope) {
 	for n := range imageNames.Scan(v.txn, "digest", digest) {
 		switch {
@@ -198,12 +201,12 @@ func (v View) ImportScope(digest string, user oci.Scope) (found oci.Scope) {
 	return found
 }
 
-// ImageScope returns the ImportScope of the image of a run for the owner of the run.
+// ImageScope returns the scope in which a run's image was imported for the run's owner (see ImportScope).
 func (v View) ImageScope(run *model.Run) oci.Scope {
 	return v.ImportScope(run.Spec.ImageDigest, v.RunOwner(run))
 }
 
-// RunOwner returns the workspace and the owner of a run. Images that were imported for them count for the run.
+// RunOwner returns a run's workspace and owner, which determine the imported images that it can use.
 func (v View) RunOwner(run *model.Run) oci.Scope {
 	if inst := v.Instance(run.Instance); inst != nil {
 		return oci.Scope{Workspace: run.Workspace, Owner: inst.Owner}
@@ -211,8 +214,8 @@ func (v View) RunOwner(run *model.Run) oci.Scope {
 	return oci.Scope{Workspace: run.Workspace, Owner: run.User}
 }
 
-// canReturnTo reports whether a backup was made with another version of an instance's image, which the instance may
-// still use. An imported image must still be known; that of a registry may have to be pulled again.
+// canReturnTo reports whether a backup was made with another version of the instance's image, and the instance can go
+// back to that version.
 func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool {
 	isImported := func(digest string) bool { return v.IsImportedImage(digest, inst.Workspace, inst.Owner) }
 	then := origin.ImageDigest

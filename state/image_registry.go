@@ -8,11 +8,11 @@ import (
 	"berth/state/memdb"
 )
 
-// registries has the logins to image registries by canonical host name. The passwords are
-// encrypted in the log and in snapshots.
+// registries holds the credentials for image registries, keyed by canonical host name. Passwords are encrypted, both in
+// the log and in snapshots.
 var registries = memdb.NewTable("registries", func(r *model.Registry) []byte { return memdb.Key(r.Host) })
 
-// SetRegistry creates or replaces the login to a registry.
+// SetRegistry creates or replaces the credentials for a registry.
 type SetRegistry struct {
 	Host     string             `cbor:"1,keyasint"`
 	Username string             `cbor:"2,keyasint"`
@@ -33,7 +33,6 @@ func (c *SetRegistry) apply(t *entryTx) error {
 		UpdatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
-
 	if err := n.Validate(); err != nil {
 		return err
 	}
@@ -55,7 +54,7 @@ func (c *SetRegistry) apply(t *entryTx) error {
 	return nil
 }
 
-// RemoveRegistry deletes the login to a registry.
+// RemoveRegistry deletes the credentials for a registry.
 type RemoveRegistry struct {
 	Host string `cbor:"1,keyasint"`
 }
@@ -76,7 +75,7 @@ func (c *RemoveRegistry) apply(t *entryTx) error {
 	return nil
 }
 
-// Registry returns the login to a registry, by any name of its host; nil when there is none.
+// Registry returns the credentials for a registry, or nil if there are none. host doesn't have to be canonical.
 func (v View) Registry(host string) *model.Registry {
 	name, err := oci.ParseRegistry(host)
 	if err != nil {
@@ -85,5 +84,5 @@ func (v View) Registry(host string) *model.Registry {
 	return registries.Get(v.txn, "id", name)
 }
 
-// Registries returns all logins by host.
+// Registries returns the credentials for all registries, sorted by host.
 func (v View) Registries() iter.Seq[*model.Registry] { return registries.Scan(v.txn, "id") }

@@ -9,12 +9,13 @@ import (
 	"berth/state/memdb"
 )
 
-// When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
-// imageNames, for as long as an instance or a backup needs it. So all jobs of an array use the same image.
-// The same happens when a member removes a published image that colleagues still use.
+// When an import takes over the name of an existing image, the old image is kept under its oci.ReplacedName, both on
+// its node and in imageNames, for as long as an instance or backup needs it. That's how all tasks of an array get the
+// same image. The same happens when a member removes a published image that colleagues still use.
 
-// neededDigest returns the digest of the image that an instance needs for its runs; empty: none. An ended job stays
-// pinned, but holds no image: once its image is deleted, it starts again only with --pull. inst may be nil.
+// neededDigest returns the digest of the image that an instance needs for its runs, or "" if it needs none or inst is
+// nil. A finished job stays pinned to its image but doesn't keep it around. Once the image is deleted, the job can be
+// restarted only with --pull.
 func neededDigest(inst *model.Instance) string {
 	if inst == nil || inst.Desired == model.DesiredDeleted || !inst.EndedAt.IsZero() {
 		return ""
@@ -22,8 +23,8 @@ func neededDigest(inst *model.Instance) string {
 	return inst.Spec.ImageDigest
 }
 
-// ImageUsers returns the instances that need the image to which a name points. A name belongs to the cluster, a
-// workspace or one user, and only their instances count.
+// ImageUsers returns the instances that need the image that a name points to. Only instances within the name's scope
+// count, and a gang counts once.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
 		return i.Group == "" && (name.Workspace == "" || name.Workspace == i.Workspace && (name.Owner == "" || name.Owner == i.Owner))
@@ -38,7 +39,7 @@ func imageOfBackup(b *model.Backup) string {
 	return b.Origin.ImageDigest
 }
 
-// isImageNeeded reports whether an instance or a backup in the scope of a name needs its image.
+// isImageNeeded reports whether any instance or backup within a name's scope needs its image.
 func isImageNeeded(in memdb.Reader, name *model.ImageName) bool {
 	return memdb.First(ImageUsers(in, name)) != nil || memdb.Count(backups.Scan(in, "image", name.Digest), func(b *model.Backup) bool {
 		v := VolumeOfBackup(in, b)
@@ -84,6 +85,7 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		return nil
 	}
 
+	// No instance needs the image, but a volume backup can't be restored without it.
 	if !isLastNameForBackup(t, name) {
 		return nil
 	}
@@ -125,13 +127,13 @@ func (t *entryTx) keepForColleagues(name *model.ImageName) {
 		"but their use doesn't count toward its publisher's quota"
 }
 
-// isImageNeededIn reports whether an instance or a backup of a workspace or a member needs an image.
+// isImageNeededIn reports whether any instance or backup in a workspace's or member's scope needs an image.
 func isImageNeededIn(in memdb.Reader, scope oci.Scope, digest string) bool {
 	return isImageNeeded(in, &model.ImageName{Digest: digest, Workspace: scope.Workspace, Owner: scope.Owner})
 }
 
-// NeededImages returns the digests of a workspace's images on a node that instances or backups in the scope still need. These
-// images stay even if an import takes their names.
+// NeededImages returns the digests of the workspace's images on a node that instances or backups in the scope still
+// need. These images are kept even if an import takes over their names.
 //
 // An old version of a published image counts toward its publisher's quota only if it's in the publisher's list. So a
 // member's list also has the old versions that nobody needs, until the node has deleted them. Otherwise a member who
@@ -156,8 +158,8 @@ func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests [
 	return digests
 }
 
-// ImagesToKeep returns the digests of the images that a node must keep under their oci.ReplacedName when it removes the
-// stored name of a workspace's image. If only volume backups need an image, the image's own backup is enough.
+// ImagesToKeep returns the digests of the images that a node must keep, under their oci.ReplacedName, when it removes a
+// workspace image's stored name. If only volume backups need an image, the image's own backup is enough.
 func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []string) {
 	for _, image := range node.Images {
 		if image.Reference != stored || oci.IsReplaced(stored, image.Digest) {
@@ -175,7 +177,7 @@ func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []s
 	return digests
 }
 
-// keepReplacedImage gives the image that loses its name another name, if something needs the image.
+// keepReplacedImage stores an image that's losing its name under its oci.ReplacedName, if anything still needs it.
 func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	if isImageNeeded(t, old) {
 		n := *old
@@ -187,15 +189,15 @@ func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	}
 }
 
-// noteImageUse notes for dropReplacedImages that a written instance or backup has stopped needing an image.
+// noteImageUse queues an image for dropReplacedImages if an instance or backup needed it before a write but not after.
 func (t *entryTx) noteImageUse(before, after string) {
 	if before != "" && before != after {
 		t.staleImages.add(before)
 	}
 }
 
-// dropReplacedImages deletes the names of the replaced images that nothing needs after this log entry. It also
-// records the last use of setup images.
+// dropReplacedImages deletes the names of replaced images that nothing needs anymore, which lets nodes delete the
+// images. It also records the last use of setup images. It runs after every command.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
 		for name := range imageNames.Scan(t, "digest", t.staleImages.next()) {
@@ -208,8 +210,8 @@ func (t *entryTx) dropReplacedImages() {
 	}
 }
 
-// isObsolete reports whether a node has to delete an image: its workspace is deleted, it expired, or it is replaced and
-// no instance needs it. A node renames an image before the state knows of the import, so the old name protects the image too.
+// isObsolete reports whether a node should delete an image because nobody can use it anymore: its workspace is deleted,
+// it's an expired setup image, or it was replaced and nothing needs it.
 func (v View) isObsolete(image model.NodeImage) bool {
 	if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() || v.isExpiredSetupImage(image) {
 		return true

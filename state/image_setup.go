@@ -40,6 +40,8 @@ func (v View) FinishedJobsOf(name *model.ImageName) iter.Seq[*model.Instance] {
 	})
 }
 
+// expireSetupImage deletes the name of a setup image whose lifetime is over. If an instance, backup or finished job
+// still needs the image, it's renewed instead.
 func (t *entryTx) expireSetupImage(name *model.ImageName) {
 	if isImageNeeded(t, name) || memdb.First(t.view().FinishedJobsOf(name)) != nil {
 		t.renewSetupImage(name)
@@ -48,8 +50,8 @@ func (t *entryTx) expireSetupImage(name *model.ImageName) {
 	}
 }
 
-// isExpiredSetupImage reports whether a node's image is a setup's and has lost its name. A new image has no name yet
-// either, but its job still exists.
+// isExpiredSetupImage reports whether a node's image is a setup image that has lost its name. A new one has no name yet
+// either, but it's kept because the job that's building it still exists.
 func (v View) isExpiredSetupImage(image model.NodeImage) bool {
 	_, name := oci.CutScope(image.Reference)
 	return setupcache.IsImage(name) && memdb.First(imageNames.Scan(v, "digest", image.Digest)) == nil && v.Instance(setupcache.JobOf(name)) == nil

@@ -10,22 +10,21 @@ import (
 	"berth/state/memdb"
 )
 
-// ImageSources returns the reachable nodes that have an image and may send the image to other nodes for a run of owner.
+// ImageSources returns the reachable nodes that have spec's image and may send it to other nodes for owner's runs.
 func (v View) ImageSources(owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
 	return memdb.Filter(v.Nodes(), func(n *model.Node) bool {
 		return n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) })
 	})
 }
 
-// CanCopyImage reports whether a node can get the image of a run of owner from another node, or from its backup.
+// CanCopyImage reports whether a node can get spec's image for owner from another node or from a backup.
 func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
 	return memdb.First(v.ImageSources(owner, spec)) != nil || v.FindBackedUpImage(owner, spec.ImageDigest) != nil
 }
 
-// NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't started
-// yet. The order is that in which the first of these runs was placed, so all servers return the same order. An imported
-// image can be private to one user or one workspace (its scope). A run with such an image counts only if the image of the
-// given run has the same scope.
+// NodesGettingImage returns the reachable nodes that are fetching the same image as run, for runs that haven't started
+// yet. They're sorted by when the first such run was placed, so all servers return the same order. A run whose image is
+// private to a user or workspace counts only if the given run's image has the same scope.
 func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 	var others []*model.Run
 	for other := range runs.Scan(v.txn, "node") {

@@ -10,13 +10,13 @@ import (
 // ImageTransfer says how the new owner of an instance or a volume gets the image that belongs to it. The zero value
 // means that the image isn't private, so nothing changes.
 type ImageTransfer struct {
-	// From is the previous owner's name of the image, or nil if the new owner can use the image already.
+	// From is the previous owner's name for the image, or nil if the new owner can already use it.
 	From *model.ImageName
 	// Name is the reference under which the new owner uses the image.
 	Name string
 }
 
-// PlanImageTransfer returns how the user to gets an image that owner uses.
+// PlanImageTransfer works out how a new owner, to, gets access to an image that the current owner uses.
 func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfer {
 	var private, usable *model.ImageName
 	for name := range imageNames.Scan(v, "digest", digest) {
@@ -35,21 +35,22 @@ func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfe
 		return ImageTransfer{Name: name}
 	}
 
-	// The name of a setup image has the ID of its job, so it can't collide with another image.
+	// A setup image's name contains its job's ID, so it can't collide with another image and can stay the same.
 	_, name := oci.CutScope(private.Reference)
 	if private.Setup != nil {
 		return ImageTransfer{From: private, Name: name}
 	}
 
-	reference, _ := oci.ParseReference(name) // setImageName has checked it
+	reference, _ := oci.ParseReference(name) // can't fail, because setImageName validated the name
 	user := strings.TrimPrefix(owner.Owner, model.FormerUserPrefix)
 	return ImageTransfer{From: private, Name: reference.TransferredFrom(user, digest).String()}
 }
 
-// transferImage gives the user to a private name for an image of owner, who keeps hers for her other work and her
-// backups. It returns the name under which he uses the image, or "" if the image isn't private.
+// transferImage gives a new owner, to, their own private name for one of owner's images. The previous owner keeps their
+// name too, because their other work and their backups may need it. It returns the name that the new owner should use,
+// or "" if the image isn't private.
 //
-// stored is the digest of the image that the server has scanned for secrets and stored on a node under that name.
+// stored is the digest of the image that the server scanned for secrets and stored on a node under the new name.
 func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (string, error) {
 	plan := t.view().PlanImageTransfer(owner, digest, to)
 	if plan.From == nil {
@@ -61,7 +62,7 @@ func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (str
 
 	image := NamedImage{Reference: plan.Name, Digest: digest, Blobs: plan.From.Blobs}
 	if plan.From.Setup != nil {
-		// The image expires like any setup image. It has no key, so it never stands in for a setup of the new owner.
+		// The image expires like any setup image. It has no key, so the new owner's own setups never reuse it.
 		image.Setup = &model.SetupImage{}
 	}
 	return plan.Name, t.setImageName(oci.Scope{Workspace: owner.Workspace, Owner: to}, image)

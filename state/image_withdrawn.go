@@ -10,15 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run uses it, and nodes delete
-// it (NodeOrders). Containers that have started continue, because a stop would lose work that nobody can bring back.
+// A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run can use it, and nodes
+// delete it (see NodeOrders). Running containers continue, because stopping them could lose work for good.
 
 var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte { return memdb.Key(w.Digest) })
 
-// WithdrawImage withdraws an image, or changes the reason of a withdrawal. The cluster needn't have the image.
+// WithdrawImage withdraws an image, or changes the reason for an earlier withdrawal. The image doesn't have to be in
+// the cluster.
 type WithdrawImage struct {
 	Digest  string `cbor:"1,keyasint"`
-	Message string `cbor:"2,keyasint"` // why, for the users of the image
+	Message string `cbor:"2,keyasint"` // the reason, which is shown to the image's users
 }
 
 func (c *WithdrawImage) apply(t *entryTx) error {
@@ -46,7 +47,8 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 	return nil
 }
 
-// withdrawImage stores a withdrawal, deletes the image's names, tells its users and cancels their starts.
+// withdrawImage stores a withdrawal. If it's new, it also deletes the image's names, notifies its users, and cancels
+// the runs that haven't started.
 func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	known := t.view().WithdrawnImage(w.Digest) != nil
 	if withdrawnImages.Put(t, w); known {
@@ -67,8 +69,8 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	}
 }
 
-// cancelWithdrawnStarts stops the instances whose runs haven't started and need a withdrawn image. Commands refuse such
-// runs, but restarts and promised runs follow from reports, which can't be refused.
+// cancelWithdrawnStarts stops the instances that are about to start with a withdrawn image. A user's command to start
+// one is rejected, but restarts and promised runs are triggered by node reports, which can't be.
 func (t instanceRules) cancelWithdrawnStarts() {
 	for len(t.withdrawnStarts.ids) > 0 {
 		inst := instances.Get(t, "id", t.withdrawnStarts.next())
@@ -93,7 +95,7 @@ func describeWithdrawal(image string, w *model.WithdrawnImage) string {
 	return fmt.Sprintf("this version of image %s was withdrawn by %s (%s)", image, w.User, w.Message)
 }
 
-// ReinstateImage ends a withdrawal. The names of a saved or imported image don't come back.
+// ReinstateImage undoes a withdrawal. The names of a saved or imported image don't come back.
 type ReinstateImage struct {
 	Digest string `cbor:"1,keyasint"`
 }
@@ -114,7 +116,7 @@ func (c *ReinstateImage) apply(t *entryTx) error {
 	return nil
 }
 
-// CheckNotWithdrawn refuses a withdrawn digest. image is its name, for the message.
+// CheckNotWithdrawn returns an error if the digest is withdrawn. image is the name to use in the message.
 func (v View) CheckNotWithdrawn(image, digest string) error {
 	if w := v.WithdrawnImage(digest); w != nil {
 		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).Advise("Rebuild the image or use a different one")
@@ -122,7 +124,7 @@ func (v View) CheckNotWithdrawn(image, digest string) error {
 	return nil
 }
 
-// checkImage refuses to start an instance whose image is withdrawn.
+// checkImage returns an error if an instance can't start because its image is withdrawn.
 func (v View) checkImage(inst *model.Instance) error {
 	if w := v.WithdrawnImage(inst.Spec.ImageDigest); w != nil {
 		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.Name, describeWithdrawal(inst.Spec.Image, w)).
@@ -131,12 +133,12 @@ func (v View) checkImage(inst *model.Instance) error {
 	return nil
 }
 
-// WithdrawnImage returns the withdrawal of a digest, or nil.
+// WithdrawnImage returns the withdrawal record for a digest, or nil if it isn't withdrawn.
 func (v View) WithdrawnImage(digest string) *model.WithdrawnImage {
 	return withdrawnImages.Get(v.txn, "id", digest)
 }
 
-// WithdrawnImages returns all withdrawals by digest.
+// WithdrawnImages returns all withdrawals, sorted by digest.
 func (v View) WithdrawnImages() iter.Seq[*model.WithdrawnImage] {
 	return withdrawnImages.Scan(v.txn, "id")
 }

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// An instance is what a user creates: a job or an interactive container, with its settings and its volume. Each start of
-// an instance is a run (run.go). Commands set Instance.Desired, and the status follows from the latest run.
+// An instance is what a user creates: a job or an interactive container, with its settings and volume. Each time it
+// starts, it gets a new run (run.go). Commands set Instance.Desired, and the status is derived from the latest run.
 
 var instances = &memdb.Table[model.Instance]{
 	Name:   "instances",
@@ -17,15 +17,14 @@ var instances = &memdb.Table[model.Instance]{
 	Indexes: []memdb.Index[model.Instance]{
 		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-		// unended: see InstancesBesideQueue and PendingJobs
+		// Instances other than finished jobs, with pending jobs listed apart, for InstancesBesideQueue and PendingJobs.
 		{Name: "unended", Key: func(i *model.Instance) []byte {
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
 			}
 			return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
 		}},
-		// The name of a deleted instance is free at once. The row stays until the container is
-		// gone.
+		// A deleted instance's name is free at once, even though its row stays until the container is gone.
 		{Name: "name", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
 		}},
@@ -33,22 +32,22 @@ var instances = &memdb.Table[model.Instance]{
 			return memdb.KeyIf(i.Spec.IsService() && i.Desired != model.DesiredDeleted, i.Workspace, i.Name, i.ID)
 		}},
 		{Name: "array", Key: taskKey},
-		// gang: the ranks of each gang by rank
+		// The ranks of each gang, in order.
 		{Name: "gang", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 		}},
-		// parent: see ActiveChildren
+		// The unfinished jobs that each instance has submitted, for ActiveChildren.
 		{Name: "parent", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob(), i.Parent, i.ID)
 		}},
-		// upload: instances that need their uploaded files, by the id of the archive
+		// Instances that still need their uploaded files, by upload ID.
 		{Name: "upload", Key: func(i *model.Instance) []byte {
 			if upload := neededUpload(i); upload != nil {
 				return memdb.Key(upload.ID, i.ID)
 			}
 			return nil
 		}},
-		// issuer: instances with public keys of their own, by the API key that has created the instance
+		// Instances with their own SSH public keys, by the API key that created the instance.
 		{Name: "issuer", Key: func(i *model.Instance) []byte {
 			if len(i.SSHKeyRestrictions.IssuedWith) == 0 {
 				return nil
@@ -59,16 +58,16 @@ var instances = &memdb.Table[model.Instance]{
 		{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
 		// keptplace: instances whose node and GPUs are kept free for a restart
 		{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
-		// awaiting: instances that wait for dependencies, by owner
+		// Instances that are waiting for dependencies, by owner.
 		{Name: "awaiting", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
 		}},
-		// due: by the time at which a Tick has something to do
+		// Instances by when a Tick next has something to do for them.
 		{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 		{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
 		// expiring: ended jobs by the time of their warning or their deletion
 		{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
-		// warned: see ExpiringJobs
+		// Jobs whose owner has been warned that they'll be deleted soon, for ExpiringJobs.
 		{Name: "warned", Key: func(i *model.Instance) []byte {
 			if !i.ExpiresSoon() {
 				return nil
@@ -78,14 +77,17 @@ var instances = &memdb.Table[model.Instance]{
 	},
 }
 
-// StartInstance starts a stopped or failed instance. For a running instance nothing changes. A
-// stopping instance starts again after its end.
+// StartInstance starts a stopped or failed instance. It does nothing for a running instance, and a stopping instance
+// starts again once it has stopped.
 type StartInstance struct {
-	ID          string `cbor:"1,keyasint"`
-	Run         string `cbor:"2,keyasint"`
-	ImageDigest string `cbor:"3,keyasint,omitempty"` // pins the instance to another image; empty: it keeps its image
-	FreshVolume bool   `cbor:"5,keyasint,omitempty"` // detach the present volume and start with a new one
-	FreshRoot   bool   `cbor:"6,keyasint,omitempty"` // start with the image's files; old changes are moved aside
+	ID  string `cbor:"1,keyasint"`
+	Run string `cbor:"2,keyasint"`
+	// ImageDigest, if set, pins the instance to a different image.
+	ImageDigest string `cbor:"3,keyasint,omitempty"`
+	// FreshVolume detaches the current volume and starts with a new one.
+	FreshVolume bool `cbor:"5,keyasint,omitempty"`
+	// FreshRoot starts with the image's original files. Earlier changes to them are moved aside.
+	FreshRoot bool `cbor:"6,keyasint,omitempty"`
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
@@ -100,7 +102,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 }
 
 func (c *StartInstance) start(t *entryTx) error {
-	// Not every task of an array has a row. changeUnstored handles the tasks without one.
+	// Not every task of an array has a row. changeUnstored handles those that don't.
 	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
 		return err
 	}
@@ -148,7 +150,8 @@ func (c *StartInstance) start(t *entryTx) error {
 	})
 }
 
-// replaceWaitingRun gives another image to an instance whose run hasn't started, perhaps because it waits for its image.
+// replaceWaitingRun switches an instance to another image while its run hasn't started yet, perhaps because it's stuck
+// waiting for the old image.
 func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) error {
 	for _, rank := range gangRanks(t, inst) {
 		if hasStarted(t.latestRun(rank)) {
@@ -166,18 +169,19 @@ func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) erro
 	return t.instances.restartInPlace(instances.Get(t, "id", inst.ID), c.Run, c.ImageDigest)
 }
 
+// withDigest returns a copy of inst that's pinned to digest, or to its current image if digest is empty.
 func withDigest(inst *model.Instance, digest string) *model.Instance {
 	n := *inst
 	n.Spec.ImageDigest = cmp.Or(digest, n.Spec.ImageDigest)
 	return &n
 }
 
-// promiseNextRun reserves the id of a run that starts when the present run, which is stopping, has ended. If an id is
-// reserved already, that id stays, because an earlier caller waits for the run with this id. Budgets and concurrency
-// are checked when the run is placed: the end of the present run may change them.
+// promiseNextRun reserves the ID of a run that will start once the current run has finished stopping. If an ID is
+// already reserved it stays, because an earlier caller is waiting for that run. Budgets and concurrency limits aren't
+// checked until the run is placed, because the end of the current run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
+	// A blocked job can wait in the queue, so jobs are rejected only if the workspace is archived.
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
-	// A blocked job isn't refused, because it can wait in the queue. Only an archived workspace refuses jobs too.
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		t.deniedWorkspace = inst.Workspace
 		return denial
@@ -209,7 +213,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	return nil
 }
 
-// StopInstance stops an instance, or the gang of a rank. For a stopped instance nothing changes.
+// StopInstance stops an instance, or the whole gang if it's a rank. It does nothing for a stopped instance.
 type StopInstance struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -230,21 +234,26 @@ func (c *StopInstance) apply(t *entryTx) error {
 
 	t.result.Object = c.ID
 	t.result.Run = inst.Run
-	why := "requested by " + t.env.Principal // shown as "Stopped (requested by bob)"
-	if inst.JobArray != nil {                // follows the task counts
+
+	// The message is shown as "Stopped (requested by bob)". For an array it follows the task counts instead, so it
+	// needs a subject.
+	why := "requested by " + t.env.Principal
+	if inst.JobArray != nil {
 		why = "stop " + why
 	}
+
 	if inst.Desired == model.DesiredRunning {
 		t.instances.stop(gangOf(t, inst), model.ReasonStopRequested, why)
 	}
 	return nil
 }
 
-// RestartInstance stops the present run, or the runs of a gang or array, and starts again after their end.
+// RestartInstance stops the current run, or all runs of a gang or array, and starts again once they have stopped.
 type RestartInstance struct {
-	ID          string `cbor:"1,keyasint"`
-	Run         string `cbor:"2,keyasint"`
-	ImageDigest string `cbor:"3,keyasint,omitempty"` // as in StartInstance
+	ID  string `cbor:"1,keyasint"`
+	Run string `cbor:"2,keyasint"`
+	// ImageDigest, if set, pins the instance to a different image.
+	ImageDigest string `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {
@@ -272,7 +281,7 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
 }
 
-// require returns an instance that the caller may change and that isn't deleted.
+// require returns the instance that a command names, if the caller may change it and it isn't being deleted.
 func (t instanceRules) require(id string) (*model.Instance, error) {
 	inst, err := t.requireOrDeleting(id)
 	if err == nil && inst.Desired == model.DesiredDeleted {
@@ -281,8 +290,8 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 	return inst, err
 }
 
-// requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
-// container still there. Callers outside of the workspace get the same error as for an unknown id.
+// requireOrDeleting is like require, but also accepts a deleted instance whose container isn't gone yet. Callers from
+// outside the workspace get the same error as for an unknown ID.
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 	inst := instances.Get(t, "id", id)
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
@@ -291,7 +300,7 @@ func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 	return inst, checkOwner(t, t.env.Caller, inst)
 }
 
-// latestRun returns nil if the instance was never started.
+// latestRun returns an instance's most recent run, or nil if it was never started.
 func (t *entryTx) latestRun(inst *model.Instance) *model.Run {
 	if inst.Run == "" {
 		return nil
@@ -305,7 +314,7 @@ func (t *entryTx) isLive(inst *model.Instance) bool {
 	return run != nil && !run.Phase.IsTerminal()
 }
 
-// instanceOfLatest returns the instance of a run, or nil unless the run is the latest run of an instance.
+// instanceOfLatest returns a run's instance if this is its latest run, and nil otherwise.
 func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 	if inst := instances.Get(in, "id", run.Instance); inst != nil && inst.Run == run.ID {
 		return inst
@@ -313,7 +322,8 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 	return nil
 }
 
-// stop stops an instance and its run, also a pending run, and cancels the next run (NextRun).
+// stop stops an instance and its pending or active run, and cancels any promised next run. For a gang, it stops every
+// rank.
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	if inst.IsGang() {
 		t.put(inst)
@@ -343,8 +353,8 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	}
 }
 
-// afterRunEnded does what follows the end of an instance's run: the promised next run, the
-// removal of a deleted instance, or a restart by the restart policy.
+// afterRunEnded decides what happens to an instance once its run has ended. It removes a deleted instance, starts a
+// promised run, or applies the restart policy.
 func (t instanceRules) afterRunEnded(id string) {
 	inst := instances.Get(t, "id", id)
 	if inst == nil || memdb.First(storedTasks(t, id)) != nil { // a deleted array stays until its tasks are gone
@@ -352,6 +362,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	}
 
 	t.runs.resetIdleParent(inst)
+
 	run := t.latestRun(inst)
 	switch ended := run == nil || run.Phase.IsTerminal(); {
 	case ended && inst.Desired == model.DesiredDeleted:
@@ -363,6 +374,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
 	}
+
 	t.startPromisedRuns(gangRanks(t, inst))
 }
 
@@ -376,7 +388,7 @@ func (t instanceRules) remove(inst *model.Instance) {
 	t.addEventOf("instance.gone", inst, "", "finished deleting instance "+inst.Name)
 }
 
-// addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when old runs are deleted.
+// addPastCost adds a finished run's cost, in micro-USD, to its instance. That total outlives the run's own row.
 func (t instanceRules) addPastCost(id string, cost int64) {
 	if inst := instances.Get(t, "id", id); inst != nil && cost > 0 {
 		n := *inst
@@ -385,7 +397,7 @@ func (t instanceRules) addPastCost(id string, cost int64) {
 	}
 }
 
-// put writes an instance with the status that follows from its run.
+// put stores an instance, after deriving its status from its latest run.
 func (t instanceRules) put(inst *model.Instance) {
 	n := *inst
 	old := n.Status
@@ -397,7 +409,8 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
 		n.KeptPlace = ""
 	}
-	if n.JobArray != nil && n.JobArray.HasEnded() { // only a user starts it again
+	if n.JobArray != nil && n.JobArray.HasEnded() {
+		// Only a user can start a finished array again, so it's no longer in a crash loop.
 		n.CrashLoop = model.CrashLoop{}
 	}
 
@@ -419,6 +432,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	}
 }
 
+// instanceName returns the name of a run's instance, or its ID if the instance is gone.
 func instanceName(in memdb.Reader, run *model.Run) string {
 	if inst := instances.Get(in, "id", run.Instance); inst != nil {
 		return inst.Name
