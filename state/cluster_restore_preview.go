@@ -23,11 +23,12 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 	}
 
 	for v := range volumes.Scan(present.txn, "id") {
-		switch {
-		case saved.Volume(v.ID) != nil || v.Purging:
-		case saved.Workspace(v.Workspace) == nil:
+		if saved.Volume(v.ID) != nil || v.Purging {
+			continue
+		}
+		if saved.Workspace(v.Workspace) == nil {
 			r.LostVolumes = append(r.LostVolumes, v.ID)
-		default:
+		} else {
 			r.DetachedVolumes = append(r.DetachedVolumes, v.ID)
 		}
 	}

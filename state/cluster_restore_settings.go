@@ -39,23 +39,36 @@ func (t restorer) keepSafeSettings(present View) {
 	}
 
 	for old := range volumes.Scan(t, "id") {
-		n, current := *old, present.Volume(old.ID)
-		if current == nil || !n.Detached || n.Purging || current.Purging || current.Job != "" {
-			continue
-		}
-
-		if n.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, n.PurgeAt) { // a user has kept or attached the volume
-			n.Policy = current.Policy
-			n.PurgeAt = current.PurgeAt
-			n.Job = ""
-			if n.PurgeAt.IsZero() {
-				n.Policy = "retain"
-			}
-			t.volumes.put(&n)
-		}
+		t.mergeVolume(old, present.Volume(old.ID))
 	}
 }
 
+// mergeVolume keeps a detached volume for longer if a user has kept or attached it since the snapshot. Otherwise the
+// snapshot's policy would delete data that the user has decided to keep. current may be nil.
+func (t restorer) mergeVolume(old, current *model.Volume) {
+	if current == nil || current.Purging || current.Job != "" {
+		return
+	}
+	if !old.Detached || old.Purging {
+		return
+	}
+
+	keptSince := old.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, old.PurgeAt)
+	if !keptSince {
+		return
+	}
+
+	n := *old
+	n.Policy = current.Policy
+	n.PurgeAt = current.PurgeAt
+	n.Job = ""
+	if n.PurgeAt.IsZero() {
+		n.Policy = "retain"
+	}
+	t.volumes.put(&n)
+}
+
+// mergeWorkspace keeps the narrower access to results, the longer retention, and each member's lesser role.
 func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model.Workspace) {
 	if current.DefaultResultsAccess == model.ResultsOwner && w.DefaultResultsAccess != model.ResultsOwner {
 		w.DefaultResultsAccess = model.ResultsOwner
@@ -70,13 +83,15 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		t.retention.followWorkspace(w.ID)
 	}
 
-	for now := range present.Members(w.ID) {
-		m := t.workspaces.copyMember(&w, now.User)
-		// The role with fewer rights wins. repeatRemovals handles removed users.
-		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin)
-		if role != m.Role || now.Blocked && !m.Blocked {
+	// The role with fewer rights wins, and a block stays. Removed users are left to repeatRemovals.
+	for member := range present.Members(w.ID) {
+		m := t.workspaces.copyMember(&w, member.User)
+		currentRole := cmp.Or(member.Role, m.Role)
+		role := firstAmong(m.Role, currentRole, "", model.RoleMember, model.RoleAdmin)
+		newlyBlocked := member.Blocked && !m.Blocked
+		if role != m.Role || newlyBlocked {
 			m.Role = role
-			m.Blocked = m.Blocked || now.Blocked
+			m.Blocked = m.Blocked || member.Blocked
 			t.workspaces.putMember(&m)
 		}
 	}
@@ -94,39 +109,49 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 // because the snapshot may have the only copy.
 func (t restorer) keepNewerSecrets(present View) {
 	for old := range secrets.Scan(t, "id") {
-		if s := secrets.Get(present, "id", old.Workspace, old.Owner, old.Name); s != nil && s.ModifyIndex > old.ModifyIndex {
-			secrets.Put(t, s)
+		current := secrets.Get(present, "id", old.Workspace, old.Owner, old.Name)
+		if current != nil && current.ModifyIndex > old.ModifyIndex {
+			secrets.Put(t, current)
 		}
 	}
 
 	for old := range registries.Scan(t, "id") {
-		if login := registries.Get(present, "id", old.Host); login != nil && login.ModifyIndex > old.ModifyIndex {
-			registries.Put(t, login)
+		current := registries.Get(present, "id", old.Host)
+		if current != nil && current.ModifyIndex > old.ModifyIndex {
+			registries.Put(t, current)
 		}
 	}
 }
 
 // mergeInstance keeps an instance's narrower access, longer time limits and later deletion times.
 func (t restorer) mergeInstance(present View, old *model.Instance) {
-	n, current := *old, present.Instance(old.JobID())
-	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
+	current := present.Instance(old.JobID())
+	if current == nil {
+		// The instance was deleted after the snapshot, so its last settings are unknown. To be safe, only its owner
+		// gets access to its web app and results.
 		current = new(*old)
 		current.Spec.WebAccess = model.WebOwner
 		current.WebUsers = nil
 		current.ResultsAccess = model.ResultsOwner
 	}
 
+	n := *old
 	n.Spec.WebAccess = firstAmong(n.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
 	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
-	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool { return !slices.Contains(current.WebUsers, user) })
+	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool {
+		return !slices.Contains(current.WebUsers, user)
+	})
 
 	// A priority above 0 was granted for the old time limits, which may grow here. So cap it at the current priority.
 	n.Priority = min(n.Priority, max(0, current.Priority))
 	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
 	n.Spec.StopGrace = max(n.Spec.StopGrace, current.Spec.StopGrace)
 	n.Spec.IdleTimeout = longerLimit(n.Spec.IdleTimeout, current.Spec.IdleTimeout)
-	savedEnd, _ := model.PurgeTime(storagePolicy(old), t.at)
-	if end, atOnce := model.PurgeTime(storagePolicy(current), t.at); !atOnce && (n.StoragePolicy == "delete" || isLaterEnd(end, savedEnd)) {
+
+	// Use whichever storage policy keeps the volume longer, since a purge can't be undone.
+	savedPurge, _ := model.PurgeTime(storagePolicy(old), t.at)
+	currentPurge, purgesAtOnce := model.PurgeTime(storagePolicy(current), t.at)
+	if !purgesAtOnce && (n.StoragePolicy == "delete" || isLaterEnd(currentPurge, savedPurge)) {
 		n.StoragePolicy = current.StoragePolicy
 	}
 
@@ -144,8 +169,10 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		t.volumes.followInstance(&n)
 	}
 
-	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() && !n.IsGang() {
-		t.mergeRun(&n, run, cmp.Or(present.Run(run.ID), run))
+	run := t.latestRun(&n)
+	if run != nil && !run.Phase.IsTerminal() && !n.IsGang() {
+		currentRun := cmp.Or(present.Run(run.ID), run)
+		t.mergeRun(&n, run, currentRun)
 	}
 }
 
@@ -160,26 +187,31 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 	}
 
 	n.FollowWorkspace(t.workspace(inst.Workspace))
-	if w := current.Warnings.Of(model.ReasonIdle); old.Warnings.Of(model.ReasonIdle) != nil {
+
+	// The snapshot's idle warning is out of date. Replace it with the current one, if there is one.
+	if old.Warnings.Of(model.ReasonIdle) != nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
-		if w != nil {
+		if w := current.Warnings.Of(model.ReasonIdle); w != nil {
 			n.Warnings = n.Warnings.With(*w)
 		}
 	}
 
-	switch {
-	case reflect.DeepEqual(n, old):
-	case old.Phase.IsActive():
+	if reflect.DeepEqual(n, old) {
+		return
+	}
+	if old.Phase.IsActive() {
 		t.runs.changeActive(old, n)
-	default:
+	} else {
 		t.runs.put(n)
 	}
 }
 
 // firstAmong returns whichever of a and b comes first in order, or a if order contains neither.
 func firstAmong[T comparable](a, b T, order ...T) T {
-	if i := slices.IndexFunc(order, func(x T) bool { return x == a || x == b }); i >= 0 {
-		return order[i]
+	for _, x := range order {
+		if x == a || x == b {
+			return x
+		}
 	}
 	return a
 }

@@ -28,7 +28,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 		return nil
 	}
 	if obstacles := t.view().VersionObstacles(c.To); obstacles != "" {
-		return model.Errorf(model.CodeConflict, "can't upgrade to cluster version %d yet", c.To).Advise("First, %s", obstacles)
+		return model.Errorf(model.CodeConflict, "can't upgrade to cluster version %d yet", c.To).
+			Advise("First, %s", obstacles)
 	}
 
 	// This must come after the check for obstacles, because it shuts down a server that's too old. A server that was
@@ -58,7 +59,7 @@ func (t *entryTx) requireSupport(version uint64, release string) error {
 // the way. An unreachable node is an obstacle even if it has reported support for the version, because it may have been
 // rolled back since.
 func (v View) VersionObstacles(version uint64) string {
-	var outdated, unreachable, steps []string
+	var outdated, unreachable []string
 	for n := range v.Nodes() {
 		if n.Facts.ClusterVersion < version {
 			outdated = append(outdated, n.Name)
@@ -67,6 +68,7 @@ func (v View) VersionObstacles(version uint64) string {
 		}
 	}
 
+	var steps []string
 	if len(outdated) > 0 {
 		steps = append(steps, "upgrade berthd on "+listNodes(outdated))
 	}
@@ -95,7 +97,10 @@ func listNodes(names []string) string {
 func (v View) DescribeUpgrade() string {
 	var newest *model.Node
 	for n := range v.Nodes() {
-		if n.Facts.ClusterVersion > v.Cluster().Version && (newest == nil || n.Facts.ClusterVersion > newest.Facts.ClusterVersion) {
+		if n.Facts.ClusterVersion <= v.Cluster().Version {
+			continue
+		}
+		if newest == nil || n.Facts.ClusterVersion > newest.Facts.ClusterVersion {
 			newest = n
 		}
 	}
@@ -128,17 +133,20 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 
 	cmd, removed := gate.Remove(cmd, cluster.Version)
 	by, removedFromCaller := gate.Remove(by, cluster.Version)
-	isUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
+	fromUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
+	commandTooNew := cmd == nil
 	for _, f := range append(removed, removedFromCaller...) {
-		if cmd != nil && (!isUser || f.IsOptional) {
+		canOmit := !fromUser || f.IsOptional
+		if canOmit && !commandTooNew {
 			continue
 		}
 
 		if v.Cluster() == nil {
 			return nil, by, errNotInitialised()
 		}
-		return nil, by, model.Errorf(model.CodeConflict, "%s requires cluster version %d, but this cluster is at version %d",
-			f.Name, f.Since, cluster.Version).Advise("First, %s", v.nextUpgradeStep(f.Since))
+		return nil, by, model.Errorf(model.CodeConflict,
+			"%s requires cluster version %d, but this cluster is at version %d", f.Name, f.Since, cluster.Version).
+			Advise("First, %s", v.nextUpgradeStep(f.Since))
 	}
 	return cmd, by, nil
 }
@@ -153,10 +161,15 @@ func (t *entryTx) fitRow(row any) any {
 	if !gate.HasFeatures(row) {
 		return row
 	}
-	cluster, isCluster := row.(*model.Cluster)
-	if !isCluster {
-		cluster = cmp.Or(t.cluster(), &model.Cluster{Version: 1})
+
+	// The cluster's own row may be raising the version, so it's judged by the version that it contains.
+	version := uint64(1)
+	if cluster, ok := row.(*model.Cluster); ok {
+		version = cluster.Version
+	} else if cluster := t.cluster(); cluster != nil {
+		version = cluster.Version
 	}
-	row, _ = gate.Remove(row, cluster.Version)
+
+	row, _ = gate.Remove(row, version)
 	return row
 }

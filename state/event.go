@@ -30,7 +30,9 @@ func (t *entryTx) addEvent(e model.Event) {
 	e.Principal = t.env.Principal
 	e.Message = withHardwareNames(t, e.Message)
 	if inst := instances.Get(t, "id", e.Instance); inst != nil {
-		e.InstanceName, e.Owner, e.Message = inst.Name, inst.Owner, withUniqueName(t, inst, e.Message)
+		e.InstanceName = inst.Name
+		e.Owner = inst.Owner
+		e.Message = withUniqueName(t, inst, e.Message)
 	}
 	t.events = append(t.events, e)
 }
@@ -105,17 +107,17 @@ func (t *entryTx) storeEvents() *eventRow {
 		row.Seq = last.nextSeq()
 	}
 
-	var old []*eventRow
-	for first := range events.ScanFrom(t, "id") {
-		if row.nextSeq()-first.Seq <= capacityOf(t).Events {
+	var evicted []*eventRow
+	for oldest := range events.ScanFrom(t, "id") {
+		if row.nextSeq()-oldest.Seq <= capacityOf(t).Events {
 			break
 		}
-		old = append(old, first)
+		evicted = append(evicted, oldest)
 	}
 
 	events.Put(t, row)
-	for _, e := range old {
-		events.Delete(t, e)
+	for _, old := range evicted {
+		events.Delete(t, old)
 	}
 	return row
 }
@@ -123,11 +125,17 @@ func (t *entryTx) storeEvents() *eventRow {
 // HasRunStartedSince reports whether any run on a node has entered the running phase since the given time. It finds
 // finished runs only as long as their events are stored.
 func (v View) HasRunStartedSince(node string, since time.Time) bool {
-	if memdb.Count(v.NodeRuns(node), func(r *model.Run) bool { return r.Times.Running.After(since) }) > 0 {
+	startedSince := func(r *model.Run) bool { return r.Times.Running.After(since) }
+	if memdb.Count(v.NodeRuns(node), startedSince) > 0 {
 		return true
 	}
-	for row := range takeWhile(events.ScanBackward(v, "id"), func(row *eventRow) bool { return !row.Events[0].At.Before(since) }) {
-		if slices.ContainsFunc(row.Events, func(e model.Event) bool { return e.Node == node && e.Type == "run."+string(model.PhaseRunning) }) {
+
+	isStart := func(e model.Event) bool { return e.Node == node && e.Type == "run."+string(model.PhaseRunning) }
+	for row := range events.ScanBackward(v, "id") {
+		if row.Events[0].At.Before(since) {
+			break
+		}
+		if slices.ContainsFunc(row.Events, isStart) {
 			return true
 		}
 	}
@@ -183,23 +191,25 @@ func parseEventID(after string) (index, n uint64, err error) {
 		return 0, 0, nil
 	}
 
-	head, rest, _ := strings.Cut(after, ".")
-	index, err = strconv.ParseUint(head, 10, 64)
-	if err == nil {
-		n, err = strconv.ParseUint(rest, 10, 63)
-	}
-	if err != nil {
+	indexText, offsetText, _ := strings.Cut(after, ".")
+	index, indexErr := strconv.ParseUint(indexText, 10, 64)
+	offset, offsetErr := strconv.ParseUint(offsetText, 10, 63)
+	if indexErr != nil || offsetErr != nil {
 		return 0, 0, model.InvalidField("after", "must be an event ID, e.g. 120.0 (got %q)", after)
 	}
-	return index, n + 1, nil
+	return index, offset + 1, nil
 }
 
 // HasDeletedEvents reports whether any events after the given ID may have been deleted. It returns false for an empty
 // or malformed ID.
 func (v View) HasDeletedEvents(after string) bool {
-	index, n, _ := parseEventID(after)
+	index, _, err := parseEventID(after)
+	if after == "" || err != nil {
+		return false
+	}
+
 	oldest := memdb.First(events.Scan(v.txn, "id"))
-	return n > 0 && oldest != nil && oldest.Seq > 0 && index < oldest.Index
+	return oldest != nil && oldest.Seq > 0 && index < oldest.Index
 }
 
 // Events returns the events after the given ID, oldest first. If the ID is empty or its event has been deleted, it
@@ -212,12 +222,12 @@ func (v View) Events(after string) (iter.Seq[*model.Event], error) {
 
 	return func(yield func(*model.Event) bool) {
 		for row := range events.ScanFrom(v.txn, "id", index) {
-			skip := 0
+			rest := row.Events
 			if row.Index == index {
-				skip = int(min(n, uint64(len(row.Events)))) // #nosec G115 -- at most the length
+				rest = rest[min(n, uint64(len(rest))):]
 			}
-			for i := range row.Events[skip:] {
-				if !yield(&row.Events[skip+i]) {
+			for i := range rest {
+				if !yield(&rest[i]) {
 					return
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/state/memdb"
 )
 
 // announceState implements announce.State, which is what notifications are written from. Its lookups also find the rows
@@ -32,13 +31,17 @@ func (s announceState) FormerReservation(id string) *model.Reservation {
 	return orDeleted(nil, s.deleted, func(r *model.Reservation) bool { return r.ID == id })
 }
 
-func orDeleted[T any](row *T, deleted []any, isWanted func(*T) bool) *T {
-	for i := 0; row == nil && i < len(deleted); i++ {
-		if old, ok := deleted[i].(*T); ok && isWanted(old) {
+// orDeleted returns row unless it's nil, and otherwise the first deleted row of the same type that matches.
+func orDeleted[T any](row *T, deleted []any, matches func(*T) bool) *T {
+	if row != nil {
+		return row
+	}
+	for _, d := range deleted {
+		if old, ok := d.(*T); ok && matches(old) {
 			return old
 		}
 	}
-	return row
+	return nil
 }
 
 func (s announceState) GangRanks(inst *model.Instance) []*model.Instance {
@@ -61,10 +64,16 @@ func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 // no other workspace, since the flag isn't needed then.
 func (s announceState) WorkspaceFlag(id string) string {
 	w := s.Workspace(id)
-	if w == nil || memdb.First(memdb.Filter(s.Workspaces(""), func(other *model.Workspace) bool { return other.ID != id })) == nil {
+	if w == nil {
 		return ""
 	}
-	return w.Slug
+
+	for other := range s.Workspaces("") {
+		if other.ID != id {
+			return w.Slug
+		}
+	}
+	return ""
 }
 
 func (s announceState) WithUniqueName(instance, text string) string {

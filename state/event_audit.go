@@ -26,7 +26,9 @@ var audits = &memdb.Table[model.AuditRecord]{
 
 // addAuditRecord records who sent this entry's command, and how it turned out.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
-	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
+	fromCluster := t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode
+	allowedStep := res.Err == nil && isStep(cmd)
+	if res.Replay || fromCluster || allowedStep {
 		return
 	}
 
@@ -61,14 +63,16 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	}
 
 	n.Workspace = t.targetWorkspace(n.Target)
-	before := ""
+
+	// Each record's hash covers the hash of the one before it.
+	previousHash := ""
 	if last := audits.Last(t.Txn); last != nil {
 		n.Number = last.Number + 1
-		before = last.Hash
+		previousHash = last.Hash
 	}
-
-	n.Hash = n.ChainHash(before)
+	n.Hash = n.ChainHash(previousHash)
 	audits.Put(t, n)
+
 	if e := t.refusalEvent; e != nil && res.Err != nil {
 		t.addEvent(*e)
 	}
@@ -111,7 +115,8 @@ func commandTarget(cmd Command) string {
 
 	// The caller chooses the name, so cut it short. The cut may split a UTF-8 sequence.
 	name := v.Field(0).String()
-	return strings.ToValidUTF8(name[:min(len(name), model.MaxName)], "")
+	name = name[:min(len(name), model.MaxName)]
+	return strings.ToValidUTF8(name, "")
 }
 
 // auditActions maps each command type to its name in audit records, such as "stop_instance". The names are derived from

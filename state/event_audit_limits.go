@@ -39,7 +39,9 @@ type auditCount struct {
 	Class auditClass `cbor:"4,keyasint"`
 }
 
-var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte { return memdb.Key(c.Owner, string(c.Class)) })
+var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte {
+	return memdb.Key(c.Owner, string(c.Class))
+})
 
 // classifyForAudit returns the class that a command will have if it succeeds. Call it before applying the command,
 // which may delete its target or change the owner.
@@ -51,23 +53,24 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 		owner = v.Owner
 	}
 
-	ofOthers := auditOther
 	switch cmd.(type) {
-	case *CreateInstance, *WakeService, *StoreAnswer, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
+	case *CreateInstance, *WakeService, *StoreAnswer,
+		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
 		return auditOwnWork
 	case *DrainDevice, *EnableDevice: // a monitoring tool may keep repeating these
 		return auditOwnWork
 	case *StopInstance, *DeleteInstance, *RemoveVolume:
-		ofOthers = auditCleanup
-	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *KeepVolume, *MoveVolume, *BackUpVolume, *RestoreVolume:
-	default:
-		return auditOther
+		if owner == t.env.Principal {
+			return auditOwnWork
+		}
+		return auditCleanup
+	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance,
+		*KeepVolume, *MoveVolume, *BackUpVolume, *RestoreVolume:
+		if owner == t.env.Principal {
+			return auditOwnWork
+		}
 	}
-
-	if owner == t.env.Principal {
-		return auditOwnWork
-	}
-	return ofOthers
+	return auditOther
 }
 
 // auditCountOf returns the caller's count for today. A workspace's service keys are counted together, even though each
@@ -88,13 +91,19 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 // checkAuditLimit rejects a command of class auditOther once the caller has reached the limit. Call it after applying
 // the command. Commands that revoke access always pass, so that someone with a stolen key can't block its revocation.
 func (t *entryTx) checkAuditLimit() error {
-	endsAccess := func(e model.Event) bool {
-		return e.Type == "key.revoked" || e.Type == "member.removed" || e.Type == "kill_switch.on"
-	}
-	if t.auditClass != auditOther || t.auditCountOf(auditOther).Count < singleChanges || slices.ContainsFunc(t.events, endsAccess) {
+	if t.auditClass != auditOther || t.auditCountOf(auditOther).Count < singleChanges {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "daily limit of %d changes reached (changes to your own instances don't count)", singleChanges).
+
+	revokesAccess := func(e model.Event) bool {
+		return e.Type == "key.revoked" || e.Type == "member.removed" || e.Type == "kill_switch.on"
+	}
+	if slices.ContainsFunc(t.events, revokesAccess) {
+		return nil
+	}
+
+	return model.Errorf(model.CodeConflict,
+		"daily limit of %d changes reached (changes to your own instances don't count)", singleChanges).
 		Advise("Try again after midnight UTC, or ask a cluster admin")
 }
 
@@ -114,5 +123,8 @@ func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	if n.Count <= limit || class == auditOther {
 		return 0, true
 	}
-	return n.Count, n.Count%limit == 0 && bits.OnesCount64(n.Count/limit) == 1
+
+	// The count has doubled if it's the limit times a power of two.
+	doubled := n.Count%limit == 0 && bits.OnesCount64(n.Count/limit) == 1
+	return n.Count, doubled
 }

@@ -30,7 +30,10 @@ type QueuePlace struct {
 }
 
 func (p QueuePlace) isAfter(other QueuePlace) bool {
-	return cmp.Or(cmp.Compare(p.Index, other.Index), cmp.Compare(p.Number, other.Number)) > 0
+	if p.Index != other.Index {
+		return p.Index > other.Index
+	}
+	return p.Number > other.Number
 }
 
 var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotification) []byte {
@@ -52,48 +55,63 @@ func (t *entryTx) queueNotifications() {
 			continue
 		}
 
-		receivers := targets.Scan(t, "admin")
+		candidates := targets.Scan(t, "admin")
 		if user := e.Notification.User; user != "" {
-			receivers = targets.Scan(t, "user", user)
+			candidates = targets.Scan(t, "user", user)
 		} else if e.Notification.IsForMembers {
-			receivers = targets.Scan(t, "id")
+			candidates = targets.Scan(t, "id")
 		}
 
-		for n := range receivers {
-			wanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
-			if wanted && t.view().MayReceive(n, e, t.at) {
-				t.enqueue(*n, &QueuedNotification{Target: n.ID, Place: QueuePlace{t.index, uint64(i)}, Event: *e})
+		place := QueuePlace{t.index, uint64(i)}
+		for target := range candidates {
+			subscribed := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool {
+				return slices.Contains(target.On, k)
+			})
+			if subscribed && t.view().MayReceive(target, e, t.at) {
+				t.enqueue(*target, &QueuedNotification{Target: target.ID, Place: place, Event: *e})
 			}
 		}
 	}
 }
 
-func (t *entryTx) enqueue(n model.NotificationTarget, q *QueuedNotification) {
+// enqueue adds a notification to a target's queue. If the queue is full, it drops the oldest one and counts the loss.
+func (t *entryTx) enqueue(target model.NotificationTarget, q *QueuedNotification) {
 	q.Event.Message = ""
 	notificationQueue.Put(t, q)
-	if n.Queued < model.MaxQueuedNotifications {
-		n.Queued++
+
+	if target.Queued < model.MaxQueuedNotifications {
+		target.Queued++
 	} else {
-		notificationQueue.Delete(t, memdb.First(notificationQueue.Scan(t, "id", n.ID)))
-		n.Dropped++
+		oldest := memdb.First(notificationQueue.Scan(t, "id", target.ID))
+		notificationQueue.Delete(t, oldest)
+		target.Dropped++
 	}
-	t.putTarget(&n)
+	t.putTarget(&target)
 }
 
 // MayReceive reports whether a target may be notified of an event at the given time. It may if the credential that
 // added the target could still read the event, or if the event is about the user's own loss of access.
 func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
-	isReceiver := n.IsAdmin || e.Notification.User == n.User
+	addressed := n.IsAdmin || e.Notification.User == n.User
 	if e.Notification.IsForMembers {
-		isReceiver = v.RoleOf(by, e.Workspace) != ""
+		addressed = v.RoleOf(by, e.Workspace) != ""
 	}
+	if !addressed || n.HasExpired(at) {
+		return false
+	}
+
+	// These events can take away both a user's work and their access to the workspace. They still need to hear of it.
+	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
+	inScope := n.Workspace == "" || n.Workspace == e.Workspace
+	if removesAccess && inScope && e.Notification.User == n.User {
+		return true
+	}
+
 	if n.IsAdmin {
 		by.Role = model.RoleClusterAdmin
 	}
-	// These events can end both the work and its owner's access to the workspace.
-	isOwnLoss := (e.Type == eventRolledBack || e.Type == "member.removed") && e.Notification.User == n.User && (n.Workspace == "" || n.Workspace == e.Workspace)
-	return !n.HasExpired(at) && isReceiver && (isOwnLoss || v.MayRead(by, e))
+	return v.MayRead(by, e)
 }
 
 // RecordDelivery stores the result of an attempt to reach a target. If Error is empty, the notifications up to Through
@@ -128,7 +146,10 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 		return nil
 	}
 
-	for q := range takeWhile(notificationQueue.Scan(t, "id", n.ID), func(q *QueuedNotification) bool { return !q.Place.isAfter(c.Through) }) {
+	for q := range notificationQueue.Scan(t, "id", n.ID) {
+		if q.Place.isAfter(c.Through) {
+			break
+		}
 		notificationQueue.Delete(t, q)
 		n.Queued--
 	}

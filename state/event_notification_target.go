@@ -40,7 +40,7 @@ type AddTarget struct {
 	Destination model.Destination        `cbor:"4,keyasint"`
 }
 
-func (c *AddTarget) apply(t *entryTx) (err error) {
+func (c *AddTarget) apply(t *entryTx) error {
 	if !t.env.isClusterAdmin() && !t.isMemberAnywhere() {
 		return t.deniedError("adding a notification target requires workspace membership")
 	}
@@ -51,32 +51,42 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	n := model.NotificationTarget{ID: c.ID, User: t.env.Principal, Workspace: t.env.Workspace, CreatedAt: t.at}
 	var takenNames []string
 	for old := range targets.Scan(t, "user", n.User) {
-		if old.Workspace == n.Workspace && old.Fingerprint == c.Destination.Fingerprint {
+		if old.Workspace != n.Workspace {
+			continue
+		}
+		if old.Fingerprint == c.Destination.Fingerprint {
 			n = *old
-		} else if old.Workspace == n.Workspace {
+		} else {
 			takenNames = append(takenNames, old.Name)
 		}
 	}
 
 	n.Name = cmp.Or(c.Name, n.Name, freeName(c.Destination.Service, takenNames))
-	n.Destination, n.IsAdmin = c.Destination, t.env.isClusterAdmin()
-	if n.On, err = model.ChooseNotificationKinds(c.On, n.IsAdmin); err != nil {
+	n.Destination = c.Destination
+	n.IsAdmin = t.env.isClusterAdmin()
+
+	kinds, err := model.ChooseNotificationKinds(c.On, n.IsAdmin)
+	if err != nil {
 		return err
 	}
+	n.On = kinds
 
 	// confine gives the target the expiry of the caller's credential. A target has no clients, so AllowedIPs means
 	// nothing for it. It's set only during that call, so that confine doesn't tell the caller about narrowing it.
 	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
-	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Restrictions)); err != nil {
+	if err := n.Validate(); err != nil {
 		return err
 	}
+	if err := t.keys.confine("the notification target", &n.Restrictions); err != nil {
+		return err
+	}
+	n.AllowedIPs = nil
 
-	n.AllowedIPs = nil // a target has no clients
-	switch {
-	case slices.Contains(takenNames, n.Name):
+	if slices.Contains(takenNames, n.Name) {
 		return model.Errorf(model.CodeExists, "notification target %s already exists", n.Name).
 			Advise("Choose a different name, or remove it first: `berth notify rm %s`", n.Name)
-	case len(takenNames) >= model.MaxTargets:
+	}
+	if len(takenNames) >= model.MaxTargets {
 		return model.Errorf(model.CodeConflict, "notification target limit reached (%d)", len(takenNames)).
 			Advise("To list your targets: `berth notify ls`")
 	}
@@ -88,7 +98,8 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 
 // isMemberAnywhere reports whether the caller can act as a member of at least one workspace.
 func (t *entryTx) isMemberAnywhere() bool {
-	return memdb.Count(members.Scan(t, "user", t.env.Principal), func(m *model.Member) bool { return t.isMemberOf(m.Workspace) }) > 0
+	usable := func(m *model.Member) bool { return t.isMemberOf(m.Workspace) }
+	return memdb.Count(members.Scan(t, "user", t.env.Principal), usable) > 0
 }
 
 // freeName returns the first of name, name-2, name-3 and so on that isn't taken.
@@ -108,7 +119,11 @@ func (t *entryTx) putTarget(n *model.NotificationTarget) {
 // MaySeeTarget reports whether a caller may see, test and remove a target. A credential that's limited to one workspace
 // gives no access to the user's other targets.
 func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
-	return by.isClusterAdmin() || by.Role.IsMember() && n.User == by.Principal && (by.Workspace == "" || by.Workspace == n.Workspace)
+	if by.isClusterAdmin() {
+		return true
+	}
+	inScope := by.Workspace == "" || by.Workspace == n.Workspace
+	return by.Role.IsMember() && n.User == by.Principal && inScope
 }
 
 // requireTarget returns the target that a command names, and makes it the object of the result.
@@ -129,10 +144,11 @@ type RemoveTarget struct {
 
 func (c *RemoveTarget) apply(t *entryTx) error {
 	n, err := t.requireTarget(c.ID)
-	if err == nil {
-		t.removeTarget(n)
+	if err != nil {
+		return err
 	}
-	return err
+	t.removeTarget(n)
+	return nil
 }
 
 func (t *entryTx) removeTarget(n *model.NotificationTarget) {
@@ -141,8 +157,8 @@ func (t *entryTx) removeTarget(n *model.NotificationTarget) {
 }
 
 // removeTargets deletes the targets that match, and returns how many there were.
-func (t *entryTx) removeTargets(isRemoved func(*model.NotificationTarget) bool) (count int) {
-	for n := range memdb.Filter(targets.Scan(t, "id"), isRemoved) {
+func (t *entryTx) removeTargets(matches func(*model.NotificationTarget) bool) (count int) {
+	for n := range memdb.Filter(targets.Scan(t, "id"), matches) {
 		t.removeTarget(n)
 		count++
 	}
@@ -181,7 +197,9 @@ func (t restorer) restoreTargets(present View) {
 
 	t.removeTargets(func(*model.NotificationTarget) bool { return true })
 	for n := range present.Targets() {
-		if w := t.workspace(n.Workspace); n.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
+		w := t.workspace(n.Workspace)
+		workspaceGone := w == nil || !w.DeletedAt.IsZero()
+		if n.Workspace != "" && workspaceGone {
 			continue
 		}
 

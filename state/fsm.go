@@ -85,9 +85,11 @@ func positionOf(in memdb.Reader) position {
 // savedTables lists the tables in a snapshot, in the order they're written. Add new tables at the end. Snapshots
 // contain each table's Name, so that must never change, even if the Go variable is renamed.
 var savedTables = slices.Concat([]memdb.AnyTable{
-	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes, registries,
+	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes,
+	registries,
 }, billing.Tables(), []memdb.AnyTable{
-	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, auditCounts, secrets, authorizedKeys, billing.ModelPrices,
+	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, auditCounts, secrets,
+	authorizedKeys, billing.ModelPrices,
 	billing.JobAccounts,
 	reservations,
 	targets, notificationQueue,

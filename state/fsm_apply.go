@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -58,7 +57,9 @@ func (s *Store) ApplyBatch(entries []Entry, stopAfter func(at time.Time) bool) (
 			return results, err
 		}
 		results = append(results, res)
-		if stopAfter != nil && stopAfter(b.at) || b.replacement != nil {
+
+		stopRequested := stopAfter != nil && stopAfter(b.at)
+		if stopRequested || b.replacement != nil {
 			break
 		}
 	}
@@ -189,10 +190,12 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 		return old
 	}
 
-	t.result = Result{Index: t.index}
+	// A restore or clock reset changes these too, and finish only rolls back rows.
 	txn := t.Txn
 	at := t.at
 	position := *t.position
+
+	t.result = Result{Index: t.index}
 	if err := t.applyCommand(cmd); err != nil {
 		t.Txn = txn
 		t.replacement = nil
@@ -210,7 +213,17 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
 		return errNotInitialised()
 	}
-	if err := cmp.Or(t.keys.checkCaller(cmd), t.checkRunCaller(cmd), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
+
+	if err := t.keys.checkCaller(cmd); err != nil {
+		return err
+	}
+	if err := t.checkRunCaller(cmd); err != nil {
+		return err
+	}
+	if err := t.checkRequestSpace(); err != nil {
+		return err
+	}
+	if err := commandKinds[typeOf(cmd)].access(t); err != nil {
 		return err
 	}
 
@@ -220,8 +233,14 @@ func (t *entryTx) applyCommand(cmd Command) error {
 
 	// The precondition must be checked before the command changes the object. But its error reveals the object's
 	// version, so it's returned only after the command has confirmed that the caller has permission.
-	mismatch := t.checkPrecondition(cmd)
-	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
+	preconditionErr := t.checkPrecondition(cmd)
+	if err := cmd.apply(t); err != nil {
+		return err
+	}
+	if preconditionErr != nil {
+		return preconditionErr
+	}
+	if err := t.checkAuditLimit(); err != nil {
 		return err
 	}
 

@@ -39,7 +39,10 @@ func forSystem(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), (*entryTx).requireSystem}
 }
 
-func forAdmins(c Command) commandKind { return commandKind{reflect.TypeOf(c), (*entryTx).requireAdmin} }
+// forAdmins is for a command that requires cluster admin rights.
+func forAdmins(c Command) commandKind {
+	return commandKind{reflect.TypeOf(c), (*entryTx).requireAdmin}
+}
 
 // forAll is for a command that does its own permission check in apply.
 func forAll(c Command) commandKind {

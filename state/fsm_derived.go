@@ -10,18 +10,24 @@ import (
 )
 
 // derivedTables are computed from savedTables. Snapshots don't contain them, and commands never write them directly.
-var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks}
+var derivedTables = []memdb.AnyTable{
+	runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks,
+}
 
 // updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. It
 // returns the row's quota usage if that has grown (see updateSpace).
 func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	updateStorageSums(txn, was, row)
 	updateStatusCounts(txn, was, row)
-	switch written := cmp.Or(row, was).(type) {
+
+	written := cmp.Or(row, was)
+	switch written := written.(type) {
 	case *model.Run:
 		updateRunCounts(txn, rowAs[model.Run](was), rowAs[model.Run](row))
 	case *model.Instance:
-		updateLinks(txn, written.ID, cmp.Or(rowAs[model.Instance](was), &noInstance).After, cmp.Or(rowAs[model.Instance](row), &noInstance).After)
+		before := cmp.Or(rowAs[model.Instance](was), &noInstance)
+		after := cmp.Or(rowAs[model.Instance](row), &noInstance)
+		updateLinks(txn, written.ID, before.After, after.After)
 	case *model.Volume:
 		updateUnsavedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
 	case *model.ImageName:
@@ -57,10 +63,10 @@ func (t snapshotTx) PutRow(to memdb.AnyTable, row any) (was any) {
 
 // restoreAssignedTimes sets Meter.AssignedAt, which snapshots don't contain.
 func restoreAssignedTimes(txn *memdb.Txn) {
-	billing.SetAssignedTimes(txn, func(run string) (at time.Time) {
+	billing.SetAssignedTimes(txn, func(run string) time.Time {
 		if r := runs.Get(txn, "id", run); r != nil {
-			at = r.Times.Assigned
+			return r.Times.Assigned
 		}
-		return at
+		return time.Time{}
 	})
 }

@@ -122,7 +122,8 @@ func must[T any](v T, err error) T {
 // never applied (docs/internals/rules/invariants.md, I12).
 const frameVersion = 1
 
-const frameHeader = 5
+// frameHeader is the size of the version byte and the checksum.
+const frameHeader = 1 + crc32.Size
 
 func encodeFrame(payload []byte) []byte {
 	out := make([]byte, frameHeader, frameHeader+len(payload))

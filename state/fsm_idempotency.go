@@ -65,16 +65,15 @@ func (v View) Outcome(idem IdempotencyKey) (Result, bool) {
 // key was used for a different request, the result is an error with the given index.
 func idempotentResult(in memdb.Reader, idem IdempotencyKey, index uint64, at time.Time) (Result, bool) {
 	o := outcomes.Get(in, "id", "key:"+idem.Scope)
-	switch {
-	case o == nil || o.Until < at.UnixMicro():
+	if o == nil || o.Until < at.UnixMicro() {
 		return Result{}, false
-	case o.Body != idem.Body:
-		return Result{
-			Index:  index,
-			Replay: true,
-			Err: model.Errorf(model.CodeIdempotencyKeyReused,
-				"this Idempotency-Key was already used for a different request in the last 24h").Advise("Use a new key"),
-		}, true
+	}
+
+	if o.Body != idem.Body {
+		err := model.Errorf(model.CodeIdempotencyKeyReused,
+			"this Idempotency-Key was already used for a different request in the last 24h").
+			Advise("Use a new key")
+		return Result{Index: index, Replay: true, Err: err}, true
 	}
 	return o.replay(), true
 }
@@ -96,32 +95,34 @@ func (t *entryTx) storeOutcome(r Result) {
 		outcomes.Put(t, &outcome{ID: id, Until: t.at.Add(requestRetention).UnixMicro(), Result: r})
 	}
 
-	// With an idempotency key only final results are stored: a success, or an invalid request. After any other error,
-	// such as a reached limit, a retry is decided again.
-	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
-		o := &outcome{
-			ID:     "key:" + idem.Scope,
-			Body:   idem.Body,
-			Until:  t.at.Add(idempotencyRetention).UnixMicro(),
-			Result: r,
-		}
-
-		if r.Err == nil {
-			o.Result.Answer = idem.Answer
-		}
-
-		if t.env.Role.IsMember() {
-			o.User = t.env.Principal
-			o.Workspace = t.env.Workspace
-		}
-		outcomes.Put(t, o)
+	// Under an idempotency key, only final results are stored: a success or an invalid request. Any other error, such
+	// as a reached limit, may go away, so a retry is applied again.
+	idem := t.env.IdempotencyKey
+	final := r.Err == nil || r.Err.Code == model.CodeInvalid
+	if idem == nil || t.skipOutcome || !final {
+		return
 	}
+
+	o := &outcome{
+		ID:     "key:" + idem.Scope,
+		Body:   idem.Body,
+		Until:  t.at.Add(idempotencyRetention).UnixMicro(),
+		Result: r,
+	}
+	if r.Err == nil {
+		o.Result.Answer = idem.Answer
+	}
+	if t.env.Role.IsMember() {
+		o.User = t.env.Principal
+		o.Workspace = t.env.Workspace
+	}
+	outcomes.Put(t, o)
 }
 
 // pruneOutcomes checks the next few outcomes and deletes those that have expired, wrapping around at the end of the
 // table. Each entry checks more outcomes than it adds, so all of them are reached eventually, without an index by time.
 func (t *entryTx) pruneOutcomes() {
-	var old []*outcome
+	var expired []*outcome
 	checked := 0
 	next := ""
 	for o := range outcomes.ScanFrom(t, "id", t.position.OutcomeCursor) {
@@ -131,12 +132,12 @@ func (t *entryTx) pruneOutcomes() {
 		}
 		checked++
 		if o.Until < t.at.UnixMicro() {
-			old = append(old, o)
+			expired = append(expired, o)
 		}
 	}
 
 	t.position.OutcomeCursor = next
-	for _, o := range old {
+	for _, o := range expired {
 		outcomes.Delete(t, o)
 	}
 }

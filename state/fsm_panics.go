@@ -36,7 +36,8 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 	what := auditActions[typeOf(cmd)]
 	err := b.onPanic.Guard(what, func() error {
 		tx = begin()
-		if res = tx.applyOnce(cmd); tx.fatal == nil {
+		res = tx.applyOnce(cmd)
+		if tx.fatal == nil {
 			tx.finish(cmd, res)
 		}
 		if b.plantedBug != nil && res.Err == nil {
@@ -51,8 +52,13 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 	// The command panicked. Start over, and record only the rejection.
 	tx = begin()
 	res = Result{Index: tx.index, Err: model.ErrorOf(err)}
-	if b.onPanic.Guard(what, func() error { tx.finish(cmd, res); return nil }) != nil {
-		tx = begin() // recording the refusal has panicked too, so neither the result nor an audit record is stored
+	err = b.onPanic.Guard(what, func() error {
+		tx.finish(cmd, res)
+		return nil
+	})
+	if err != nil {
+		// That panicked too, so give up on storing the result and the audit record.
+		tx = begin()
 	}
 	return tx, res
 }

@@ -29,12 +29,15 @@ func (s *IndexSet) contains(index uint64) bool {
 func (p *Precondition) Check(index uint64) error {
 	switch {
 	case p.Match != nil && index == 0:
-		return model.Errorf(model.CodeVersionMismatch, "If-Match failed: the object doesn't exist").Advise("To create it, omit If-Match")
+		return model.Errorf(model.CodeVersionMismatch, "If-Match failed: the object doesn't exist").
+			Advise("To create it, omit If-Match")
 	case p.Match != nil && !p.Match.contains(index):
-		return model.Errorf(model.CodeVersionMismatch, `If-Match failed: the object has changed (current ETag is "%d")`, index).
+		return model.Errorf(model.CodeVersionMismatch,
+			`If-Match failed: the object has changed (current ETag is "%d")`, index).
 			Advise("Fetch it again and retry")
 	case p.NoneMatch != nil && p.NoneMatch.contains(index):
-		return model.Errorf(model.CodeVersionMismatch, `If-None-Match failed: the object already exists (ETag "%d")`, index)
+		return model.Errorf(model.CodeVersionMismatch,
+			`If-None-Match failed: the object already exists (ETag "%d")`, index)
 	}
 	return nil
 }
@@ -46,14 +49,17 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	}
 
 	row := reflect.ValueOf(t.rowOf(cmd))
-	switch {
-	case !row.IsValid():
-		return model.Errorf(model.CodeVersionMismatch, "%s doesn't support conditional requests", auditActions[typeOf(cmd)]).
+	if !row.IsValid() {
+		action := auditActions[typeOf(cmd)]
+		return model.Errorf(model.CodeVersionMismatch, "%s doesn't support conditional requests", action).
 			Advise("Omit If-Match and If-None-Match")
-	case row.IsNil():
-		return t.env.Precondition.Check(0)
 	}
-	return t.env.Precondition.Check(row.Elem().FieldByName("ModifyIndex").Uint())
+
+	var index uint64
+	if !row.IsNil() {
+		index = row.Elem().FieldByName("ModifyIndex").Uint()
+	}
+	return t.env.Precondition.Check(index)
 }
 
 // rowOf returns the row that a command's precondition applies to. It returns a typed nil pointer if that row doesn't
@@ -74,11 +80,13 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return workspaces.Get(t, "id", id)
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
-	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *TransferInstance, *DeleteInstance:
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *TransferInstance,
+		*DeleteInstance:
 		return instances.Get(t, "id", id)
 	case *KeepVolume, *TransferVolumeOwnership, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)
-	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode, *ReapOrphan, *AdoptOrphan:
+	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode,
+		*ReapOrphan, *AdoptOrphan:
 		return nodes.Get(t, "id", id)
 	case *RotateKey, *RevokeKey:
 		return keys.Get(t, "id", id)

@@ -31,7 +31,9 @@ type usedSpace struct {
 	Bytes int64
 }
 
-var usedSpaces = memdb.NewTable("spaces", func(s *usedSpace) []byte { return memdb.Key(s.Owner, s.User, string(s.Kind)) })
+var usedSpaces = memdb.NewTable("spaces", func(s *usedSpace) []byte {
+	return memdb.Key(s.Owner, s.User, string(s.Kind))
+})
 
 // spaceKind is a category of rows that share a quota.
 type spaceKind string
@@ -51,19 +53,22 @@ type spaceLimit struct {
 }
 
 func spaceLimitOf(in memdb.Reader, kind spaceKind) spaceLimit {
-	switch c := capacityOf(in); kind {
+	c := capacityOf(in)
+	switch kind {
 	case spaceObjects:
 		return spaceLimit{c.ObjectBytes, "instances, volumes, images, members, API keys and secrets",
 			"Delete some, or ask a cluster admin for the enterprise plan"}
 	case spaceProjects:
 		return spaceLimit{c.ProjectBytes, "projects", "Delete some, or ask a cluster admin for the enterprise plan"}
 	case spaceRuns:
-		return spaceLimit{c.RunBytes, "queued and active runs", "Wait for some runs to finish, or ask a cluster admin for the enterprise plan"}
+		return spaceLimit{c.RunBytes, "queued and active runs",
+			"Wait for some runs to finish, or ask a cluster admin for the enterprise plan"}
 	case spaceHistory:
 		return spaceLimit{c.HistoryBytes, "finished jobs and runs",
 			"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"}
 	case spaceRequests:
-		return spaceLimit{c.RequestBytes, "requests with an Idempotency-Key in the last 24h", "Send fewer requests, or omit that header"}
+		return spaceLimit{c.RequestBytes, "requests with an Idempotency-Key in the last 24h",
+			"Send fewer requests, or omit that header"}
 	}
 	return spaceLimit{}
 }
@@ -108,23 +113,28 @@ func (t *entryTx) checkSpace() error {
 
 // checkSpaceOf returns an error if any of the quotas that s counts toward is exceeded.
 func checkSpaceOf(in memdb.Reader, s spaceUse) error {
-	if s.kind == spaceHistory || s.kind == spaceRuns { // each run becomes history
-		if err := checkHistory(in, s); err != nil || s.kind == spaceHistory {
+	switch s.kind {
+	case spaceHistory:
+		return checkHistory(in, s)
+	case spaceRuns:
+		// Every run ends up in the history, so that must have space too.
+		if err := checkHistory(in, s); err != nil {
 			return err
 		}
 	}
 
 	if user := limitedMember(in, s); user != "" {
-		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
+		sum, limit := spaceOf(in, s, user)
+		if sum.Bytes > limit.bytes {
 			return spaceError("user "+user, sum, limit)
 		}
 	}
 
 	sum, limit := spaceOf(in, s, "")
-	if sum.Bytes <= limit.bytes {
-		return nil
+	if sum.Bytes > limit.bytes {
+		return spaceError(ownerName(in, sum.Owner), sum, limit)
 	}
-	return spaceError(ownerName(in, sum.Owner), sum, limit)
+	return nil
 }
 
 func spaceError(name string, sum usedSpace, limit spaceLimit) error {
@@ -235,7 +245,9 @@ func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 
 	addSpace(txn, from, -1)
 	addSpace(txn, to, 1)
-	if to.bytes > from.bytes || from.kind == spaceHistory && to.kind != spaceHistory {
+
+	leftHistory := from.kind == spaceHistory && to.kind != spaceHistory
+	if to.bytes > from.bytes || leftHistory {
 		return to
 	}
 	return spaceUse{}
@@ -300,9 +312,13 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
-	if all, ofAll := spaceOf(in, s, ""); all.Bytes > ofAll.bytes {
-		users := memdb.Count(usedSpaces.Scan(in, "id", all.Owner), func(u *usedSpace) bool { return u.Kind == spaceHistory && u.User != "" })
-		limit.bytes = ofAll.bytes / int64(max(users, memberDivisor))
+
+	total, totalLimit := spaceOf(in, s, "")
+	if total.Bytes > totalLimit.bytes {
+		users := memdb.Count(usedSpaces.Scan(in, "id", total.Owner), func(u *usedSpace) bool {
+			return u.Kind == spaceHistory && u.User != ""
+		})
+		limit.bytes = totalLimit.bytes / int64(max(users, memberDivisor))
 	}
 	return sum, limit
 }
@@ -322,17 +338,24 @@ func isNearlyFull(sum usedSpace, limit spaceLimit) bool {
 // user is empty if it's the quota of the whole workspace.
 func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	return func(yield func(user, message string) bool) {
-		for row := range usedSpaces.Scan(v, "id", spaceOwnerOf(v, spaceUse{workspace: workspace})) {
+		owner := spaceOwnerOf(v, spaceUse{workspace: workspace})
+		for row := range usedSpaces.Scan(v, "id", owner) {
 			s := spaceUse{workspace: workspace, user: row.User, kind: row.Kind}
 			sum, limit := spaceOf(v, s, row.User)
 			if row.User != "" && row.Kind == spaceHistory {
 				sum, limit = historySpaceOf(v, s)
 			} else if row.User != limitedMember(v, s) {
+				continue // this user has no quota of their own
+			}
+			if !isNearlyFull(sum, limit) {
 				continue
 			}
 
-			if isNearlyFull(sum, limit) && !yield(row.User, fmt.Sprintf("%s has used %d%% of the %s metadata quota for %s. %s",
-				cmp.Or(row.User, "the workspace"), 100*sum.Bytes/limit.bytes, words.Bytes(limit.bytes), limit.what, limit.advice)) {
+			who := cmp.Or(row.User, "the workspace")
+			percent := 100 * sum.Bytes / limit.bytes
+			message := fmt.Sprintf("%s has used %d%% of the %s metadata quota for %s. %s",
+				who, percent, words.Bytes(limit.bytes), limit.what, limit.advice)
+			if !yield(row.User, message) {
 				return
 			}
 		}
@@ -354,14 +377,16 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 		freed := map[usedSpace]int64{} // the bytes that the runs so far will take off each total
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
 			s := spaceUseOf(r)
-			all, limit := spaceOf(v.txn, s, "")
-			own, ownLimit := spaceOf(v.txn, s, s.user)
-			if all.Bytes-freed[all] <= limit.bytes/2 && own.Bytes-freed[own] <= ownLimit.bytes/2 {
+			ownerSum, ownerLimit := spaceOf(v.txn, s, "")
+			userSum, userLimit := spaceOf(v.txn, s, s.user)
+			ownerFits := ownerSum.Bytes-freed[ownerSum] <= ownerLimit.bytes/2
+			userFits := userSum.Bytes-freed[userSum] <= userLimit.bytes/2
+			if ownerFits && userFits {
 				continue
 			}
 
-			freed[all] += int64(s.bytes)
-			freed[own] += int64(s.bytes)
+			freed[ownerSum] += int64(s.bytes)
+			freed[userSum] += int64(s.bytes)
 			if !yield(r) {
 				return
 			}

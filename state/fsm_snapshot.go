@@ -59,20 +59,25 @@ func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 
 // Contents counts the objects in the state.
 func (v View) Contents() (c model.StateCounts) {
-	money := v.Costs(v.At())
+	costs := v.Costs(v.At())
 	for w := range v.Workspaces("") {
 		if w.DeletedAt.IsZero() {
 			c.Workspaces++
 		}
-		c.SpentMicroUSD += money.Account(w.ID).Spent
+		c.SpentMicroUSD += costs.Account(w.ID).Spent
 	}
-	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), volumes.Count(v.txn, "id")
+
+	c.Instances = countRows(v.undeletedInstances())
+	c.Nodes = countRows(v.Nodes())
+	c.Volumes = volumes.Count(v.txn, "id")
 	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
 	return c
 }
 
 func (v View) undeletedInstances() iter.Seq[*model.Instance] {
-	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
+	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool {
+		return i.Desired != model.DesiredDeleted
+	})
 }
 
 // SealingKeys returns the sorted IDs of all keys that secrets in the state are encrypted with.

@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -31,11 +30,21 @@ func (c *Tick) apply(t *entryTx) error {
 	}
 
 	for range maxExpiredPerTick {
-		if !slices.ContainsFunc(timers, func(each timer) bool { return each.step() }) {
+		if !stepFirstDue(timers) {
 			break
 		}
 	}
 	return nil
+}
+
+// stepFirstDue does one piece of work for the first timer that has any, and reports whether there was one.
+func stepFirstDue(timers []timer) bool {
+	for _, each := range timers {
+		if each.step() {
+			return true
+		}
+	}
+	return false
 }
 
 // TickParts returns the highest value of Tick.Part.
@@ -117,7 +126,8 @@ func firstDue[T any](table *memdb.Table[T], index string, dueAt func(*T) time.Ti
 // dueKey returns a row's key in an index that's sorted by due time. For the zero time it returns nil, which leaves the
 // row out of the index.
 func dueKey(at time.Time, id string) []byte {
-	return memdb.KeyIf(!at.IsZero(), uint64(max(0, at.UnixMicro())), id) // #nosec G115 -- not negative
+	micros := uint64(max(0, at.UnixMicro())) // #nosec G115 -- not negative
+	return memdb.KeyIf(!at.IsZero(), micros, id)
 }
 
 // runDueAt returns when a Tick next has something to do for a run. That can be:
@@ -151,7 +161,9 @@ func (t runRules) tick(r *model.Run) {
 	case !idleStopAt(r).IsZero():
 		t.stopIdle(r)
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
-		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the cost of a step wasn't reported in time
+		// The run is still valid, but the cost of a step wasn't reported in time.
+		nextExpiry := t.books().ExpireSteps(r.ID)
+		t.setStepsExpiry(r, nextExpiry)
 	case !r.Phase.IsTerminal():
 		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
 	case !r.StepsExpireAt.IsZero():

@@ -34,15 +34,21 @@ type entryTx struct {
 	openBooks  *billing.Books // budgets and totals, cached by entryTx.books
 	derivedIDs uint64         // how many IDs derivedID has returned
 
-	// Set by the command, and read after the command has returned:
-	deniedWorkspace string       // in which admission has refused the command
-	refusalEvent    *model.Event // is added if the command is refused and the refusal has an audit record
-	skipOutcome     bool         // don't store the result for retries: a retry is applied like a new command
-	replacement     *database    // restored database that replaces the present one; nil: none
-	replaced        View         // the state before the restore, if replacement is set
-	fatal           error        // why this server can't follow the log
+	// The remaining fields are read after the command has returned.
 
-	storedEvents *eventRow // set by finish; nil: the entry has no events
+	// deniedWorkspace is the workspace whose admission checks rejected the command, if any.
+	deniedWorkspace string
+	// refusalEvent is added to the events if the command is rejected and the rejection gets an audit record.
+	refusalEvent *model.Event
+	// skipOutcome keeps the result from being stored under its idempotency key, so that a retry is applied again.
+	skipOutcome bool
+	// replacement is the new database if the command was a restore, and replaced is the state before it.
+	replacement *database
+	replaced    View
+	// fatal is set if this server can't follow the log any further.
+	fatal error
+	// storedEvents is the row that finish wrote for the entry's events, or nil if there were none.
+	storedEvents *eventRow
 }
 
 // view returns the state including this entry's writes so far.
@@ -51,8 +57,9 @@ func (t *entryTx) view() View { return View{txn: t.Txn} }
 // PutRow implements memdb.Writer. It writes a row, and keeps the derived tables and work lists up to date.
 func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
 	// During an upgrade, strip the fields that older servers don't know.
-	if row = t.fitRow(row); row == nil {
-		return nil
+	row = t.fitRow(row)
+	if row == nil {
+		return nil // they don't know the table at all
 	}
 
 	if t.openBooks != nil && (to == workspaces || to == clusters) {
@@ -66,7 +73,8 @@ func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
 
 // DeleteRow deletes a row if it exists, and keeps the derived tables and work lists up to date.
 func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
-	if was = t.Txn.DeleteRow(in, row); was != nil {
+	was = t.Txn.DeleteRow(in, row)
+	if was != nil {
 		t.noteWrite(in, was, nil)
 	}
 	return was
@@ -125,15 +133,17 @@ func withRules(t *entryTx) *entryTx {
 func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
 	t.flushBooks() // changes from before the savepoint must survive the rollback
 	savepoint := t.Savepoint()
-	events := len(t.events)
-	nodes := len(t.changedNodes)
-	enders := len(t.gangEndingRuns)
-	if reason, why = do(); reason != "" {
+	numEvents := len(t.events)
+	numNodes := len(t.changedNodes)
+	numEndingRuns := len(t.gangEndingRuns)
+
+	reason, why = do()
+	if reason != "" {
 		t.RollbackTo(savepoint)
 		t.openBooks = nil
-		t.events = t.events[:events]
-		t.changedNodes = t.changedNodes[:nodes]
-		t.gangEndingRuns = t.gangEndingRuns[:enders]
+		t.events = t.events[:numEvents]
+		t.changedNodes = t.changedNodes[:numNodes]
+		t.gangEndingRuns = t.gangEndingRuns[:numEndingRuns]
 	}
 	return reason, why
 }
@@ -145,8 +155,12 @@ func (t *entryTx) derivedID() string {
 	c := t.cluster()
 	sum := sha256.Sum256(memdb.Key(c.ID, c.Incarnation, t.index, t.derivedIDs))
 	t.derivedIDs++
+
+	// The first 6 bytes are the time in milliseconds, and the other 10 come from the hash.
+	var id [16]byte
 	ms := uint64(max(0, t.at.UnixMilli())) // #nosec G115 -- not negative
-	id := append(binary.BigEndian.AppendUint64(nil, ms<<16)[:6], sum[:10]...)
+	binary.BigEndian.PutUint64(id[:], ms<<16)
+	copy(id[6:], sum[:])
 	id[6] = id[6]&0x0f | 0x80 // version 8
 	id[8] = id[8]&0x3f | 0x80 // RFC 9562 variant
 

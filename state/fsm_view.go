@@ -37,8 +37,9 @@ func (v View) At() time.Time {
 // WithTime returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
 func (v View) WithTime(now time.Time) View {
 	p := positionOf(v.txn)
-	txn := v.txn.Fork()
 	p.At = v.effectiveTime(now).UnixMicro()
+
+	txn := v.txn.Fork()
 	meta.Put(txn, &p)
 	return View{txn: txn, db: v.db}
 }
@@ -61,7 +62,9 @@ func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
 // The caller must fill in any IDs that the commands need.
 func (v View) TryCommands(by Caller, now time.Time, commands ...Command) error {
 	t := v.forkAt(now)
-	t.env, t.position = Envelope{Caller: by}, new(positionOf(v))
+	t.env = Envelope{Caller: by}
+	t.position = new(positionOf(v))
+
 	for _, cmd := range commands {
 		t.env.Type = typeOf(cmd)
 		if err := t.applyCommand(cmd); err != nil {

@@ -46,16 +46,16 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 	var latest []*model.Run
 	desired := model.DesiredRunning
 	gang.PastCost = 0
-	for _, m := range ranks {
-		if run := runs.Get(in, "id", m.Run); run != nil {
+	for _, rank := range ranks {
+		if run := runs.Get(in, "id", rank.Run); run != nil {
 			latest = append(latest, run)
 		}
-		if m.Desired != model.DesiredRunning {
+		if rank.Desired != model.DesiredRunning {
 			desired = model.DesiredStopped
-			gang.StoppedBy = m.StoppedBy
+			gang.StoppedBy = rank.StoppedBy
 		}
-		gang.PastCost = gang.PastCost + m.PastCost
-		gang.Attempts = max(gang.Attempts, m.Attempts)
+		gang.PastCost += rank.PastCost
+		gang.Attempts = max(gang.Attempts, rank.Attempts)
 	}
 
 	if len(latest) == 0 {
@@ -95,14 +95,16 @@ func (t instanceRules) updateGang(id string) {
 
 	// Check that a rank really changed, because the placement that queued this gang may have been rolled back.
 	ranks := gangRanks(t, gang)
-	if slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.ModifyIndex == t.index }) { // a placement may have been rolled back
+	writtenNow := func(rank *model.Instance) bool { return rank.ModifyIndex == t.index }
+	if slices.ContainsFunc(ranks, writtenNow) {
 		t.put(gang)
 	}
 
 	// The rows go all at once, when the last rank has finished.
 	if deleted && !slices.ContainsFunc(ranks, t.isLive) {
-		for _, m := range append(ranks, instances.Get(t, "id", id)) {
-			t.remove(m)
+		rows := append(ranks, instances.Get(t, "id", id))
+		for _, row := range rows {
+			t.remove(row)
 		}
 	}
 }
@@ -111,14 +113,18 @@ func (t instanceRules) updateGang(id string) {
 // the other ranks, or else the first that hasn't started, or else the first that's still running. If all have finished,
 // it's the run that caused the gang to end.
 func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
-	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
-		return latest[at]
+	ready := func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }
+	if i := slices.IndexFunc(latest, ready); i >= 0 {
+		return latest[i]
 	}
-	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return !r.Phase.IsTerminal() && !hasProcess(r) }); at >= 0 {
-		return latest[at]
+
+	unstarted := func(r *model.Run) bool { return !r.Phase.IsTerminal() && !hasProcess(r) }
+	if i := slices.IndexFunc(latest, unstarted); i >= 0 {
+		return latest[i]
 	}
-	if at := slices.IndexFunc(latest, hasProcess); at >= 0 {
-		return latest[at]
+
+	if i := slices.IndexFunc(latest, hasProcess); i >= 0 {
+		return latest[i]
 	}
 	return inst.FindEndCause(latest)
 }
@@ -129,28 +135,31 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst == nil || !inst.IsGang() {
 		return inst
 	}
-	return cmp.Or(InstanceOrTask(in, model.RankRef(inst.ID, 0)), inst)
+	first := InstanceOrTask(in, model.RankRef(inst.ID, 0))
+	return cmp.Or(first, inst)
 }
 
 // eachRank calls do for each of named's gangRanks, with an ID for that rank's next run. The named rank, or rank 0 if
 // named is the gang, gets the given run ID and determines t.result.Run. The other ranks get derived IDs.
-func (t instanceRules) eachRank(named *model.Instance, run string, do func(rank *model.Instance, run string) error) error {
-	result := t.result.Run
-	for _, m := range gangRanks(t, named) {
+func (t instanceRules) eachRank(
+	named *model.Instance, run string, do func(rank *model.Instance, run string) error,
+) error {
+	resultRun := t.result.Run
+	for _, rank := range gangRanks(t, named) {
 		id := run
-		if m.Rank != named.Rank {
+		if rank.Rank != named.Rank {
 			id = t.derivedID()
 		}
-		if err := do(m, id); err != nil {
+		if err := do(rank, id); err != nil {
 			return err
 		}
 
-		if m.Rank == named.Rank {
-			result = t.result.Run
+		if rank.Rank == named.Rank {
+			resultRun = t.result.Run
 		}
 	}
 
-	t.result.Run = result
+	t.result.Run = resultRun
 	return nil
 }
 

@@ -25,9 +25,13 @@ func (t instanceRules) stopGangs() {
 
 		for other := range instances.Scan(t, "gang", run.Group) {
 			r := t.latestRun(other)
+			if r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal() {
+				continue
+			}
+
 			switch {
-			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
-			case r.Phase == model.PhasePending: // all ranks were waiting, so they get the same reason
+			case r.Phase == model.PhasePending:
+				// The whole gang was still queued, so every rank ends for the same reason.
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
 			case isSucceededLauncher(run):
 				t.runs.stop(r, model.ReasonLauncherEnded, "rank 0 finished successfully")
@@ -60,9 +64,9 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 	if inst.Group == "" {
 		return last
 	}
-	ranks := gangRanks(t, inst)
-	isStopped := func(m *model.Instance) bool { return m.Desired != model.DesiredRunning }
-	if slices.ContainsFunc(ranks, isStopped) {
+
+	isStopped := func(rank *model.Instance) bool { return rank.Desired != model.DesiredRunning }
+	if slices.ContainsFunc(gangRanks(t, inst), isStopped) {
 		return nil
 	}
 	return inst.FindEndCause(t.view().Gang(inst.Group))
@@ -72,8 +76,10 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 // ranks of their gangs. It leaves out runs that were already told to stop.
 func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
 	for _, run := range stopped {
-		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {
-			if r := runs.Get(in, "id", rank.Run); r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
+		inst := instances.Get(in, "id", run.Instance)
+		for _, rank := range gangRanks(in, inst) {
+			r := runs.Get(in, "id", rank.Run)
+			if r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
 				all = append(all, r)
 			}
 		}

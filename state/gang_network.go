@@ -45,10 +45,12 @@ func (t placer) connectGang(placements []Placement) {
 // commonRDMA returns the kind of RDMA that every rank's node offers to the gang's workspace, or "" if they don't all
 // offer the same.
 func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
-	w := workspaces.Get(t, "id", runs.Get(t, "id", ranks[0].Run).Workspace)
+	first := runs.Get(t, "id", ranks[0].Run)
+	w := workspaces.Get(t, "id", first.Workspace)
+
 	link := nodes.Get(t, "id", ranks[0].Node).RDMAFor(w)
-	for _, m := range ranks[1:] {
-		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
+	for _, rank := range ranks[1:] {
+		if nodes.Get(t, "id", rank.Node).RDMAFor(w) != link {
 			return ""
 		}
 	}
@@ -59,18 +61,19 @@ func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 // a container that the cluster has given up on may still be sending to it. After wrapping, the counter skips the VNIs
 // that live ranks can send to.
 func (t placer) takeVNIs(count int) (vnis []uint32) {
-	isLive := map[uint32]bool{}
+	inUse := map[uint32]bool{}
 	for run := range runs.Scan(t, "connected") {
 		for i := range run.Ranks {
-			isLive[run.Ranks[i].VNI] = true
+			inUse[run.Ranks[i].VNI] = true
 		}
 	}
 
 	c := *t.cluster()
+	skipped := (c.Incarnation - 1) * vnisPerIncarnation
 	for len(vnis) < count {
-		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxRankVNI + 1) // #nosec G115 -- 24 bits
+		vni := uint32((c.VNICounter+skipped)%model.MaxRankVNI + 1) // #nosec G115 -- 24 bits
 		c.VNICounter++
-		if !isLive[vni] {
+		if !inUse[vni] {
 			vnis = append(vnis, vni)
 		}
 	}
@@ -87,13 +90,14 @@ const vnisPerIncarnation = 1024
 // checkGangPaths returns why the suggested nodes can't carry a gang's traffic between them. The reason is empty if no
 // problem is known.
 func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Text) {
-	var hosts []fit.GangNode
+	var gangNodes []fit.GangNode
 	for i := range ranks {
 		if node := nodes.Get(t, "id", ranks[i].Suggestion.Node); node != nil {
-			hosts = append(hosts, fit.GangNodeOf(node))
+			gangNodes = append(gangNodes, fit.GangNodeOf(node))
 		}
 	}
-	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
+
+	if conflict := fit.FindGangConflict(gangNodes, t.at); conflict != nil {
 		return model.ReasonGangUnreachable, message.Plain(conflict.Message)
 	}
 	return "", message.Text{}
@@ -102,12 +106,19 @@ func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Te
 // noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects
 // pairs that include the reporting node.
 func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
-	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings || !hasStayedUp(t, run.Node, run.Times.Assigned) {
+	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
 		return
 	}
+	if !hasStayedUp(t, run.Node, run.Times.Assigned) {
+		return
+	}
+
 	own := run.Ranks[run.Rank]
 	for rank, peer := range run.Ranks {
-		if slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && hasStayedUp(t, peer.Node, run.Times.Assigned) {
+		if !slices.Contains(r.UnreachableRanks, rank) || peer.Node == own.Node {
+			continue
+		}
+		if hasStayedUp(t, peer.Node, run.Times.Assigned) {
 			t.nodes.addFailedPath(own.Node, peer, r.DroppedMTU)
 			t.nodes.addFailedPath(peer.Node, own, r.DroppedMTU)
 		}
@@ -125,7 +136,9 @@ func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 // expired ones.
 func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU int) {
 	n := *nodes.Get(t, "id", node)
-	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
+	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool {
+		return p.Node == peer.Node || !p.Until.After(t.at)
+	})
 	n.FailedPaths = append(n.FailedPaths, model.FailedPath{
 		Node:       peer.Node,
 		Address:    peer.Address,

@@ -13,14 +13,20 @@ import (
 func (t placer) placeGang(ranks []Placement) {
 	reason, why := t.checkGangPaths(ranks)
 	if reason == "" {
-		reason, why = t.withSavepoint(func() (string, message.Text) { return t.tryPlaceGang(ranks, t.place) })
+		reason, why = t.withSavepoint(func() (string, message.Text) {
+			return t.tryPlaceGang(ranks, t.place)
+		})
 	}
-	for i := 0; i < len(ranks) && reason != ""; i++ {
-		t.runs.setWaitingReason(runs.Get(t, "id", ranks[i].Run), reason, why, false)
+
+	if reason != "" {
+		for i := range ranks {
+			run := runs.Get(t, "id", ranks[i].Run)
+			t.runs.setWaitingReason(run, reason, why, false)
+		}
+		return
 	}
-	if reason == "" {
-		t.connectGang(ranks)
-	}
+
+	t.connectGang(ranks)
 }
 
 // placeFunc places a run, or returns why the run can't be placed.
@@ -31,7 +37,8 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string, why message.Text) {
 	first := runs.Get(t, "id", ranks[0].Run)
 	if len(ranks) != first.Size {
-		return model.ReasonWaitingForGang, message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
+		return model.ReasonWaitingForGang,
+			message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
 	}
 
 	laterRate := int64(0) // the hourly price of the ranks that aren't placed yet
@@ -49,23 +56,25 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		// The budgets must be able to pay for this rank and all later ones together.
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
-
-		// The budgets must be able to pay for this rank and for all later ranks together.
 		request.quote.OtherRanksRate = laterRate
-		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, func(p Placement) bool { return p.Suggestion.Node != s.Node })
+
+		onOtherNode := func(p Placement) bool { return p.Suggestion.Node != s.Node }
+		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, onOtherNode)
+
 		if denial := t.admit(request); denial != nil {
 			reason = string(denial.Code)
 			why = denial.Text
 		} else {
 			reason, why.Message = place(run, s, request.quote)
 		}
+		if reason == "" {
+			continue
+		}
 
-		if reason != "" && i == 0 {
-			return reason, why
+		if i > 0 {
+			why = why.Prefix("only %d of %d ranks fit: ", i, run.Size)
 		}
-		if reason != "" {
-			return reason, why.Prefix("only %d of %d ranks fit: ", i, run.Size)
-		}
+		return reason, why
 	}
 	return "", message.Text{}
 }
@@ -77,9 +86,13 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 	placed := false
 	for i := range placements {
 		run := t.pendingRun(&placements[i])
-		if run == nil || run.Group == "" || i > 0 && run.Group != group {
+		if run == nil || run.Group == "" {
 			break
 		}
+		if i > 0 && run.Group != group {
+			break
+		}
+
 		group = run.Group
 		n = i + 1
 		placed = placed || placements[i].Suggestion.Kind == SuggestPlace

@@ -29,11 +29,16 @@ func readinessOf(in memdb.Reader, run *model.Run) readiness {
 	if run == nil || !run.Phase.CanBecome(model.PhaseStarting) {
 		return rankStarted
 	}
-	switch node := nodes.Get(in, "id", run.Node); {
-	case !node.Reachable || !node.Ready: // the latest report may be out of date
-	case run.Reason == model.ReasonWaitingForGang:
+
+	node := nodes.Get(in, "id", run.Node)
+	if !node.Reachable || !node.Ready {
+		return rankUnprepared // the latest report may be out of date
+	}
+
+	switch run.Reason {
+	case model.ReasonWaitingForGang:
 		return rankCreated
-	case run.Reason == model.ReasonGangConnected:
+	case model.ReasonGangConnected:
 		return rankConnected
 	}
 	return rankUnprepared
@@ -61,8 +66,9 @@ func unreadyRanks(in memdb.Reader, run *model.Run) (unready []*model.Run) {
 	}
 
 	for i := range run.Ranks {
-		if m := runs.Get(in, "id", run.Ranks[i].Run); readinessOf(in, m) < wanted {
-			unready = append(unready, m)
+		rank := runs.Get(in, "id", run.Ranks[i].Run)
+		if readinessOf(in, rank) < wanted {
+			unready = append(unready, rank)
 		}
 	}
 	return unready
@@ -83,25 +89,31 @@ func (t runRules) advanceGang(run *model.Run) {
 	most := rankUnprepared
 	lacksVolume := false
 	for i := range run.Ranks {
-		m := runs.Get(t, "id", run.Ranks[i].Run)
-		if m != nil && endsGang(m) {
+		rank := runs.Get(t, "id", run.Ranks[i].Run)
+		if rank != nil && endsGang(rank) {
 			return
 		}
-		r := readinessOf(t, m)
+
+		r := readinessOf(t, rank)
 		least = min(least, r)
 		most = max(most, r)
-		lacksVolume = lacksVolume || m != nil && awaitsVolume(t, m)
+		if !lacksVolume && rank != nil {
+			lacksVolume = awaitsVolume(t, rank)
+		}
 	}
 
 	wait := run.GangWait
+	if wait == "" {
+		return
+	}
+
+	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours.
 	deadline := run.GangDeadline
 	if most > rankUnprepared && deadline.IsZero() && !lacksVolume {
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
 
 	switch {
-	case wait == "":
-		return
 	case least >= rankConnected || most == rankStarted: // a rank may have started before a restore
 		wait = ""
 		deadline = time.Time{}
@@ -121,8 +133,8 @@ func (t runRules) advanceGang(run *model.Run) {
 // setGangWait stores the stage and deadline of the wait on every rank of a run's gang.
 func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time.Time) {
 	for i := range run.Ranks {
-		if m := runs.Get(t, "id", run.Ranks[i].Run); m != nil {
-			n := *m
+		if rank := runs.Get(t, "id", run.Ranks[i].Run); rank != nil {
+			n := *rank
 			n.GangWait = wait
 			n.GangDeadline = deadline
 			t.put(&n)
@@ -134,14 +146,18 @@ func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time
 // need confirmation from their nodes, because no process has started.
 func (t runRules) failUnreadyRanks(run *model.Run) {
 	t.setGangWait(run, run.GangWait, time.Time{})
-	for _, m := range unreadyRanks(t, run) {
-		why := m.Message
-		if node := nodes.Get(t, "id", m.Node); !node.Reachable {
+
+	for _, rank := range unreadyRanks(t, run) {
+		why := rank.Message
+		node := nodes.Get(t, "id", rank.Node)
+		if !node.Reachable {
 			why = "the node is unreachable"
 		} else if !node.Ready {
 			why = "the node isn't ready (" + node.Message + ")"
 		}
-		t.end(m, model.PhaseFailed, model.ReasonGangNotReady, fmt.Sprintf("gang timed out after %s waiting for this rank on node %s: %s",
-			words.Duration(model.GangStartTimeout), nodeName(t, m.Node), why))
+
+		message := fmt.Sprintf("gang timed out after %s waiting for this rank on node %s: %s",
+			words.Duration(model.GangStartTimeout), nodeName(t, rank.Node), why)
+		t.end(rank, model.PhaseFailed, model.ReasonGangNotReady, message)
 	}
 }

@@ -39,7 +39,9 @@ var devices = &memdb.Table[gpu.Device]{
 
 // reserve gives a run all the devices it wants, or gives it none and returns the reason. No other function adds
 // holders, so this is what ensures that no more than 1000 milli of a device are held.
-func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch) (reason, message string) {
+func (t deviceRules) reserve(
+	run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch,
+) (reason, message string) {
 	if !matchesRequest(run, want) {
 		return "bad_suggestion", "the GPUs chosen by the scheduler don't match the request"
 	}
@@ -49,10 +51,14 @@ func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.Devi
 		if d == nil || d.Node != node.ID {
 			return "device_unknown", fmt.Sprintf("GPU %s not found on node %s", a.UUID, node.Name)
 		}
-		if slices.ContainsFunc(want, func(o model.DeviceAllocation) bool { return o.UUID == d.Parent }) {
-			return "bad_suggestion", fmt.Sprintf("can't allocate both MIG slice %s and its parent GPU %s", d.UUID, d.Parent)
+
+		isParent := func(other model.DeviceAllocation) bool { return other.UUID == d.Parent }
+		if slices.ContainsFunc(want, isParent) {
+			return "bad_suggestion",
+				fmt.Sprintf("can't allocate both MIG slice %s and its parent GPU %s", d.UUID, d.Parent)
 		}
-		if reason, message = t.check(d, run, a.Milli); reason != "" {
+
+		if reason, message := t.check(d, run, a.Milli); reason != "" {
 			return reason, message
 		}
 	}
@@ -82,9 +88,15 @@ const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.Devi
 
 // check returns why a run can't hold milli thousandths of a device right now. The reason is empty if it can.
 func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, message string) {
-	device := fit.Device{Status: fit.DeviceStatus(d), HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
-	device.IsExclusive = d.IsExclusive()
-	problems := (device.Check(milli) | fit.CheckHardware(&d.Info, &run.Resources)) &^ acceptedDeviceProblems
+	device := fit.Device{
+		Status:      fit.DeviceStatus(d),
+		HeldMilli:   d.HeldMilli(),
+		RelatedHeld: t.isParentOrSliceHeld(d),
+		IsExclusive: d.IsExclusive(),
+	}
+	problems := device.Check(milli) | fit.CheckHardware(&d.Info, &run.Resources)
+	problems &^= acceptedDeviceProblems
+
 	onFault := nodes.Get(t, "id", d.Node).Facts.OnFault
 	if onFault.AcceptsFaults(run.Spec.OnFault) {
 		problems &^= fit.DeviceFaulty
@@ -94,18 +106,21 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceUnusable != 0:
 		return "device_unusable", fmt.Sprintf("%s is unusable: %s", t.name(d), d.Unusable)
 	case problems&(fit.DeviceMissing|fit.DeviceUnhealthy|fit.DeviceFaulty) != 0:
-		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), withHardwareNames(t, d.Problem().Message))
+		problem := withHardwareNames(t, d.Problem().Message)
+		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), problem)
 	case problems&fit.DeviceDrained != 0:
 		return "device_drained", t.name(d) + " has been " + d.DescribeDrains()
 	case fit.IsKeptOff(d, run, onFault):
 		return "device_unhealthy", fmt.Sprintf("%s is limited to single-GPU runs: %s", t.name(d), d.Message)
 	case problems&fit.DeviceUnaccepted != 0:
 		return model.ReasonWaitingForAcceptance, fmt.Sprintf(
-			"%s is new or changed and needs a cluster admin's approval. To accept it: berth admin node accept %s", t.name(d), nodeName(t, d.Node))
+			"%s is new or changed and needs a cluster admin's approval. To accept it: berth admin node accept %s",
+			t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
 		return "device_blocked", fmt.Sprintf("%s is in use by quarantined container %s", t.name(d), d.Blocked)
 	case problems&fit.DeviceMismatch != 0:
-		return "device_mismatch", fmt.Sprintf("%s (%s of memory) doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
+		return "device_mismatch",
+			fmt.Sprintf("%s (%s of memory) doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case d.IsOverused():
 		return "waiting_for_gpu", "another run on " + t.name(d) + " is exceeding its GPU memory limit"
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:
@@ -114,7 +129,8 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 		return "waiting_for_gpu", fmt.Sprintf("needs %s of %s, but %s of that GPU is already allocated",
 			words.Percent(int64(milli)), t.name(d), words.Percent(int64(device.HeldMilli)))
 	case problems&fit.DeviceRelated != 0:
-		return "waiting_for_gpu", fmt.Sprintf("%s is unavailable while its parent GPU or one of its MIG slices is in use", t.name(d))
+		return "waiting_for_gpu",
+			fmt.Sprintf("%s is unavailable while its parent GPU or one of its MIG slices is in use", t.name(d))
 	}
 	return "", ""
 }
@@ -123,7 +139,10 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 // can't be held at the same time.
 func (t deviceRules) isParentOrSliceHeld(d *gpu.Device) bool {
 	isHeld := func(o *gpu.Device) bool { return o != nil && o.Node == d.Node && len(o.Holders) > 0 }
-	return d.Parent != "" && isHeld(devices.Get(t, "id", d.Parent)) || memdb.Count(devices.Scan(t, "parent", d.UUID), isHeld) > 0
+	if d.Parent != "" && isHeld(devices.Get(t, "id", d.Parent)) {
+		return true
+	}
+	return memdb.Count(devices.Scan(t, "parent", d.UUID), isHeld) > 0
 }
 
 // markReleasing marks a finished run's devices as waiting for the node to confirm that nothing of the run is left.
@@ -149,25 +168,32 @@ func (t deviceRules) markReleasing(run *model.Run) {
 // can't release the devices of an active run.
 func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	d := devices.Get(t, "id", rel.Device)
+	if d == nil || d.Node != node {
+		return
+	}
 	run := runs.Get(t, "id", rel.Run)
-	if d == nil || d.Node != node || run != nil && !run.Phase.IsTerminal() {
+	if run != nil && !run.Phase.IsTerminal() {
 		return
 	}
 
 	i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == rel.Run && h.Epoch == rel.Epoch })
-	if i < 0 || rel.Stuck && d.Holders[i].Stuck {
+	if i < 0 {
 		return
+	}
+	if rel.Stuck && d.Holders[i].Stuck {
+		return // already reported
 	}
 
 	n := *d
 	n.Holders = slices.Clone(n.Holders)
 	if rel.Stuck {
-		n.Holders[i].Stuck, n.Holders[i].Text = true, withSafeCommand(t, node, rel.Text)
+		n.Holders[i].Stuck = true
+		n.Holders[i].Text = withSafeCommand(t, node, rel.Text)
 	} else {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}
-
 	t.put(&n)
+
 	e := model.Event{
 		Type:    "device.released",
 		Object:  d.UUID,
@@ -176,7 +202,9 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		Message: t.devices.name(d) + " released",
 	}
 	if rel.Stuck {
-		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
+		e.Type = "device.stuck"
+		e.Reason = "release_unconfirmed"
+		e.Message = t.name(&n) + ": " + n.Holders[i].Message
 		e.Serials = t.serials(&n)
 	}
 
@@ -215,14 +243,17 @@ func (t deviceRules) put(d *gpu.Device) {
 		d.Since = t.at
 	}
 
-	switch faulty := d.Missing || d.FailsAllRuns(); {
-	case !faulty:
+	faulty := d.Missing || d.FailsAllRuns()
+	if !faulty {
 		d.FaultySince = time.Time{}
-	case d.FaultySince.IsZero():
+	} else if d.FaultySince.IsZero() {
 		d.FaultySince = t.at
 	}
 
-	if d.Missing && (d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted) && len(d.Holders) == 0 && d.Blocked == "" {
+	// Nobody needs to hear about a missing MIG slice, a GPU that was replaced, or hardware that was never accepted.
+	forgettable := d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted
+	unused := len(d.Holders) == 0 && d.Blocked == ""
+	if d.Missing && forgettable && unused {
 		devices.Delete(t, d)
 		return
 	}
@@ -236,7 +267,8 @@ func (t deviceRules) name(d *gpu.Device) string { return deviceName(t, d) }
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {
-		return nil, model.Errorf(model.CodeNotFound, "GPU %.60q not found", uuid).Advise("To list GPUs: `berth admin device ls`")
+		return nil, model.Errorf(model.CodeNotFound, "GPU %.60q not found", uuid).
+			Advise("To list GPUs: `berth admin device ls`")
 	}
 	t.result.Object = d.UUID
 	return d, nil
@@ -254,10 +286,14 @@ func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
 // requireGPU is like require, but rejects a MIG slice. action is the verb for the error message.
 func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
 	d, err := t.require(uuid)
-	if err == nil && d.Parent != "" {
-		return nil, model.InvalidField("uuid", "can't %s a single MIG slice: %s", action, t.name(d)).Advise("Specify its parent GPU, %s", d.Parent)
+	if err != nil {
+		return nil, err
 	}
-	return d, err
+	if d.Parent != "" {
+		return nil, model.InvalidField("uuid", "can't %s a single MIG slice: %s", action, t.name(d)).
+			Advise("Specify its parent GPU, %s", d.Parent)
+	}
+	return d, nil
 }
 
 // Device returns the GPU or MIG slice with the given UUID, or nil if there is none.

@@ -60,13 +60,13 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
 	}
 
-	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
 	limit := maxDrains
 	if drain.IsRateLimited {
 		// The caller is an automated tool, so leave some drains for the cluster admins.
 		limit /= 2
 	}
 
+	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
 		return model.Errorf(model.CodeConflict, "drain limit reached (%d) for %s", len(d.Drains), t.devices.name(d)).
 			Advise("To list its drains: `berth admin device get %s`", d.UUID)
@@ -91,10 +91,12 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 // doesn't postpone the deadline, and there's no new event if it only extends the drain.
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	n := *d
-	isNews := true
 	n.Drains = slices.Clone(d.Drains)
 	drain.Since = t.at
-	if i := slices.IndexFunc(n.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }); i < 0 {
+	announce := true
+
+	i := slices.IndexFunc(n.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) })
+	if i < 0 {
 		n.Drains = append(n.Drains, drain)
 	} else {
 		old := n.Drains[i]
@@ -104,12 +106,14 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 			drain.Deadline = old.Deadline
 			drain.DeadlinePassed = old.DeadlinePassed
 		}
-		isNews = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || drain.Until.IsZero() != old.Until.IsZero() || drain.Until.Before(old.Until)
 		n.Drains[i] = drain
+
+		sameOrExtended := drain.Until.IsZero() == old.Until.IsZero() && !drain.Until.Before(old.Until)
+		announce = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || !sameOrExtended
 	}
 
 	t.putDrained(&n)
-	if isNews {
+	if announce {
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" has been drained "+drain.Describe())
 	}
 	t.enforceDeadlines(&n)
@@ -126,7 +130,8 @@ func (t deviceRules) putDrained(d *gpu.Device) {
 // inheritDrains gives a MIG slice the drains of its GPU.
 func (t deviceRules) inheritDrains(slice *gpu.Device) {
 	slice.Drains = nil
-	if parent := devices.Get(t, "id", slice.Parent); parent != nil && parent.Node == slice.Node && parent.Parent == "" {
+	parent := devices.Get(t, "id", slice.Parent)
+	if parent != nil && parent.Node == slice.Node && parent.Parent == "" {
 		slice.Drains = parent.Drains
 	}
 }
@@ -134,7 +139,11 @@ func (t deviceRules) inheritDrains(slice *gpu.Device) {
 // runsOnGPU returns the runs on a GPU or its slices that aren't being stopped.
 func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 	for _, h := range holdersOf(in, d) {
-		if run := runs.Get(in, "id", h.Run); run != nil && run.Node == d.Node && isActiveAndNotStopping(run) && !slices.Contains(all, run) {
+		run := runs.Get(in, "id", h.Run)
+		if run == nil || run.Node != d.Node {
+			continue
+		}
+		if isActiveAndNotStopping(run) && !slices.Contains(all, run) {
 			all = append(all, run)
 		}
 	}
@@ -158,22 +167,31 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 		return ""
 	}
 
-	switch d, faulty := drainedGPUOf(v.txn, run), faultyDevicesOf(v.txn, run); {
-	case d == nil || len(faulty) > 0 && (d.DrainDeadline().IsZero() || wantsEviction(v.txn, run)):
+	drained := drainedGPUOf(v.txn, run)
+	if drained == nil {
 		return ""
-	case len(faulty) > 0:
-		return describeFault(v.txn, faulty[0]) + "; " + describeDrain(v.txn, d)
-	default:
-		return describeDrain(v.txn, d)
 	}
+
+	faulty := faultyDevicesOf(v.txn, run)
+	if len(faulty) == 0 {
+		return describeDrain(v.txn, drained)
+	}
+
+	// The fault matters more if the drain won't stop the run, or if the run is about to be evicted anyway.
+	if drained.DrainDeadline().IsZero() || wantsEviction(v.txn, run) {
+		return ""
+	}
+	return describeFault(v.txn, faulty[0]) + "; " + describeDrain(v.txn, drained)
 }
 
 // drainedGPUOf returns the run's drained device with the earliest deadline, or nil if none is drained.
 func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
-		drained := d != nil && d.Node == run.Node && d.IsDrained()
-		if drained && (first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline())) {
+		if d == nil || d.Node != run.Node || !d.IsDrained() {
+			continue
+		}
+		if first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline()) {
 			first = d
 		}
 	}
@@ -186,11 +204,14 @@ func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 // A tool that drains every GPU by mistake must not empty the cluster. So drains from tools are subject to the
 // evictionLimit, and their deadlines are postponed until it allows them.
 func (t deviceRules) enforceDeadlines(d *gpu.Device) {
-	n, active := *d, runsOnGPU(t, d)
+	active := runsOnGPU(t, d)
+
+	n := *d
 	n.Drains = slices.Clone(d.Drains)
 	for i := range n.Drains {
 		drain := &n.Drains[i]
-		if drain.DeadlinePassed || drain.Deadline.IsZero() || drain.Deadline.After(t.at) || drain.HasEnded(t.at) {
+		due := !drain.Deadline.IsZero() && !drain.Deadline.After(t.at)
+		if !due || drain.DeadlinePassed || drain.HasEnded(t.at) {
 			continue
 		}
 
@@ -206,7 +227,8 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 
 		drain.DeadlinePassed = true
 		for _, run := range active {
-			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, t.name(d)+" has been drained "+drain.Describe())
+			message := t.name(d) + " has been drained " + drain.Describe()
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, message)
 		}
 		active = nil
 	}
@@ -236,17 +258,18 @@ func (c *EnableDevice) apply(t *entryTx) error {
 			Advise("To cancel the repair: `berth admin device repair %s --cancel`", repaired)
 	}
 
-	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was removed by "+t.env.Principal)
+	matches := func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }
+	t.devices.endDrains(d, matches, "was removed by "+t.env.Principal)
 	return nil
 }
 
 // endDrains removes the GPU's drains that match. how completes the event's message, as in "drain set by X expired".
-func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how string) {
+func (t deviceRules) endDrains(d *gpu.Device, matches func(gpu.Drain) bool, how string) {
 	n := *d
-	owners := []string{}
 	n.Drains = nil
+	owners := []string{}
 	for _, drain := range d.Drains {
-		if isEnded(drain) {
+		if matches(drain) {
 			owners = append(owners, drain.Owner())
 		} else {
 			n.Drains = append(n.Drains, drain)
@@ -264,8 +287,10 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		return
 	}
 
-	for _, enabled := range slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID)) {
-		tested := *enabled
+	// That was the last drain. Have the node test the GPU and its slices before their next run.
+	enabled := slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID))
+	for _, device := range enabled {
+		tested := *device
 		t.requireTest(&tested, 0)
 		t.put(&tested)
 	}
@@ -289,7 +314,8 @@ func drainDueAt(d *gpu.Device) time.Time {
 
 // tickDrains does the work that drainDueAt has scheduled for a GPU.
 func (t deviceRules) tickDrains(d *gpu.Device) {
-	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
+	isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }
+	if slices.ContainsFunc(d.Drains, isOver) {
 		t.endDrains(d, isOver, "expired")
 	} else {
 		t.enforceDeadlines(d)
@@ -300,13 +326,21 @@ func (t deviceRules) tickDrains(d *gpu.Device) {
 // snapshot doesn't fix any hardware.
 func (t deviceRules) restoreDrains(present View) {
 	for current := range present.Devices() {
+		if current.Parent != "" {
+			continue // slices inherit their drains
+		}
+
 		restored := devices.Get(t, "id", current.UUID)
-		if current.Parent != "" || !current.IsDrained() && (restored == nil || !restored.IsDrained()) {
+		wasDrained := restored != nil && restored.IsDrained()
+		if !current.IsDrained() && !wasDrained {
 			continue
 		}
 
-		n := *cmp.Or(restored, current)
-		if restored == nil {
+		var n gpu.Device
+		if restored != nil {
+			n = *restored
+		} else {
+			n = *current
 			n.Holders = nil
 		}
 

@@ -33,7 +33,9 @@ func (c *EvictRuns) apply(t *entryTx) error {
 
 		limit.count(gpus, t.at)
 		t.devices.markEmptied(gpus)
-		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUsOfGang(t, run)[0])+"; restarting on another GPU")
+
+		worst := faultyGPUsOfGang(t, run)[0]
+		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, worst)+"; restarting on another GPU")
 	}
 	return nil
 }
@@ -42,28 +44,37 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // precedence over its node's. If neither is set, a started run moves only if it's a job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst := instanceOfLatest(in, run)
+	if inst == nil || inst.Desired != model.DesiredRunning || inst.NextRun != "" {
+		return false
+	}
 	node := nodes.Get(in, "id", run.Node)
-	wanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""
-	if !wanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
+	if node == nil || !node.Reachable || !isActiveAndNotStopping(run) {
 		return false
 	}
 
-	gpus := faultyDevicesOf(in, run)
-	own := run.Spec.OnFault
-	host := node.Facts.OnFault
-	switch {
-	case len(gpus) == 0 || mayCauseGPUFaults(run, gpus) || host.AcceptsFaults(own) || !mayRunAgain(inst, run):
+	faulty := faultyDevicesOf(in, run)
+	if len(faulty) == 0 || mayCauseGPUFaults(run, faulty) {
 		return false
-	case !hasStarted(run): // no new run starts on a faulty GPU
-		return true
-	case !gpus[0].Problem().Severity.IsBroken():
-		return false
-	case own != "":
-		return own == model.FaultEvict
-	case host != "":
-		return host == model.FaultEvict
 	}
-	return run.Kind == model.KindJob && gpus[0].IsLost()
+
+	runPolicy := run.Spec.OnFault
+	nodePolicy := node.Facts.OnFault
+	if nodePolicy.AcceptsFaults(runPolicy) || !mayRunAgain(inst, run) {
+		return false
+	}
+
+	worst := faulty[0]
+	switch {
+	case !hasStarted(run): // nothing new starts on a faulty GPU
+		return true
+	case !worst.Problem().Severity.IsBroken():
+		return false
+	case runPolicy != "":
+		return runPolicy == model.FaultEvict
+	case nodePolicy != "":
+		return nodePolicy == model.FaultEvict
+	}
+	return run.Kind == model.KindJob && worst.IsLost()
 }
 
 // mayCauseGPUFaults reports whether so many attempts in a row have hit a broken GPU that the workload may be the cause.
@@ -81,7 +92,10 @@ func mayRunAgain(inst *model.Instance, run *model.Run) bool {
 // like losing a node. The fault policy "evict" overrides the restart policy, but only if it was set on the run itself
 // rather than on its workspace or node.
 func RestartsAfterGPUFailure(inst *model.Instance, run *model.Run) bool {
-	return run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
+	if run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault {
+		return true
+	}
+	return inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
 // faultyGPUsOfGang is like faultyDevicesOf, but covers the whole gang if the run is part of one.
@@ -92,11 +106,11 @@ func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	}
 
 	for _, rank := range gangRanks(in, inst) {
-		run := runs.Get(in, "id", rank.Run)
-		if !run.Phase.IsActive() { // the GPUs may belong to another run already
-			continue
+		rankRun := runs.Get(in, "id", rank.Run)
+		if !rankRun.Phase.IsActive() {
+			continue // its GPUs may already belong to another run
 		}
-		for _, d := range faultyDevicesOf(in, run) {
+		for _, d := range faultyDevicesOf(in, rankRun) {
 			if !slices.ContainsFunc(gpus, isSameDevice(d)) {
 				gpus = append(gpus, d)
 			}
@@ -116,7 +130,8 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 			continue
 		}
 
-		if parent := devices.Get(in, "id", d.Parent); parent != nil && parent.Node == d.Node && parent.Problem().Severity != "" {
+		parent := devices.Get(in, "id", d.Parent)
+		if parent != nil && parent.Node == d.Node && parent.Problem().Severity != "" {
 			d = parent
 		}
 		if d.Problem().Severity != "" && !slices.Contains(faulty, d) {
@@ -168,14 +183,16 @@ type EvictionPlan struct {
 
 // PlanEvictions decides which runs to evict from broken GPUs. canMove reports whether a run would fit somewhere else.
 func (v View) PlanEvictions(now time.Time, canMove func(*model.Run) bool) (plan EvictionPlan) {
-	var limit *evictionLimit
-	isPlanned := map[string]bool{} // by gang
+	var limit *evictionLimit // created only when needed, because that reads every device
+	plannedGangs := map[string]bool{}
 	for _, run := range runsOnFaultyGPUs(v.txn) {
-		if isPlanned[run.Group] || !wantsEviction(v.txn, run) || !canMove(run) {
+		if plannedGangs[run.Group] || !wantsEviction(v.txn, run) || !canMove(run) {
 			continue
 		}
 
-		isPlanned[run.Group] = run.Group != ""
+		if run.Group != "" {
+			plannedGangs[run.Group] = true
+		}
 		if limit == nil {
 			limit = newEvictionLimit(v.txn, now)
 		}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -46,21 +45,29 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 // now. If the window has no evictions, any number of GPUs is allowed at once. Otherwise a run with many GPUs could
 // never move.
 func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
-	added := memdb.Count(slices.Values(gpus), func(d *gpu.Device) bool { return !slices.ContainsFunc(l.recent, isSameDevice(d)) })
+	added := 0
+	for _, d := range gpus {
+		if !slices.ContainsFunc(l.recent, isSameDevice(d)) {
+			added++
+		}
+	}
+
 	excess := len(l.recent) + added - l.most
 	if len(l.recent) == 0 || added == 0 || excess <= 0 {
 		return time.Time{}
 	}
 
 	// Wait until enough of the oldest evictions have left the window.
-	return l.recent[min(excess, len(l.recent))-1].EvictedAt.Add(evictionWindow)
+	mustExpire := min(excess, len(l.recent))
+	return l.recent[mustExpire-1].EvictedAt.Add(evictionWindow)
 }
 
 // emptiedGPUs returns every GPU that would lose a run if these runs were stopped, including the GPUs of the rest of
 // their gangs. A MIG slice counts as its GPU.
 func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 	for _, run := range stopped {
-		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {
+		inst := instances.Get(in, "id", run.Instance)
+		for _, rank := range gangRanks(in, inst) {
 			r := runs.Get(in, "id", rank.Run)
 			if !r.Phase.IsActive() {
 				continue
@@ -68,7 +75,9 @@ func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 
 			for _, a := range r.Devices {
 				d := devices.Get(in, "id", a.UUID)
-				d = cmp.Or(devices.Get(in, "id", d.Parent), d)
+				if parent := devices.Get(in, "id", d.Parent); parent != nil {
+					d = parent
+				}
 				if !slices.Contains(gpus, d) {
 					gpus = append(gpus, d)
 				}

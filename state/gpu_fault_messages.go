@@ -28,18 +28,24 @@ func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(
 }
 
 // evictionOutlook says what will happen to a run on a faulty GPU.
-func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
+func (v View) evictionOutlook(
+	inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool,
+) string {
 	node := v.Node(run.Node)
 	switch {
 	case mayCauseGPUFaults(run, faulty):
-		return fmt.Sprintf("The run won't be moved: its last %d attempts also hit GPU failures, so the workload may be the cause", run.GPUFailures)
+		return fmt.Sprintf(
+			"The run won't be moved: its last %d attempts also hit GPU failures, so the workload may be the cause",
+			run.GPUFailures)
 	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
 		return "The run won't be moved"
 	case !canMove(run):
 		return "The run won't be moved because no other GPU can run it"
 	case wantsEviction(v.txn, run):
-		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
-			return fmt.Sprintf("The run will restart on another GPU after %s (%s)", words.Time(at), EvictionLimitMessage)
+		limit := newEvictionLimit(v.txn, now)
+		if at := limit.allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
+			return fmt.Sprintf("The run will restart on another GPU after %s (%s)",
+				words.Time(at), EvictionLimitMessage)
 		}
 		return "The run will restart on another GPU"
 	case inst.Group == "" && inst.Spec.Stoppable:
@@ -69,9 +75,11 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 // describeSharedGPU returns a warning if a process outside berth is using one of the run's GPUs, and "" otherwise.
 func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
-		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
-			return fmt.Sprintf("a process outside berth has been using %s since %s, so the run may be slow or run out of GPU memory. "+
-				"Ask a cluster admin to stop that process",
+		d := devices.Get(in, "id", a.UUID)
+		if d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
+			return fmt.Sprintf(
+				"a process outside berth has been using %s since %s, so the run may be slow or run out of GPU memory. "+
+					"Ask a cluster admin to stop that process",
 				deviceName(in, d), words.Time(d.FaultySince))
 		}
 	}
@@ -81,9 +89,14 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 // describeMultiGPUFault returns a warning if one of the run's GPUs can't work with the others, and "" otherwise.
 func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
-		// IsKeptOff: the GPU has a fault that allows only runs with one GPU. IsRoutine: the cause is only a normal wait,
-		// such as for a test.
-		if d := devices.Get(in, "id", a.UUID); d != nil && fit.IsKeptOff(d, run, model.FaultExclude) && !gpu.IsRoutine(d.Reason) {
+		d := devices.Get(in, "id", a.UUID)
+		if d == nil {
+			continue
+		}
+
+		// A routine reason, such as waiting for a health check, isn't a fault.
+		singleGPUOnly := fit.IsKeptOff(d, run, model.FaultExclude)
+		if singleGPUOnly && !gpu.IsRoutine(d.Reason) {
 			return fmt.Sprintf("%s has a fault that affects multi-GPU runs (%s), so the run may be slow or hang",
 				deviceName(in, d), words.Reason(d.Reason))
 		}
@@ -113,11 +126,15 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 
 // addRunFaultEvents tells the users of these devices about a new fault, with at most one event per run.
 func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
-	isTold := map[string]bool{}
+	notified := map[string]bool{}
 	for _, d := range faulty {
+		if d.ShownProblem().Severity == "" {
+			continue
+		}
+
 		for _, h := range d.Holders {
 			run := runs.Get(t, "id", h.Run)
-			if d.ShownProblem().Severity == "" || run == nil || !run.Phase.IsActive() || isTold[run.ID] {
+			if run == nil || !run.Phase.IsActive() || notified[run.ID] {
 				continue
 			}
 
@@ -126,13 +143,14 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
 			}
-
-			if message != "" {
-				isTold[run.ID] = true
-				e := t.eventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
-				e.Serials = t.serials(d)
-				t.addEvent(e)
+			if message == "" {
+				continue
 			}
+
+			notified[run.ID] = true
+			e := t.eventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+			e.Serials = t.serials(d)
+			t.addEvent(e)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/gpu"
@@ -38,7 +37,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	}
 
 	notBefore, when := t.delayAfterUnusableGPUs(ended)
-	t.addNextRuns(inst, ended, counts, notBefore, fmt.Sprintf("restarting on another GPU%s after a GPU failure in run %d", when, ended.Attempt))
+	message := fmt.Sprintf("restarting on another GPU%s after a GPU failure in run %d", when, ended.Attempt)
+	t.addNextRuns(inst, ended, counts, notBefore, message)
 	return true
 }
 
@@ -57,11 +57,13 @@ func gpuFailuresUntil(run *model.Run, at time.Time) int {
 // fast, endless loop of placements.
 func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time, text string) {
 	count := 0
-	for run := ended; run != nil && count < maxUnusableGPUs && hasEndedBeforeStart(run); run = runs.Get(t, "id", run.Replaces) {
+	run := ended
+	for run != nil && count < maxUnusableGPUs && hasEndedBeforeStart(run) {
 		count++
+		run = runs.Get(t, "id", run.Replaces)
 	}
 	if count < 2 {
-		return notBefore, ""
+		return time.Time{}, ""
 	}
 
 	notBefore = t.at.Add(model.RestartDelay(count - 1))
@@ -73,30 +75,44 @@ const maxUnusableGPUs = 8
 
 // hasEndedBeforeStart reports whether a run ended before it started because its node or GPUs were unusable.
 func hasEndedBeforeStart(run *model.Run) bool {
-	return isRefusedByNode(run) || !hasStarted(run) && run.StopReason == model.ReasonGPUFailed
+	evictedEarly := !hasStarted(run) && run.StopReason == model.ReasonGPUFailed
+	return isRefusedByNode(run) || evictedEarly
 }
 
 // isRefusedByNode reports whether a run was handed back before it started, because of a GPU, host or network fault or
 // because it was requeued for its inputs.
 func isRefusedByNode(run *model.Run) bool {
-	reasons := []string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable}
-	return !hasStarted(run) && slices.Contains(reasons, run.Reason) || wasRequeuedForInputs(run)
+	switch run.Reason {
+	case model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable:
+		if !hasStarted(run) {
+			return true
+		}
+	}
+	return wasRequeuedForInputs(run)
 }
 
 // hasGPUFailed reports whether a GPU failure ended the run or any rank of its gang. All ranks are checked because one
 // GPU's failure often crashes another rank's process first.
 func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool {
-	isProcessFailure := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
-	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
+	processFailed := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
+	for _, rank := range gangRanks(in, inst) {
 		run := runs.Get(in, "id", rank.Run)
-		return run.StopReason == model.ReasonGPUFailed || run.Phase == model.PhaseFailed && run.Reason == model.ReasonGPUFailed ||
-			isProcessFailure && blamedGPUOf(in, run) != nil
-	})
+		evicted := run.StopReason == model.ReasonGPUFailed
+		failedOnGPU := run.Phase == model.PhaseFailed && run.Reason == model.ReasonGPUFailed
+		if evicted || failedOnGPU {
+			return true
+		}
+		if processFailed && blamedGPUOf(in, run) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // brokenGPUOf returns the run's most seriously broken GPU, or nil if none is broken.
 func brokenGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
-	if faulty := faultyDevicesOf(in, run); len(faulty) > 0 && faulty[0].Problem().Severity.IsBroken() {
+	faulty := faultyDevicesOf(in, run)
+	if len(faulty) > 0 && faulty[0].Problem().Severity.IsBroken() {
 		return faulty[0]
 	}
 	return nil
@@ -108,8 +124,13 @@ func blamedGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
 	if d := brokenGPUOf(in, run); d != nil {
 		return d
 	}
+	if len(run.Devices) < 2 {
+		return nil
+	}
+
 	for _, a := range run.Devices {
-		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && len(run.Devices) > 1 && d.Reason == gpu.ReasonPeerCopiesFail {
+		d := devices.Get(in, "id", a.UUID)
+		if d != nil && d.Node == run.Node && d.Reason == gpu.ReasonPeerCopiesFail {
 			return d
 		}
 	}

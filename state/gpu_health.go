@@ -58,8 +58,10 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		n.Health = gpu.Healthy
 	}
 
-	if d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity {
-		if d.Message != h.Message || d.Repair != h.Repair || h.HealthCheck != nil || !slices.Equal(d.Tolerated, h.Tolerated) { // only details have changed
+	sameHealth := d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity
+	if sameHealth {
+		detailsChanged := d.Message != h.Message || d.Repair != h.Repair || !slices.Equal(d.Tolerated, h.Tolerated)
+		if detailsChanged || h.HealthCheck != nil {
 			t.put(&n)
 		}
 		return
@@ -68,11 +70,13 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	n.Since = t.at
 	t.put(&n)
 	t.setBrokenReasons(&n)
-	message := t.name(&n) + ": " + h.Message
-	if h.Health == gpu.Healthy {
-		message = t.name(&n) + " is healthy again"
-	}
-	if !gpu.IsRoutine(h.Reason) && (hadFault || h.Health != gpu.Healthy) {
+
+	healthy := h.Health == gpu.Healthy
+	if !gpu.IsRoutine(h.Reason) && (hadFault || !healthy) {
+		message := t.name(&n) + ": " + h.Message
+		if healthy {
+			message = t.name(&n) + " is healthy again"
+		}
 		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)
 	}
 	t.addRunFaultEvents(&n)
@@ -90,7 +94,8 @@ func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device
 	t.put(&n)
 
 	for _, notice := range notices {
-		if !slices.ContainsFunc(d.Notices, func(old gpu.Notice) bool { return old.Reason == notice.Reason }) {
+		known := slices.ContainsFunc(d.Notices, func(old gpu.Notice) bool { return old.Reason == notice.Reason })
+		if !known {
 			t.addEventOf("device.notice", &n, notice.Reason, t.name(&n)+": "+notice.Message)
 		}
 	}

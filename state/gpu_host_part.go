@@ -12,7 +12,8 @@ import (
 // applies that rule to the nodes and runs in the state.
 
 func gpuPartOf(in memdb.Reader, node *model.Node) fit.GPUPart {
-	return fit.GPUPartOf(&node.Facts, slices.Collect(devices.Scan(in, "node", node.ID)))
+	own := slices.Collect(devices.Scan(in, "node", node.ID))
+	return fit.GPUPartOf(&node.Facts, own)
 }
 
 // GrantOn returns the resources that a run requesting r would get on a node, with CPU and memory filled in if r leaves
@@ -48,7 +49,9 @@ func ActiveResources(in memdb.Reader, node string) (all []*model.Resources) {
 
 // keptForGPUs returns the node's unused capacity that's set aside for its GPUs.
 func keptForGPUs(in memdb.Reader, node *model.Node) fit.Capacity {
-	return gpuPartOf(in, node).Kept(ActiveResources(in, node.ID), freeStorage(in, node)).AtLeastZero()
+	part := gpuPartOf(in, node)
+	active := ActiveResources(in, node.ID)
+	return part.Kept(active, freeStorage(in, node)).AtLeastZero()
 }
 
 // spareStorage returns how many MiB a node can spare for data without a run: backups, and moved or restored volumes.
@@ -68,13 +71,19 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 		return kept
 	}
 
-	ifGrown := func(kept, growth int64) int64 { return kept * min(1, growth) }
-	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources)).AtLeastZero()
-	return fit.Capacity{
-		CPUMilli:   ifGrown(kept.CPUMilli, growth.CPUMilli),
-		MemoryMiB:  ifGrown(kept.MemoryMiB, growth.MemoryMiB),
-		StorageMiB: ifGrown(kept.StorageMiB, growth.StorageMiB),
+	// A restart can have whatever the previous run had, so only the resources that it wants more of are restricted.
+	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources))
+	var restricted fit.Capacity
+	if growth.CPUMilli > 0 {
+		restricted.CPUMilli = kept.CPUMilli
 	}
+	if growth.MemoryMiB > 0 {
+		restricted.MemoryMiB = kept.MemoryMiB
+	}
+	if growth.StorageMiB > 0 {
+		restricted.StorageMiB = kept.StorageMiB
+	}
+	return restricted
 }
 
 // FactsFor returns a copy of a node's facts, with memory and storage reduced to the most that a run requesting r could
@@ -83,8 +92,8 @@ func FactsFor(in memdb.Reader, node *model.Node, r *model.Resources) *model.Node
 	f := node.Facts
 	if r.GPUCount == 0 {
 		part := gpuPartOf(in, node).Total
-		f.MemoryMiB = f.MemoryMiB - part.MemoryMiB
-		f.StorageMiB = f.StorageMiB - part.StorageMiB
+		f.MemoryMiB -= part.MemoryMiB
+		f.StorageMiB -= part.StorageMiB
 	}
 	return &f
 }

@@ -16,7 +16,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	listed := map[string]bool{}
 	added := map[string]string{} // the UUIDs of new devices, keyed by PCI address
 	var foreign, moved []string
-	from := ""
+	movedFrom := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
 
@@ -30,7 +30,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			Unaccepted: node.Role == model.NodeWorker,
 		}
 
-		switch old := devices.Get(t, "id", info.UUID); {
+		old := devices.Get(t, "id", info.UUID)
+		switch {
 		case old == nil:
 			added[info.PCIBusID] = info.UUID
 		case old.Node == node.ID:
@@ -43,8 +44,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			n.Serial = cmp.Or(info.Serial, old.Serial)
 		case old.LeftHost && len(old.Holders) == 0:
 			moved = append(moved, info.UUID)
-			from = old.Node
-			n.Drains = old.Drains // a move repairs nothing, so a GPU that was taken out of use stays so
+			movedFrom = old.Node
+			n.Drains = old.Drains // moving a GPU doesn't fix it, so it stays drained
 			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
 		default:
@@ -61,7 +62,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			Type:    "device.moved",
 			Object:  moved[0],
 			Node:    node.ID,
-			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, from)),
+			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, movedFrom)),
 		})
 	}
 
@@ -75,7 +76,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 
 // addConflictEvent tells the operator that a node lists devices that are registered on another node.
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
-	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
+	first := devices.Get(t, "id", uuids[0])
+	owner := nodeName(t, first.Node)
 	t.addEvent(model.Event{
 		Type:   "device.conflict",
 		Object: uuids[0],
@@ -102,14 +104,21 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 	var missing []*gpu.Device
 	var names []string
 	for d := range devices.Scan(t, "node", node.ID) {
-		hasLeft := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
-		if listed[d.UUID] || d.Missing && d.LeftHost == hasLeft {
+		if listed[d.UUID] {
 			continue
 		}
+
+		// A GPU can only be removed while the machine is off, so it's gone if it hasn't been listed since the last
+		// boot. An empty list proves nothing, because the driver may be broken.
+		removed := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
+		if d.Missing && d.LeftHost == removed {
+			continue // nothing new
+		}
+
 		n := *d
 		n.Missing = true
-		n.LeftHost = hasLeft
-		if hasLeft && d.Parent == "" && d.PCIBusID != "" {
+		n.LeftHost = removed
+		if removed && d.Parent == "" && d.PCIBusID != "" {
 			n.ReplacedBy = added[d.PCIBusID]
 		}
 		t.put(&n)
@@ -125,8 +134,9 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 				Serials: t.serials(&n),
 				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID),
 			})
-		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
-			missing, names = append(missing, &n), append(names, t.name(&n))
+		case !d.Missing && devices.Get(t, "id", d.UUID) != nil: // newly missing, and put didn't delete it
+			missing = append(missing, &n)
+			names = append(names, t.name(&n))
 		}
 	}
 	if len(missing) == 0 {
@@ -145,7 +155,8 @@ func (t deviceRules) deleteMissing(node *model.Node) {
 	all := slices.Collect(devices.Scan(t, "node", node.ID))
 	excess := len(all) - model.MaxNodeDevices
 	for _, d := range all {
-		if excess > 0 && d.Missing && len(d.Holders) == 0 && d.Blocked == "" {
+		unused := len(d.Holders) == 0 && d.Blocked == ""
+		if excess > 0 && d.Missing && unused {
 			devices.Delete(t, d)
 			excess--
 		}

@@ -26,7 +26,8 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	}
 
 	d := devices.Get(t, "id", run.Devices[0].UUID)
-	if d == nil || d.Node != node || !slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID }) {
+	isRun := func(h gpu.Holder) bool { return h.Run == run.ID }
+	if d == nil || d.Node != node || !slices.ContainsFunc(d.Holders, isRun) {
 		return
 	}
 
@@ -38,7 +39,8 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 
 	if isActiveAndNotStopping(run) {
 		name := instances.Get(t, "id", run.Instance).JobName()
-		t.countOveruse(run, r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info), r.OveruseMS)
+		warning := r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info)
+		t.countOveruse(run, warning, r.OveruseMS)
 	}
 }
 
@@ -46,9 +48,13 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 // the run is within its limits. When the allowed time is used up, it stops the instance. There's no restart, because
 // the next run would use just as much memory.
 func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
-	n, old := *run, run.Warnings.OfOveruse()
+	old := run.Warnings.OfOveruse()
+
+	n := *run
 	n.Overuse = run.Overuse.Advance(old != nil, t.at)
-	n.Overuse.TotalMS = max(n.Overuse.TotalMS, min(countedByNodeMS, model.MaxOveruseTime.Milliseconds()))
+	countedByNodeMS = min(countedByNodeMS, model.MaxOveruseTime.Milliseconds())
+	n.Overuse.TotalMS = max(n.Overuse.TotalMS, countedByNodeMS)
+
 	switch {
 	case w == nil && old == nil:
 		// The run was within its limits and still is.
@@ -58,7 +64,9 @@ func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS
 		// The warning still applies, so only store the time.
 		t.put(&n)
 	default:
-		n.Warnings, w.EndsAt = n.Warnings.Without(cmp.Or(old, w).Reason), t.at.Add(n.Overuse.Left())
+		replaced := cmp.Or(old, w)
+		n.Warnings = n.Warnings.Without(replaced.Reason)
+		w.EndsAt = t.at.Add(n.Overuse.Left())
 		t.warn(&n, *w)
 	}
 
@@ -79,19 +87,23 @@ func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.R
 
 // setOverFraction records whether a run, which must hold the device, is using more than its fraction. While it is, the
 // device gets no new runs.
-func (t deviceRules) setOverFraction(d *gpu.Device, run string, isOver bool) {
-	if i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run }); d.Holders[i].IsOverFraction != isOver {
-		n := *d
-		n.Holders = slices.Clone(d.Holders)
-		n.Holders[i].IsOverFraction = isOver
-		t.put(&n)
+func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
+	i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run })
+	if d.Holders[i].IsOverFraction == over {
+		return
 	}
+
+	n := *d
+	n.Holders = slices.Clone(d.Holders)
+	n.Holders[i].IsOverFraction = over
+	t.put(&n)
 }
 
 // markNeighbours records on the device's other runs that overuser is taking some of their GPU memory right now.
 func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
-		if run := runs.Get(t, "id", h.Run); run != nil && run.ID != overuser && run.Phase.IsActive() {
+		run := runs.Get(t, "id", h.Run)
+		if run != nil && run.ID != overuser && run.Phase.IsActive() {
 			n := *run
 			n.GPUMemoryTakenAt = t.at
 			t.put(&n)
@@ -102,8 +114,13 @@ func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
 // blameNeighbour returns the message for a failure that another run may have caused by taking GPU memory. It returns ""
 // if the failure has another cause, or if the run was over its own fraction too.
 func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
-	if at.Sub(run.GPUMemoryTakenAt) > neighbourFailureTime || !model.IsProcessFailure(r.Reason) || r.OOM ||
-		run.Warnings.Of(model.ReasonOverGPUFraction) != nil {
+	if at.Sub(run.GPUMemoryTakenAt) > neighbourFailureTime {
+		return ""
+	}
+	if !model.IsProcessFailure(r.Reason) || r.OOM {
+		return ""
+	}
+	if run.Warnings.Of(model.ReasonOverGPUFraction) != nil {
 		return ""
 	}
 	return fmt.Sprintf("another run on the same GPU exceeded its GPU memory limit: %s", r.Message)
@@ -113,11 +130,14 @@ func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 // If not, the caller applies the normal restart policy. Jobs are always requeued, and other instances are if they would
 // be after losing their node. The restart doesn't count toward max_restarts.
 func (t restarter) restartNeighbour(inst *model.Instance, ended *model.Run) bool {
-	mayRestart := inst.Kind == model.KindJob || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
-	if ended.Reason != model.ReasonGPUMemoryTaken || !mayRestart {
+	canRestart := inst.Kind == model.KindJob || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
+	if ended.Reason != model.ReasonGPUMemoryTaken || !canRestart {
 		return false
 	}
-	t.addNextRuns(inst, ended, failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}, time.Time{},
-		fmt.Sprintf("restarting (doesn't count toward the restart limit) after run %d failed: %s", ended.Attempt, ended.Message))
+
+	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
+	message := fmt.Sprintf("restarting (doesn't count toward the restart limit) after run %d failed: %s",
+		ended.Attempt, ended.Message)
+	t.addNextRuns(inst, ended, counts, time.Time{}, message)
 	return true
 }

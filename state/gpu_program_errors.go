@@ -15,12 +15,14 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 		return
 	}
 
-	hasEnded := run.Phase.IsTerminal()
-	hasJustFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
-	// For an ended run, the error matters only as the probable cause of its failure. So the run must have failed a moment
-	// ago, and must have no such cause yet.
-	if hasEnded && (!hasJustFailed || hasRecentProgramError(run, run.Times.Ended)) {
-		return
+	// Once a run has ended, the error matters only as the likely cause of its failure. So the run must have just
+	// failed, and must not have such a cause yet.
+	ended := run.Phase.IsTerminal()
+	if ended {
+		justFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
+		if !justFailed || hasRecentProgramError(run, run.Times.Ended) {
+			return
+		}
 	}
 
 	n := *run
@@ -29,18 +31,19 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 		n.ProgramError.Events = run.ProgramError.Events
 	}
 
-	if hasEnded {
+	if ended {
 		n.ProgramError.At = run.Times.Ended
 		n.Message = explainFailure(&n, run.Message, run.Times.Ended)
 	}
 
-	hasEvent := n.ProgramError.Events < model.MaxProgramErrorEvents
-	if hasEvent {
+	// Each run gets only a limited number of these events.
+	announce := n.ProgramError.Events < model.MaxProgramErrorEvents
+	if announce {
 		n.ProgramError.Events++
 	}
 
 	t.put(&n)
-	if hasEvent {
+	if announce {
 		t.addEventOf("run.program_error", &n, r.Reason, r.Message)
 	}
 }

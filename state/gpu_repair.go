@@ -37,7 +37,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 
 	node := nodes.Get(t, "id", d.Node)
 	name := t.devices.name(d)
-	o := gpu.RepairOrder{
+	order := gpu.RepairOrder{
 		Epoch:  t.epoch(),
 		By:     t.env.Principal,
 		Step:   gpu.RepairWaiting,
@@ -45,33 +45,41 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		GPUs:   gpu.ResetGroup(&d.Info, node.Links),
 		BootID: node.Stamp.BootID,
 	}
-
-	if d.RepairOrder.IsActive() {
-		o = *d.RepairOrder
+	inProgress := d.RepairOrder.IsActive()
+	if inProgress {
+		order = *d.RepairOrder
 	}
 
-	o.MayReboot = o.MayReboot || c.Reboot
-	o.StopServices = slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.StopServices, c.StopServices))))
-	if err := (&model.RepairDeviceRequest{StopServices: o.StopServices, DeadlineSeconds: c.DeadlineSeconds}).Validate(); err != nil {
+	order.MayReboot = order.MayReboot || c.Reboot
+	services := slices.Concat(order.StopServices, c.StopServices)
+	slices.Sort(services)
+	order.StopServices = slices.Compact(services)
+
+	request := model.RepairDeviceRequest{StopServices: order.StopServices, DeadlineSeconds: c.DeadlineSeconds}
+	if err := request.Validate(); err != nil {
 		return err
 	}
 
 	if c.DeadlineSeconds != nil {
-		o.Deadline = earliestKnown(o.Deadline, t.at.Add(time.Duration(*c.DeadlineSeconds)*time.Second))
+		deadline := t.at.Add(time.Duration(*c.DeadlineSeconds) * time.Second)
+		order.Deadline = earliestKnown(order.Deadline, deadline)
 	}
 
-	switch isNew := !d.RepairOrder.IsActive(); {
-	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
-		return model.Errorf(model.CodeConflict, "rebooting %s could take down the cluster: it's one of only two servers", node.Name).
+	if c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2 {
+		return model.Errorf(model.CodeConflict,
+			"rebooting %s could take down the cluster: it's one of only two servers", node.Name).
 			Advise("Add a third server, or omit --reboot and reboot the node yourself")
-	case isNew && d.NeedsReboot() && !c.Reboot:
-		return model.Errorf(model.CodeConflict, "repairing %s requires a node reboot", name).
-			Advise("To drain and reboot the node: `berth admin device repair %s --reboot`", d.UUID)
-	case isNew:
-		t.addEventOf("device.repair_started", d, "", "repair of "+name+" requested by "+o.By)
 	}
 
-	t.devices.putRepair(d, o)
+	if !inProgress {
+		if d.NeedsReboot() && !c.Reboot {
+			return model.Errorf(model.CodeConflict, "repairing %s requires a node reboot", name).
+				Advise("To drain and reboot the node: `berth admin device repair %s --reboot`", d.UUID)
+		}
+		t.addEventOf("device.repair_started", d, "", "repair of "+name+" requested by "+order.By)
+	}
+
+	t.devices.putRepair(d, order)
 	return nil
 }
 
@@ -86,15 +94,17 @@ func (c *CancelRepair) apply(t *entryTx) error {
 		return err
 	}
 
-	switch o := d.RepairOrder; {
-	case !o.IsActive() && !o.HasFailed():
+	order := d.RepairOrder
+	if !order.IsActive() && !order.HasFailed() {
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
-	case t.at.Before(o.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable:
-		return model.Errorf(model.CodeConflict, "can't cancel the repair of %s at this step (%s)", t.devices.name(d), o.Step).
-			Advise("Try again when the step finishes, or after %s if it hangs", words.Time(o.CancelableAt()))
+	}
+	if t.at.Before(order.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable {
+		return model.Errorf(model.CodeConflict,
+			"can't cancel the repair of %s at this step (%s)", t.devices.name(d), order.Step).
+			Advise("Try again when the step finishes, or after %s if it hangs", words.Time(order.CancelableAt()))
 	}
 
-	t.devices.endRepair(d, *d.RepairOrder, gpu.RepairCanceled, "canceled by "+t.env.Principal)
+	t.devices.endRepair(d, *order, gpu.RepairCanceled, "canceled by "+t.env.Principal)
 	return nil
 }
 
@@ -130,13 +140,21 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 // applyRepairResult applies a node's report on the current step of a repair. result may be nil.
 func (t deviceRules) applyRepairResult(node, uuid string, result *gpu.RepairResult) {
 	d := devices.Get(t, "id", uuid)
-	if result == nil || d == nil || d.Node != node || !d.RepairOrder.IsForNode() || d.RepairOrder.Epoch != result.Epoch || d.RepairOrder.Step != result.Step {
+	if result == nil || d == nil || d.Node != node {
 		return
 	}
-	if o := d.RepairOrderAfter(*result); o.IsActive() {
-		t.putRepair(d, o)
+
+	// Ignore a result from an earlier repair or step.
+	current := d.RepairOrder
+	if !current.IsForNode() || current.Epoch != result.Epoch || current.Step != result.Step {
+		return
+	}
+
+	next := d.RepairOrderAfter(*result)
+	if next.IsActive() {
+		t.putRepair(d, next)
 	} else {
-		t.endRepair(d, o, o.Step, o.Message)
+		t.endRepair(d, next, next.Step, next.Message)
 	}
 }
 
@@ -151,46 +169,58 @@ func (t deviceRules) advanceRepairs() {
 
 	// Iterate over a copy, because the writes below can add to changedNodes.
 	for _, id := range slices.Clone(t.changedNodes) {
-		if n := nodes.Get(t, "id", id); n != nil && (n.IsDrainedForRepair || memdb.First(devices.Scan(t, "repair", id)) != nil) {
+		node := nodes.Get(t, "id", id)
+		if node == nil {
+			continue
+		}
+
+		involved := node.IsDrainedForRepair || memdb.First(devices.Scan(t, "repair", id)) != nil
+		if involved {
 			own := slices.Collect(devices.Scan(t, "node", id))
 			t.updateRepairDrains(own)
-			t.nodes.updateRepairDrain(n, own)
+			t.nodes.updateRepairDrain(node, own)
 		}
 	}
 }
 
 // advanceRepair advances one GPU's active repair, and updates the message that says what it's waiting for.
 func (t deviceRules) advanceRepair(d *gpu.Device) {
-	o, node := *d.RepairOrder, nodes.Get(t, "id", d.Node)
+	order := *d.RepairOrder
+	node := nodes.Get(t, "id", d.Node)
+
 	switch {
-	case o.Epoch.Incarnation != t.epoch().Incarnation: // ordered before a restore, and maybe canceled since the snapshot
-		t.endRepair(d, o, gpu.RepairCanceled, "canceled by a cluster restore")
+	case order.Epoch.Incarnation != t.epoch().Incarnation:
+		// The repair comes from a restored snapshot, and may have been canceled after that was taken.
+		t.endRepair(d, order, gpu.RepairCanceled, "canceled by a cluster restore")
 		return
-	case o.BootID != node.Stamp.BootID: // each boot resets the GPU, whoever has caused the boot
-		o.Step = gpu.RepairTesting
-		o.BootID = node.Stamp.BootID
-		o.HasRebooted = true
-	case o.Step == gpu.RepairWaiting && o.MayReboot && d.NeedsReboot():
-		o.Step = gpu.RepairDraining
-		o.DrainsHost = true
+	case order.BootID != node.Stamp.BootID:
+		// Any reboot resets the GPU, no matter who caused it.
+		order.Step = gpu.RepairTesting
+		order.BootID = node.Stamp.BootID
+		order.HasRebooted = true
+	case order.Step == gpu.RepairWaiting && order.MayReboot && d.NeedsReboot():
+		order.Step = gpu.RepairDraining
+		order.DrainsHost = true
 	}
 
 	obstacle := ""
-	switch o.Step {
+	switch order.Step {
 	case gpu.RepairWaiting:
-		if obstacle = t.whyNoReset(node, &o); obstacle == "" {
-			o.Step = gpu.RepairResetting
+		obstacle = t.whyNoReset(node, &order)
+		if obstacle == "" {
+			order.Step = gpu.RepairResetting
 		}
 	case gpu.RepairDraining:
-		t.stopRunsForReboot(node, &o)
-		if obstacle = t.whyNoReboot(node, &o); obstacle == "" {
-			o.Step = gpu.RepairRebooting
+		t.stopRunsForReboot(node, &order)
+		obstacle = t.whyNoReboot(node, &order)
+		if obstacle == "" {
+			order.Step = gpu.RepairRebooting
 			t.addEventOf("node.rebooting", node, "", "rebooting node "+node.Name+" to repair "+t.name(d))
 		}
 	}
 
-	o.Message = o.Describe(obstacle)
-	t.putRepair(d, o)
+	order.Message = order.Describe(obstacle)
+	t.putRepair(d, order)
 }
 
 // whyNoReset returns what a reset is waiting for, or "" if it can go ahead. A stuck run, whose GPU the node can't
@@ -216,42 +246,59 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 
 // stopRunsForReboot stops all of a node's runs if the repair's deadline has passed.
 func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
+	if o.Deadline.IsZero() || o.Deadline.After(t.at) {
+		return
+	}
+
+	message := "node " + node.Name + " is rebooting to repair a GPU"
 	for run := range runs.Scan(t, "node", node.ID) {
-		if run.Phase.IsActive() && !o.Deadline.IsZero() && !o.Deadline.After(t.at) {
-			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonNodeDrained, "node "+node.Name+" is rebooting to repair a GPU")
+		if run.Phase.IsActive() {
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonNodeDrained, message)
 		}
 	}
 }
 
-// whyNoReboot returns what a reboot waits for; empty: nothing.
+// maxVoters is the most servers that vote in Raft. It must match autopilot.MaxVoters.
+const maxVoters = 5
+
+// whyNoReboot returns what a reboot is waiting for, or "" if it can go ahead.
 func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
 		return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 	}
 
 	live, _ := countActiveAndReleasing(t, node.ID)
-	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {
+	if wait := describeWait(node, o, live); wait != "" {
 		return wait
 	}
+	if !isServer(node) {
+		return ""
+	}
 
+	// Servers reboot one at a time, and only if the others still have a quorum.
+	isRebooting := func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }
 	servers := 1
-	away := []string{}
+	unreachable := []string{}
 	for other := range nodes.Scan(t, "id") {
 		if !isServer(other) || other.ID == node.ID {
 			continue
 		}
-		if memdb.Count(devices.Scan(t, "repair", other.ID), func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }) > 0 {
+		if memdb.Count(devices.Scan(t, "repair", other.ID), isRebooting) > 0 {
 			return "server " + other.Name + " to finish rebooting"
 		}
 
 		servers++
 		if !other.Reachable {
-			away = append(away, other.Name)
+			unreachable = append(unreachable, other.Name)
 		}
 	}
 
-	if voters := min(servers, 5); servers > 1 && len(away) >= (voters-1)/2 { // at most five servers vote, and each absent server may be a voter
-		return cmp.Or(strings.Join(away, ", "), "a third server") + " to come online (needed for quorum)"
+	// Assume the worst, which is that every unreachable server is a voter.
+	voters := min(servers, maxVoters)
+	tolerated := (voters - 1) / 2
+	if servers > 1 && len(unreachable) >= tolerated {
+		needed := cmp.Or(strings.Join(unreachable, ", "), "a third server")
+		return needed + " to come online (needed for quorum)"
 	}
 	return ""
 }
@@ -285,21 +332,22 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 // updateRepairDrain keeps a node drained for as long as a repair needs to reboot it. It leaves an operator's drain
 // alone. own is all of the node's devices.
 func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
-	n := *old
 	needed := false
 	deadline := time.Time{}
 	for _, d := range own {
 		if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
-			needed, deadline = true, earliestKnown(deadline, o.Deadline)
+			needed = true
+			deadline = earliestKnown(deadline, o.Deadline)
 		}
 	}
 
-	isDrainedByOperator := n.Draining && !n.IsDrainedForRepair
-	upToDate := n.Draining == needed && n.DrainDeadline.Equal(deadline)
-	if isDrainedByOperator || upToDate {
+	drainedByOperator := old.Draining && !old.IsDrainedForRepair
+	upToDate := old.Draining == needed && old.DrainDeadline.Equal(deadline)
+	if drainedByOperator || upToDate {
 		return
 	}
 
+	n := *old
 	n.Draining = needed
 	n.IsDrainedForRepair = needed
 	n.DrainDeadline = deadline

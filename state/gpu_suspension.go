@@ -43,7 +43,8 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 	}
 
 	n := *p.node
-	n.Cordoned, n.CordonReason = true, gpu.RunsFailText("repair the node", "berth admin node uncordon "+n.Name).Message
+	n.Cordoned = true
+	n.CordonReason = gpu.RunsFailText("repair the node", "berth admin node uncordon "+n.Name).Message
 	t.devices.requireTests(n.ID, suspensionTime(n.Suspensions))
 	n.Suspensions++
 	t.nodes.put(&n)
@@ -53,7 +54,12 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 // suspensionTime returns how long the node waits before it tests a suspended place. The time doubles with each earlier
 // suspension, because the test may pass even though runs keep failing.
 func suspensionTime(earlier int) time.Duration {
-	return min(10*time.Minute<<min(earlier, 8), 24*time.Hour)
+	const (
+		shortest     = 10 * time.Minute
+		longest      = 24 * time.Hour
+		maxDoublings = 8 // enough to reach longest, and keeps the shift from overflowing
+	)
+	return min(shortest<<min(earlier, maxDoublings), longest)
 }
 
 func (p runPlace) isSuspended() bool {
@@ -84,8 +90,13 @@ func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	first := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
-		if run.Phase == model.PhaseRunning && p.includes(run) && (p.device != nil || hasWorked(run, at)) &&
-			(first == nil || run.Times.Assigned.After(first.Times.Assigned)) {
+		if run.Phase != model.PhaseRunning || !p.includes(run) {
+			continue
+		}
+		if p.device == nil && !hasWorked(run, at) {
+			continue
+		}
+		if first == nil || run.Times.Assigned.After(first.Times.Assigned) {
 			return true
 		}
 	}
@@ -105,10 +116,16 @@ func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool
 // areIndependent reports whether the failed runs, of which there must be at least one, come from enough different
 // people to count as evidence.
 func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
-	isUsedByAll := func(a model.DeviceAllocation) bool {
-		return !slices.ContainsFunc(failed, func(run *model.Run) bool { return !usesDevice(run, a.UUID) })
+	// Runs that all used the same device say nothing about the node.
+	usedByAll := func(a model.DeviceAllocation) bool {
+		for _, run := range failed {
+			if !usesDevice(run, a.UUID) {
+				return false
+			}
+		}
+		return true
 	}
-	if p.device == nil && slices.ContainsFunc(failed[0].Devices, isUsedByAll) {
+	if p.device == nil && slices.ContainsFunc(failed[0].Devices, usedByAll) {
 		return false
 	}
 
@@ -122,22 +139,23 @@ func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
 // countPeople returns how many people use the cluster, at least one and at most neededPeople.
 func countPeople(in memdb.Reader) int {
 	people := map[string]bool{}
-	add := func(user string) bool {
+	add := func(user string) {
 		if user != "" && !isServiceUser(in, user) {
 			people[user] = true
 		}
-		return len(people) < neededPeople
 	}
 
 	for m := range members.Scan(in, "id") {
-		if !add(m.User) {
+		add(m.User)
+		if len(people) >= neededPeople {
 			return neededPeople
 		}
 	}
 
-	// usedSpaces has the users who own objects in the state.
-	for s := range usedSpaces.Scan(in, "id") { // cluster admins needn't be members
-		if !add(s.User) {
+	// Cluster admins don't have to be members, so also count everyone who owns something in the state.
+	for s := range usedSpaces.Scan(in, "id") {
+		add(s.User)
+		if len(people) >= neededPeople {
 			return neededPeople
 		}
 	}
@@ -146,15 +164,18 @@ func countPeople(in memdb.Reader) int {
 
 // maySuspend reports whether one more place of this kind can be suspended without exceeding the limit.
 func maySuspend(in memdb.Reader, p runPlace) bool {
+	var total, suspended int
 	if p.device != nil {
 		// A new or changed device gets no runs until a cluster admin accepts it, so it isn't part of the total.
 		all := devices.Scan(in, "id")
-		// A new or changed device gets no runs until a cluster admin accepts it, so it doesn't count.
-		accepted := memdb.Count(all, func(d *gpu.Device) bool { return !d.Unaccepted })
-		return memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() }) < max(1, accepted/suspensionDivisor)
+		total = memdb.Count(all, func(d *gpu.Device) bool { return !d.Unaccepted })
+		suspended = memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() })
+	} else {
+		all := nodes.Scan(in, "id")
+		total = countRows(all)
+		suspended = memdb.Count(all, func(n *model.Node) bool { return n.CordonReason != "" })
 	}
-	all := nodes.Scan(in, "id")
-	return memdb.Count(all, func(n *model.Node) bool { return n.CordonReason != "" }) < max(1, countRows(all)/suspensionDivisor)
+	return suspended < max(1, total/suspensionDivisor)
 }
 
 // requireTest asks the node to test a device after a delay, and to start no runs on it until it has passed. It modifies
@@ -175,8 +196,13 @@ func (t deviceRules) requireTests(node string, delay time.Duration) {
 // applyHealthCheck lifts the suspension of a device, and of its node, if the device has passed the requested test.
 func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	d := devices.Get(t, "id", h.Device)
+	if d == nil || d.Node != node || d.TestOrder == (gpu.TestOrder{}) {
+		return
+	}
+
 	result := h.HealthCheck
-	if d == nil || d.Node != node || result == nil || result.Failure != "" || d.TestOrder == (gpu.TestOrder{}) || result.Order != d.TestOrder.Epoch {
+	passed := result != nil && result.Failure == "" && result.Order == d.TestOrder.Epoch
+	if !passed {
 		return
 	}
 
@@ -188,7 +214,9 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 		t.addEventOf("device.healthy", &tested, "", t.name(d)+" passed a health check and is schedulable again")
 	}
 
-	if n := *nodes.Get(t, "id", node); n.CordonReason != "" {
+	// Only an automatic cordon has a CordonReason.
+	n := *nodes.Get(t, "id", node)
+	if n.CordonReason != "" {
 		resumeNode(&n)
 		t.nodes.put(&n)
 		t.addEventOf("node.uncordoned", &n, "", "node "+n.Name+" uncordoned after "+t.name(d)+" passed a health check")
@@ -208,7 +236,9 @@ func (t deviceRules) resume(d *gpu.Device) {
 // resumeNode lifts an automatic cordon (see suspendIfAtFault) and forgets the node's failures. An operator's cordon
 // stays. It modifies n, which the caller must store.
 func resumeNode(n *model.Node) {
-	n.Cordoned = n.Cordoned && n.CordonReason == ""
+	if n.CordonReason != "" {
+		n.Cordoned = false
+	}
 	n.CordonReason = ""
 	n.RunFailures = nil
 	n.FailedPaths = nil

@@ -37,12 +37,15 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 			t.forgetFailures(p)
 		}
 		for _, p := range suspiciousPlaces(t) {
-			t.suspendIfAtFault(t.noteWorkingRun(p, run))
+			p = t.noteWorkingRun(p, run)
+			t.suspendIfAtFault(p)
 		}
 	case run.StopReason == "" && mayPlaceBeCause(run):
 		for _, p := range places {
-			p = t.setFailures(p, addFailure(t, p.failures(), run))
-			t.suspendIfAtFault(t.noteWorkingRuns(p))
+			failures := addFailure(t, p.failures(), run)
+			p = t.setFailures(p, failures)
+			p = t.noteWorkingRuns(p)
+			t.suspendIfAtFault(p)
 		}
 	}
 }
@@ -50,9 +53,12 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 // mayPlaceBeCause reports whether a run's node or device could be why it failed. That's not the case if the run hit one
 // of its own limits, or if the failure is explained by a known GPU problem.
 func mayPlaceBeCause(run *model.Run) bool {
-	return run.Phase == model.PhaseFailed && !run.OOM &&
-		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed,
-			model.ReasonGPUMemoryTaken}, run.Reason)
+	switch run.Reason {
+	case model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration,
+		model.ReasonGPUFailed, model.ReasonGPUMemoryTaken:
+		return false
+	}
+	return run.Phase == model.PhaseFailed && !run.OOM
 }
 
 // placesOf returns a run's devices, followed by its node.
@@ -126,12 +132,17 @@ func (t runRules) setFailures(p runPlace, failures gpu.RunFailures) runPlace {
 
 // forgetFailures clears a place's failures and its count of suspensions, after a run has worked there.
 func (t runRules) forgetFailures(p runPlace) {
-	if d := p.device; d != nil && (len(d.RunFailures) > 0 || d.Suspensions > 0) {
-		n := *d
-		n.RunFailures = nil
-		n.Suspensions = 0
-		t.devices.put(&n)
-	} else if d == nil && (len(p.node.RunFailures) > 0 || p.node.Suspensions > 0) {
+	if p.device != nil {
+		if len(p.device.RunFailures) > 0 || p.device.Suspensions > 0 {
+			d := *p.device
+			d.RunFailures = nil
+			d.Suspensions = 0
+			t.devices.put(&d)
+		}
+		return
+	}
+
+	if len(p.node.RunFailures) > 0 || p.node.Suspensions > 0 {
 		n := *p.node
 		n.RunFailures = nil
 		n.Suspensions = 0
@@ -150,22 +161,26 @@ const (
 // first failure, which shows how long runs have been failing.
 func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.RunFailures {
 	person := personBehind(in, run)
-	same := 1
-	added := gpu.RunFailures{{Run: run.ID}} // the latest first
+	byPerson := 1
+
+	// Build the list newest first, leaving one slot for the first failure.
+	kept := gpu.RunFailures{{Run: run.ID}}
 	for i, f := range slices.Backward(failures) {
 		failed := runs.Get(in, "id", f.Run)
-		isOfSamePerson := failed != nil && personBehind(in, failed) == person
-		if isOfSamePerson {
-			same++
+		samePerson := failed != nil && personBehind(in, failed) == person
+		if samePerson {
+			byPerson++
 		}
-		hasRoom := len(added) < maxFailures-1 && (!isOfSamePerson || same <= maxFailuresPerPerson)
-		if i == 0 || failed != nil && hasRoom {
-			added = append(added, f)
+
+		overPersonLimit := samePerson && byPerson > maxFailuresPerPerson
+		fits := failed != nil && len(kept) < maxFailures-1 && !overPersonLimit
+		if i == 0 || fits {
+			kept = append(kept, f)
 		}
 	}
 
-	slices.Reverse(added)
-	return added
+	slices.Reverse(kept)
+	return kept
 }
 
 // personBehind returns who is responsible for a run. A suspension takes failures from several people, so one person
@@ -199,7 +214,8 @@ func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures
 	failures := slices.Clone(p.failures())
 	for i := range failures {
 		f := &failures[i]
-		if failed := runs.Get(in, "id", f.Run); failed != nil && showsFaultOf(in, p, works, failed) {
+		failed := runs.Get(in, "id", f.Run)
+		if failed != nil && showsFaultOf(in, p, works, failed) {
 			f.RetryWorked = f.RetryWorked || works.Replaces == failed.ID
 			f.OtherWorked = true
 		}
@@ -224,7 +240,7 @@ func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 		return nil
 	}
 
-	isIncluded := map[string]bool{} // by workspace
+	seenWorkspaces := map[string]bool{}
 	for _, f := range p.failures() {
 		failed := runs.Get(in, "id", f.Run)
 		if failed == nil {
@@ -235,8 +251,8 @@ func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 			all = append(all, retry)
 		}
 
-		if len(p.failures()) >= manyFailures && !isIncluded[failed.Workspace] {
-			isIncluded[failed.Workspace] = true
+		if len(p.failures()) >= manyFailures && !seenWorkspaces[failed.Workspace] {
+			seenWorkspaces[failed.Workspace] = true
 			all = slices.AppendSeq(all, runs.Scan(in, "live", failed.Workspace, RunsActive))
 		}
 	}
@@ -263,20 +279,34 @@ func nextRun(in memdb.Reader, run *model.Run) *model.Run {
 
 // hasWorked reports whether a run has succeeded, or has run for at least gpu.QuickFailureTime as of the given time.
 func hasWorked(run *model.Run, at time.Time) bool {
+	if run.Phase == model.PhaseSucceeded {
+		return true
+	}
 	if run.Phase.IsTerminal() {
 		at = run.Times.Ended
 	}
-	return run.Phase == model.PhaseSucceeded || !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
+	return !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
 }
 
 // showsFaultOf reports whether works, a run that has worked, proves that p is what made the other run fail.
 func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
-	if p.includes(works) || works.Workspace != failed.Workspace || works.User != failed.User || works.Spec.Image != failed.Spec.Image {
+	// The same user must have run the same image somewhere else.
+	similar := works.Workspace == failed.Workspace && works.User == failed.User &&
+		works.Spec.Image == failed.Spec.Image
+	if p.includes(works) || !similar {
 		return false
 	}
+
+	// A run that was created after the failure could contain a fix for it.
+	if works.Times.Created.After(failed.Times.Ended) {
+		return false
+	}
+
+	// A run that started before the failures began proves nothing either. The cause could be a later outage of a disk
+	// or server that every new run needs.
 	first := runs.Get(in, "id", p.failures()[0].Run)
 	started := cmp.Or(works.Times.Running, works.Times.Assigned) // a node may not report the start of a short run
-	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !started.Before(first.Times.Assigned))
+	return first == nil || !started.Before(first.Times.Assigned)
 }
 
 // nextProof returns the next suspicious place that will get new evidence against it, and when. That happens once a
@@ -284,10 +314,16 @@ func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
 		for _, run := range comparisonRuns(in, p) {
-			works := run.Times.Running.Add(gpu.QuickFailureTime)
-			if run.Phase == model.PhaseRunning && (at.IsZero() || works.Before(at)) && !slices.Equal(markFailures(in, p, run), p.failures()) {
+			provenAt := run.Times.Running.Add(gpu.QuickFailureTime)
+			earliest := at.IsZero() || provenAt.Before(at)
+			if run.Phase != model.PhaseRunning || !earliest {
+				continue
+			}
+
+			marked := markFailures(in, p, run)
+			if !slices.Equal(marked, p.failures()) {
 				place = p
-				at = works
+				at = provenAt
 			}
 		}
 	}
@@ -296,5 +332,6 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 
 // tickFailures records the evidence that nextProof was waiting for, and suspends the place if that's enough.
 func (t runRules) tickFailures(p runPlace) {
-	t.suspendIfAtFault(t.noteWorkingRuns(p))
+	p = t.noteWorkingRuns(p)
+	t.suspendIfAtFault(p)
 }

@@ -62,19 +62,28 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 		return err
 	}
 
-	isPublisher := c.Owner == "" && t.env.Run == "" && len(c.Images) == 1 && t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
-	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}); err != nil && !isPublisher {
-		return err
+	publishing := c.Owner == "" && t.env.Run == "" && len(c.Images) == 1 &&
+		t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
+	if !publishing {
+		name := &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}
+		if err := checkOwner(t, t.env.Caller, name); err != nil {
+			return err
+		}
 	}
 
+	scope := oci.Scope{Workspace: c.Workspace, Owner: c.Owner}
 	for _, image := range c.Images {
-		if denial := checkArchived(w); denial != nil && image.Digest != "" {
-			return denial
+		// These checks don't apply to removing a name.
+		if image.Digest != "" {
+			if denial := checkArchived(w); denial != nil {
+				return denial
+			}
+			if c.Owner != "" && c.Owner != t.env.Principal {
+				return t.deniedError("you can't import a private image on behalf of " + c.Owner)
+			}
 		}
-		if image.Digest != "" && c.Owner != "" && c.Owner != t.env.Principal {
-			return t.deniedError("you can't import a private image on behalf of " + c.Owner)
-		}
-		if err := t.setImageName(oci.Scope{Workspace: c.Workspace, Owner: c.Owner}, image); err != nil {
+
+		if err := t.setImageName(scope, image); err != nil {
 			return err
 		}
 	}
@@ -89,11 +98,12 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 
 	name := reference.String()
-	if err := t.view().CheckImageReplacement(t.env.Caller, scope.StoredName(name)); err != nil {
+	stored := scope.StoredName(name)
+	if err := t.view().CheckImageReplacement(t.env.Caller, stored); err != nil {
 		return err
 	}
 
-	old := imageNames.Get(t, "id", scope.StoredName(name))
+	old := imageNames.Get(t, "id", stored)
 	t.result.Object = name
 
 	// Other members can read the event, and must not learn the digest of a private image.
@@ -103,17 +113,18 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 
 	if image.Digest == "" {
-		if old != nil {
-			if err := t.removeImageName(old); err != nil {
-				return err
-			}
-			t.addEvent(model.Event{
-				Type:      "image.unnamed",
-				Object:    shown,
-				Workspace: scope.Workspace,
-				Message:   fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal),
-			})
+		if old == nil {
+			return nil
 		}
+		if err := t.removeImageName(old); err != nil {
+			return err
+		}
+		t.addEvent(model.Event{
+			Type:      "image.unnamed",
+			Object:    shown,
+			Workspace: scope.Workspace,
+			Message:   fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal),
+		})
 		return nil
 	}
 
@@ -123,10 +134,14 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if err := t.view().CheckNotWithdrawn(name, image.Digest); err != nil {
 		return err
 	}
-	if s := image.Setup; s != nil && (len(s.Key) > model.MaxName || s.Observation.Size() > setupcache.MaxObservationSize) {
-		return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
+	if setup := image.Setup; setup != nil {
+		if len(setup.Key) > model.MaxName || setup.Observation.Size() > setupcache.MaxObservationSize {
+			return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
+		}
 	}
-	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
+
+	newClusterName := old == nil && scope == (oci.Scope{})
+	if newClusterName && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
 		return model.Errorf(model.CodeConflict, "image limit reached (%d)", maxImageNames).
 			Advise("To remove an image: `berth image rm IMAGE`")
 	}
@@ -136,7 +151,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 
 	row := &model.ImageName{
-		Reference:    scope.StoredName(name),
+		Reference:    stored,
 		Digest:       image.Digest,
 		User:         t.env.Principal,
 		UpdatedAt:    t.at,
@@ -169,7 +184,9 @@ func (v View) IsPublisherOf(user, workspace, name string) bool {
 	if err != nil || !reference.IsPublishedBy(user) {
 		return false
 	}
-	old := v.ImageName(oci.Scope{Workspace: workspace}.StoredName(reference.String()))
+
+	stored := oci.Scope{Workspace: workspace}.StoredName(reference.String())
+	old := v.ImageName(stored)
 	return old == nil || old.User == user
 }
 
@@ -179,22 +196,32 @@ func (v View) IsPublisherOf(user, workspace, name string) bool {
 // Imports for other users don't count. Otherwise one user could import a common image, and make everyone else's runs of
 // it wait for that node.
 func (v View) IsImportedImage(digest, workspace, owner string) bool {
-	return memdb.Count(imageNames.Scan(v.txn, "digest", digest), func(n *model.ImageName) bool { return isImageFor(n, workspace, owner) }) > 0
+	applies := func(n *model.ImageName) bool { return isImageFor(n, workspace, owner) }
+	return memdb.Count(imageNames.Scan(v.txn, "digest", digest), applies) > 0
 }
 
 // isImageFor reports whether a name applies to owner in a workspace, or to any of its members if owner is empty.
 func isImageFor(n *model.ImageName, workspace, owner string) bool {
-	return n.Workspace == "" || n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner)
+	if n.Workspace == "" {
+		return true
+	}
+	return n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner)
 }
 
 // ImportScope returns the scope in which an image was imported for a user: the user's own, or else their workspace's.
 // It returns the zero scope if the image was imported for the whole cluster, or not at all.
 func (v View) ImportScope(digest string, user oci.Scope) (found oci.Scope) {
 	for n := range imageNames.Scan(v.txn, "digest", digest) {
-		switch {
-		case n.Workspace == "":
+		if n.Workspace == "" {
 			return oci.Scope{}
-		case n.Workspace == user.Workspace && (n.Owner == user.Owner || n.Owner == "" && found.Owner == ""):
+		}
+		if n.Workspace != user.Workspace {
+			continue
+		}
+
+		own := n.Owner == user.Owner
+		sharedFallback := n.Owner == "" && found.Owner == ""
+		if own || sharedFallback {
 			found = oci.Scope{Workspace: n.Workspace, Owner: n.Owner}
 		}
 	}
@@ -217,11 +244,21 @@ func (v View) RunOwner(run *model.Run) oci.Scope {
 // canReturnTo reports whether a backup was made with another version of the instance's image, and the instance can go
 // back to that version.
 func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool {
-	isImported := func(digest string) bool { return v.IsImportedImage(digest, inst.Workspace, inst.Owner) }
-	then := origin.ImageDigest
-	now := inst.Spec.ImageDigest
-	if then == "" || then == now || origin.Image != inst.Spec.Image || inst.Group != "" || inst.Array != "" || v.WithdrawnImage(then) != nil {
+	earlier := origin.ImageDigest
+	current := inst.Spec.ImageDigest
+	if earlier == "" || earlier == current || origin.Image != inst.Spec.Image {
 		return false
 	}
-	return isImported(then) || !isImported(now) && memdb.First(imageNames.Scan(v, "digest", then)) == nil
+	if inst.Group != "" || inst.Array != "" || v.WithdrawnImage(earlier) != nil {
+		return false
+	}
+
+	// An imported version must still have a name that the owner can use.
+	if v.IsImportedImage(earlier, inst.Workspace, inst.Owner) {
+		return true
+	}
+
+	// A version from a registry can be pulled again.
+	fromRegistry := !v.IsImportedImage(current, inst.Workspace, inst.Owner)
+	return fromRegistry && memdb.First(imageNames.Scan(v, "digest", earlier)) == nil
 }

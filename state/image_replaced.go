@@ -27,11 +27,19 @@ func neededDigest(inst *model.Instance) string {
 // count, and a gang counts once.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
-		return i.Group == "" && (name.Workspace == "" || name.Workspace == i.Workspace && (name.Owner == "" || name.Owner == i.Owner))
+		return i.Group == "" && isInScopeOf(name, i.Workspace, i.Owner)
 	})
 }
 
-// imageOfBackup returns the digest of the image that a restore of a backup needs; empty: none. b may be nil.
+// isInScopeOf reports whether a name's scope covers the things that owner has in a workspace.
+func isInScopeOf(name *model.ImageName, workspace, owner string) bool {
+	if name.Workspace == "" {
+		return true
+	}
+	return name.Workspace == workspace && (name.Owner == "" || name.Owner == owner)
+}
+
+// imageOfBackup returns the digest of the image that's needed to restore a backup, or "" if there is none or b is nil.
 func imageOfBackup(b *model.Backup) string {
 	if b == nil || b.Phase == model.BackupDeleting {
 		return ""
@@ -41,10 +49,16 @@ func imageOfBackup(b *model.Backup) string {
 
 // isImageNeeded reports whether any instance or backup within a name's scope needs its image.
 func isImageNeeded(in memdb.Reader, name *model.ImageName) bool {
-	return memdb.First(ImageUsers(in, name)) != nil || memdb.Count(backups.Scan(in, "image", name.Digest), func(b *model.Backup) bool {
+	if memdb.First(ImageUsers(in, name)) != nil {
+		return true
+	}
+
+	inScope := func(b *model.Backup) bool {
+		// Without its volume, there's no telling whose backup it is, so keep the image to be safe.
 		v := VolumeOfBackup(in, b)
-		return v == nil || name.Workspace == "" || name.Workspace == v.Workspace && (name.Owner == "" || name.Owner == v.Owner)
-	}) > 0
+		return v == nil || isInScopeOf(name, v.Workspace, v.Owner)
+	}
+	return memdb.Count(backups.Scan(in, "image", name.Digest), inScope) > 0
 }
 
 // publisherOf returns the member who has published an image under this name. It's empty for all other names, including
@@ -75,7 +89,8 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 			continue // the instance has the image under another name
 		}
 		if publisher == "" || inst.Owner == publisher {
-			return model.Errorf(model.CodeConflict, "image %s is in use by %s (owned by %s)", shown, inst.Name, inst.Owner).
+			return model.Errorf(model.CodeConflict,
+				"image %s is in use by %s (owned by %s)", shown, inst.Name, inst.Owner).
 				Advise("Delete %s or change its image first", inst.Name)
 		}
 		usedByColleagues = true
@@ -94,12 +109,16 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
 		return nil
 	}
-	ofPublisher := &model.ImageName{Digest: name.Digest, Workspace: name.Workspace, Owner: publisher}
-	if publisher != "" && !isLastNameForBackup(t, ofPublisher) {
+
+	// If only colleagues' backups need a published image, keep it for them rather than blocking the publisher.
+	publishersOwn := &model.ImageName{Digest: name.Digest, Workspace: name.Workspace, Owner: publisher}
+	if publisher != "" && !isLastNameForBackup(t, publishersOwn) {
 		t.keepForColleagues(name)
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "can't remove image %s until it's backed up: a volume backup depends on it", shown).
+
+	return model.Errorf(model.CodeConflict,
+		"can't remove image %s until it's backed up: a volume backup depends on it", shown).
 		Advise("To check for overdue backups: `berth status`")
 }
 
@@ -179,14 +198,16 @@ func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []s
 
 // keepReplacedImage stores an image that's losing its name under its oci.ReplacedName, if anything still needs it.
 func (t *entryTx) keepReplacedImage(old *model.ImageName) {
-	if isImageNeeded(t, old) {
-		n := *old
-		n.Reference = oci.ReplacedName(old.Reference, old.Digest)
-		n.ModifyIndex = t.index
-		n.Setup = nil
-		n.ExpiresAt = time.Time{}
-		imageNames.Put(t, &n)
+	if !isImageNeeded(t, old) {
+		return
 	}
+
+	n := *old
+	n.Reference = oci.ReplacedName(old.Reference, old.Digest)
+	n.ModifyIndex = t.index
+	n.Setup = nil
+	n.ExpiresAt = time.Time{}
+	imageNames.Put(t, &n)
 }
 
 // noteImageUse queues an image for dropReplacedImages if an instance or backup needed it before a write but not after.
@@ -200,7 +221,8 @@ func (t *entryTx) noteImageUse(before, after string) {
 // images. It also records the last use of setup images. It runs after every command.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
-		for name := range imageNames.Scan(t, "digest", t.staleImages.next()) {
+		digest := t.staleImages.next()
+		for name := range imageNames.Scan(t, "digest", digest) {
 			if oci.IsReplaced(name.Reference, name.Digest) && !isImageNeeded(t, name) {
 				imageNames.Delete(t, name)
 			} else {
@@ -213,9 +235,18 @@ func (t *entryTx) dropReplacedImages() {
 // isObsolete reports whether a node should delete an image because nobody can use it anymore: its workspace is deleted,
 // it's an expired setup image, or it was replaced and nothing needs it.
 func (v View) isObsolete(image model.NodeImage) bool {
-	if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() || v.isExpiredSetupImage(image) {
+	w := v.Workspace(oci.WorkspaceOf(image.Reference))
+	if w != nil && !w.DeletedAt.IsZero() {
 		return true
 	}
+	if v.isExpiredSetupImage(image) {
+		return true
+	}
+	if !oci.IsReplaced(image.Reference, image.Digest) {
+		return false
+	}
+
+	// A node renames an image before the state learns of the import, so the original name protects the image too.
 	protects := func(n *model.ImageName) bool { return oci.ReplacedName(n.Reference, n.Digest) == image.Reference }
-	return oci.IsReplaced(image.Reference, image.Digest) && memdb.Count(imageNames.Scan(v, "digest", image.Digest), protects) == 0
+	return memdb.Count(imageNames.Scan(v, "digest", image.Digest), protects) == 0
 }

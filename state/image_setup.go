@@ -28,7 +28,8 @@ func setupImageDueAt(n *model.ImageName) time.Time { return n.ExpiresAt }
 // renewSetupImage restarts the lifetime of a setup image, at most once a minute. It ignores other images.
 func (t *entryTx) renewSetupImage(name *model.ImageName) {
 	n := *name
-	if n.ExpiresAt = t.at.Add(setupImageLifetime); n.Setup != nil && n.ExpiresAt.Sub(name.ExpiresAt) > time.Minute {
+	n.ExpiresAt = t.at.Add(setupImageLifetime)
+	if n.Setup != nil && n.ExpiresAt.Sub(name.ExpiresAt) > time.Minute {
 		imageNames.Put(t, &n)
 	}
 }
@@ -36,7 +37,8 @@ func (t *entryTx) renewSetupImage(name *model.ImageName) {
 // FinishedJobsOf returns the finished jobs that can't restart without a member's image. It reads the whole workspace.
 func (v View) FinishedJobsOf(name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(v.Instances(name.Workspace, ""), func(i *model.Instance) bool {
-		return i.Spec.ImageDigest == name.Digest && i.Owner == name.Owner && !i.EndedAt.IsZero() && i.Desired != model.DesiredDeleted
+		finished := !i.EndedAt.IsZero() && i.Desired != model.DesiredDeleted
+		return finished && i.Spec.ImageDigest == name.Digest && i.Owner == name.Owner
 	})
 }
 
@@ -54,5 +56,10 @@ func (t *entryTx) expireSetupImage(name *model.ImageName) {
 // either, but it's kept because the job that's building it still exists.
 func (v View) isExpiredSetupImage(image model.NodeImage) bool {
 	_, name := oci.CutScope(image.Reference)
-	return setupcache.IsImage(name) && memdb.First(imageNames.Scan(v, "digest", image.Digest)) == nil && v.Instance(setupcache.JobOf(name)) == nil
+	if !setupcache.IsImage(name) {
+		return false
+	}
+
+	named := memdb.First(imageNames.Scan(v, "digest", image.Digest)) != nil
+	return !named && v.Instance(setupcache.JobOf(name)) == nil
 }

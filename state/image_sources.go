@@ -12,8 +12,9 @@ import (
 
 // ImageSources returns the reachable nodes that have spec's image and may send it to other nodes for owner's runs.
 func (v View) ImageSources(owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
+	canCopy := func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) }
 	return memdb.Filter(v.Nodes(), func(n *model.Node) bool {
-		return n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) })
+		return n.Reachable && slices.ContainsFunc(n.Images, canCopy)
 	})
 }
 
@@ -28,17 +29,23 @@ func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
 func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 	var others []*model.Run
 	for other := range runs.Scan(v.txn, "node") {
-		needsImage := (other.Phase == model.PhaseAssigned || other.Phase == model.PhasePulling) && other.Desired == model.RunDesiredRunning
-		if !needsImage || !other.Spec.CanShareImage(&run.Spec) {
+		preparing := other.Phase == model.PhaseAssigned || other.Phase == model.PhasePulling
+		if !preparing || other.Desired != model.RunDesiredRunning || !other.Spec.CanShareImage(&run.Spec) {
 			continue
 		}
-		if scope := v.ImageScope(other); scope == (oci.Scope{}) || scope == v.ImageScope(run) {
+
+		scope := v.ImageScope(other)
+		if scope == (oci.Scope{}) || scope == v.ImageScope(run) {
 			others = append(others, other)
 		}
 	}
 
 	slices.SortFunc(others, func(a, b *model.Run) int {
-		return cmp.Or(cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation), cmp.Compare(a.Epoch.Index, b.Epoch.Index), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(
+			cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation),
+			cmp.Compare(a.Epoch.Index, b.Epoch.Index),
+			cmp.Compare(a.ID, b.ID),
+		)
 	})
 
 	var found []*model.Node

@@ -57,7 +57,8 @@ func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (str
 		return plan.Name, nil
 	}
 	if stored != digest {
-		return "", model.Errorf(model.CodeConflict, "can't transfer: the image changed during the transfer").Advise("Try again")
+		return "", model.Errorf(model.CodeConflict, "can't transfer: the image changed during the transfer").
+			Advise("Try again")
 	}
 
 	image := NamedImage{Reference: plan.Name, Digest: digest, Blobs: plan.From.Blobs}
@@ -65,5 +66,7 @@ func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (str
 		// The image expires like any setup image. It has no key, so the new owner's own setups never reuse it.
 		image.Setup = &model.SetupImage{}
 	}
-	return plan.Name, t.setImageName(oci.Scope{Workspace: owner.Workspace, Owner: to}, image)
+
+	scope := oci.Scope{Workspace: owner.Workspace, Owner: to}
+	return plan.Name, t.setImageName(scope, image)
 }

@@ -13,7 +13,9 @@ import (
 // A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run can use it, and nodes
 // delete it (see NodeOrders). Running containers continue, because stopping them could lose work for good.
 
-var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte { return memdb.Key(w.Digest) })
+var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte {
+	return memdb.Key(w.Digest)
+})
 
 // WithdrawImage withdraws an image, or changes the reason for an earlier withdrawal. The image doesn't have to be in
 // the cluster.
@@ -24,7 +26,8 @@ type WithdrawImage struct {
 
 func (c *WithdrawImage) apply(t *entryTx) error {
 	if !oci.IsDigest(c.Digest) {
-		return model.InvalidField("digest", "%.80q isn't a full digest. To list digests: berth image ls -o wide", c.Digest)
+		return model.InvalidField("digest",
+			"%.80q isn't a full digest. To list digests: berth image ls -o wide", c.Digest)
 	}
 	if c.Message == "" || len(c.Message) > model.MaxName {
 		return model.InvalidField("message", "must be 1 to %d bytes", model.MaxName)
@@ -51,7 +54,8 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 // the runs that haven't started.
 func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	known := t.view().WithdrawnImage(w.Digest) != nil
-	if withdrawnImages.Put(t, w); known {
+	withdrawnImages.Put(t, w)
+	if known {
 		return
 	}
 
@@ -73,20 +77,29 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 // one is rejected, but restarts and promised runs are triggered by node reports, which can't be.
 func (t instanceRules) cancelWithdrawnStarts() {
 	for len(t.withdrawnStarts.ids) > 0 {
-		inst := instances.Get(t, "id", t.withdrawnStarts.next())
+		id := t.withdrawnStarts.next()
+		inst := instances.Get(t, "id", id)
 		if inst == nil || inst.Desired != model.DesiredRunning {
 			continue
 		}
 
-		run := t.latestRun(inst)
-		switch w := t.view().WithdrawnImage(inst.Spec.ImageDigest); {
-		case w == nil:
-		case inst.JobArray != nil: // no further task starts, and the running ones continue
+		w := t.view().WithdrawnImage(inst.Spec.ImageDigest)
+		if w == nil {
+			continue
+		}
+		why := describeWithdrawal(inst.Spec.Image, w)
+
+		// An array starts no more tasks, but its running tasks continue.
+		if inst.JobArray != nil {
 			n := *inst
-			n.JobArray = n.JobArray.WithStop(model.ReasonImageWithdrawn, describeWithdrawal(inst.Spec.Image, w), "")
+			n.JobArray = n.JobArray.WithStop(model.ReasonImageWithdrawn, why, "")
 			t.put(&n)
-		case run != nil && !run.Phase.IsTerminal() && !hasStarted(run):
-			t.stop(inst, model.ReasonImageWithdrawn, describeWithdrawal(inst.Spec.Image, w))
+			continue
+		}
+
+		run := t.latestRun(inst)
+		if run != nil && !run.Phase.IsTerminal() && !hasStarted(run) {
+			t.stop(inst, model.ReasonImageWithdrawn, why)
 		}
 	}
 }
@@ -103,7 +116,8 @@ type ReinstateImage struct {
 func (c *ReinstateImage) apply(t *entryTx) error {
 	old := t.view().WithdrawnImage(c.Digest)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).Advise("To list withdrawn images: `berth image withdrawn`")
+		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).
+			Advise("To list withdrawn images: `berth image withdrawn`")
 	}
 
 	withdrawnImages.Delete(t, old)
@@ -119,7 +133,8 @@ func (c *ReinstateImage) apply(t *entryTx) error {
 // CheckNotWithdrawn returns an error if the digest is withdrawn. image is the name to use in the message.
 func (v View) CheckNotWithdrawn(image, digest string) error {
 	if w := v.WithdrawnImage(digest); w != nil {
-		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).Advise("Rebuild the image or use a different one")
+		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).
+			Advise("Rebuild the image or use a different one")
 	}
 	return nil
 }
@@ -127,7 +142,8 @@ func (v View) CheckNotWithdrawn(image, digest string) error {
 // checkImage returns an error if an instance can't start because its image is withdrawn.
 func (v View) checkImage(inst *model.Instance) error {
 	if w := v.WithdrawnImage(inst.Spec.ImageDigest); w != nil {
-		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.Name, describeWithdrawal(inst.Spec.Image, w)).
+		why := describeWithdrawal(inst.Spec.Image, w)
+		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.Name, why).
 			Advise("To switch to the current image and keep your files: `%s`", inst.UpdateCommand())
 	}
 	return nil
@@ -145,5 +161,7 @@ func (v View) WithdrawnImages() iter.Seq[*model.WithdrawnImage] {
 
 // ActiveRunsWith returns the active runs that use the image with this digest.
 func (v View) ActiveRunsWith(digest string) iter.Seq[*model.Run] {
-	return memdb.Filter(runs.Scan(v, "node"), func(r *model.Run) bool { return r.Phase.IsActive() && r.Spec.ImageDigest == digest })
+	return memdb.Filter(runs.Scan(v, "node"), func(r *model.Run) bool {
+		return r.Phase.IsActive() && r.Spec.ImageDigest == digest
+	})
 }

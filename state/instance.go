@@ -38,7 +38,8 @@ var instances = &memdb.Table[model.Instance]{
 		}},
 		// The unfinished jobs that each instance has submitted, for ActiveChildren.
 		{Name: "parent", Key: func(i *model.Instance) []byte {
-			return memdb.KeyIf(i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob(), i.Parent, i.ID)
+			activeChild := i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob()
+			return memdb.KeyIf(activeChild, i.Parent, i.ID)
 		}},
 		// Instances that still need their uploaded files, by upload ID.
 		{Name: "upload", Key: func(i *model.Instance) []byte {
@@ -54,9 +55,11 @@ var instances = &memdb.Table[model.Instance]{
 			}
 			return memdb.Key(i.SSHKeyRestrictions.IssuedWith[0], i.ID)
 		}},
-		// backup: instances whose next volume comes from a backup
-		{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
-		// keptplace: instances whose node and GPUs are kept free for a restart
+		// Instances whose next volume will be restored from a backup.
+		{Name: "backup", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID)
+		}},
+		// Instances whose node and GPUs are being kept free for a restart.
 		{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 		// Instances that are waiting for dependencies, by owner.
 		{Name: "awaiting", Key: func(i *model.Instance) []byte {
@@ -64,8 +67,11 @@ var instances = &memdb.Table[model.Instance]{
 		}},
 		// Instances by when a Tick next has something to do for them.
 		{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
-		{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
-		// expiring: ended jobs by the time of their warning or their deletion
+		// Instances that still need their image, by digest.
+		{Name: "image", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID)
+		}},
+		// Finished jobs by when their expiry warning or deletion is due.
 		{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
 		// Jobs whose owner has been warned that they'll be deleted soon, for ExpiringJobs.
 		{Name: "warned", Key: func(i *model.Instance) []byte {
@@ -91,11 +97,17 @@ type StartInstance struct {
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
-	if err := c.start(t); err != nil || !c.FreshVolume {
+	if err := c.start(t); err != nil {
 		return err
 	}
+	if !c.FreshVolume {
+		return nil
+	}
+
+	// The waiting tasks of an array get their new volumes here. start has handled all other instances.
 	inst := InstanceOrTask(t, c.ID)
-	if array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID)); array != nil && array.JobArray != nil {
+	array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID))
+	if array != nil && array.JobArray != nil {
 		t.volumes.giveFreshVolumes(array, c.ID)
 	}
 	return nil
@@ -116,34 +128,43 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
-		for _, m := range gangRanks(t, inst) {
-			if inst.IsGang() || m.ID == inst.ID {
-				err = cmp.Or(err, t.volumes.detachForEmptyVolume(instances.Get(t, "id", m.ID)))
+		for _, rank := range gangRanks(t, inst) {
+			// If the user named a single rank, the other ranks keep their volumes.
+			if !inst.IsGang() && rank.ID != inst.ID {
+				continue
 			}
-		}
-		if err != nil {
-			return err
+			if err := t.volumes.detachForEmptyVolume(instances.Get(t, "id", rank.ID)); err != nil {
+				return err
+			}
 		}
 		inst = instances.Get(t, "id", inst.ID)
 	}
 
 	t.result.Object = c.ID
-	live := slices.DeleteFunc(gangRanks(t, inst), func(m *model.Instance) bool { return !t.isLive(m) })
-	stopping := slices.ContainsFunc(live, func(m *model.Instance) bool { return t.latestRun(m).Desired != model.RunDesiredRunning })
-	if c.ImageDigest != "" && len(live) > 0 && !stopping && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
+	live := slices.DeleteFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return !t.isLive(rank) })
+	stopping := slices.ContainsFunc(live, func(rank *model.Instance) bool {
+		return t.latestRun(rank).Desired != model.RunDesiredRunning
+	})
+
+	alreadyStarted := len(live) > 0 && !stopping
+	if alreadyStarted && c.ImageDigest != "" && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
 		return c.replaceWaitingRun(t, inst)
 	}
 
-	return t.instances.eachRank(inst, c.Run, func(m *model.Instance, id string) error {
-		n := *m
+	return t.instances.eachRank(inst, c.Run, func(rank *model.Instance, runID string) error {
+		n := *rank
 		n.Spec.FreshRoot = n.Spec.FreshRoot || c.FreshRoot
-		t.result.Run = m.Run
-		switch run := t.latestRun(m); {
-		case len(live) == 0:
-			return t.runs.start(withDigest(&n, c.ImageDigest), id)
-		case stopping:
-			return t.instances.promiseNextRun(&n, id, c.ImageDigest)
-		case run.IsDelayed(t.at):
+		t.result.Run = rank.Run
+
+		if len(live) == 0 {
+			return t.runs.start(withDigest(&n, c.ImageDigest), runID)
+		}
+		if stopping {
+			return t.instances.promiseNextRun(&n, runID, c.ImageDigest)
+		}
+
+		// The instance already has a run. If that's waiting out a restart delay, skip the rest of it.
+		if run := t.latestRun(rank); run.IsDelayed(t.at) {
 			t.restarter.startNow(run)
 		}
 		return nil
@@ -160,8 +181,9 @@ func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) erro
 		}
 	}
 
-	for _, rank := range gangRanks(t, inst) {
-		if n := *rank; c.FreshRoot {
+	if c.FreshRoot {
+		for _, rank := range gangRanks(t, inst) {
+			n := *rank
 			n.Spec.FreshRoot = true
 			t.instances.put(&n)
 		}
@@ -197,7 +219,13 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	}
 
 	n = t.dependencies.renew(n, false)
-	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(n)); err != nil {
+	if err := t.instances.checkStartable(n); err != nil {
+		return err
+	}
+	if err := t.runs.checkNewID(run); err != nil {
+		return err
+	}
+	if err := t.dependencies.checkStart(n); err != nil {
 		return err
 	}
 
@@ -207,9 +235,10 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	t.result.Run = run
 	t.put(n)
 
-	// Count the next run against the limit on the state's size now (checkSpace): the entry that ends the current run
-	// creates the next run, and must not be refused.
-	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
+	// Have checkSpace check the next run's metadata quota now. The entry that ends the current run is what creates the
+	// next one, and that entry must not be rejected.
+	next := t.runs.next(n, run)
+	t.grown = append(t.grown, spaceUseOf(next))
 	return nil
 }
 
@@ -271,7 +300,8 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	case inst.JobArray != nil:
 		return t.arrays.restart(inst, c)
 	case !t.isLive(inst):
-		return (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t)
+		start := &StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}
+		return start.start(t)
 	case inst.Group != "":
 		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
 			Advise("To restart the whole gang: `berth restart %s`", inst.TaskName())
@@ -284,10 +314,13 @@ func (c *RestartInstance) apply(t *entryTx) error {
 // require returns the instance that a command names, if the caller may change it and it isn't being deleted.
 func (t instanceRules) require(id string) (*model.Instance, error) {
 	inst, err := t.requireOrDeleting(id)
-	if err == nil && inst.Desired == model.DesiredDeleted {
+	if err != nil {
+		return inst, err
+	}
+	if inst.Desired == model.DesiredDeleted {
 		return nil, model.Errorf(model.CodeConflict, "instance %s is being deleted", inst.Name)
 	}
-	return inst, err
+	return inst, nil
 }
 
 // requireOrDeleting is like require, but also accepts a deleted instance whose container isn't gone yet. Callers from
@@ -346,7 +379,9 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 
 	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
 	t.put(&n)
-	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
+
+	run := t.latestRun(&n)
+	if run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, reason, message)
 	} else if inst.IsSleeping() {
 		t.addEventOf("instance.updated", &n, reason, "service "+n.Name+" stopped ("+message+")")
@@ -357,22 +392,29 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 // promised run, or applies the restart policy.
 func (t instanceRules) afterRunEnded(id string) {
 	inst := instances.Get(t, "id", id)
-	if inst == nil || memdb.First(storedTasks(t, id)) != nil { // a deleted array stays until its tasks are gone
+	if inst == nil {
 		return
+	}
+	if memdb.First(storedTasks(t, id)) != nil {
+		return // a deleted array stays until its tasks are gone
 	}
 
 	t.runs.resetIdleParent(inst)
 
 	run := t.latestRun(inst)
-	switch ended := run == nil || run.Phase.IsTerminal(); {
-	case ended && inst.Desired == model.DesiredDeleted:
-		if inst.Group == "" { // updateGang removes all ranks together
-			t.remove(inst)
+	if run == nil || run.Phase.IsTerminal() {
+		switch {
+		case inst.Desired == model.DesiredDeleted:
+			if inst.Group == "" { // updateGang removes all ranks together
+				t.remove(inst)
+			}
+		case inst.NextRun != "":
+			// The promised run, which starts below, takes the place of a restart.
+		case inst.IsSleeping():
+			// A sleeping service stays down until it's woken.
+		case run != nil && inst.Desired == model.DesiredRunning:
+			t.restarter.restart(inst, run)
 		}
-	case ended && inst.NextRun != "": // the promised run takes the place of a restart by the policy
-	case inst.IsSleeping():
-	case ended && run != nil && inst.Desired == model.DesiredRunning:
-		t.restarter.restart(inst, run)
 	}
 
 	t.startPromisedRuns(gangRanks(t, inst))
@@ -424,11 +466,14 @@ func (t instanceRules) put(inst *model.Instance) {
 
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
-	was := rowAs[model.Instance](t.PutRow(instances, &n))
-	t.reserveReleasedNames(was, &n)
+	was := t.PutRow(instances, &n)
+
+	previous := rowAs[model.Instance](was)
+	t.reserveReleasedNames(previous, &n)
 	if run != nil {
-		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
-		t.runs.notePostponedEnd(was, &n, run)
+		// The scheduler's view of a node includes the lifetimes of the instances there.
+		t.noteNodeChange(run)
+		t.runs.notePostponedEnd(previous, &n, run)
 	}
 }
 
