@@ -12,21 +12,24 @@ import (
 	"berth/state/memdb"
 )
 
-// An array is one job with up to 10,000 numbered tasks, as in Slurm. A task is one byte in Array.States, and has a row
-// in the table instances (is "stored") only while it is in the queue or on a node:
-// waiting → stored → succeeded, failed or cancelled.
-// Commands write only the desired state of the array (array_commands.go). After each command, updateAll removes the rows of
-// ended tasks, stops tasks, and creates the next tasks.
+// An array is one job with up to 10,000 numbered tasks, as in Slurm. Each task's state is one byte in Array.States.
+// A task is "stored", meaning that it has a row in the instances table, only while it's queued or on a node:
+//
+//	waiting → stored → succeeded, failed or cancelled
+//
+// Commands write only the array's desired state (see array_commands.go). After each command, updateAll removes the
+// rows of finished tasks, stops tasks, and creates the next ones.
 
-// An array has at most ArrayWindow new tasks in the queue at a time: this is its window. The entry that places a task
-// creates the next task, so a small window fills a large cluster too.
 const (
+	// ArrayWindow is how many new tasks an array can have in the queue at a time. The entry that places a task also
+	// creates the next one, so a small window is enough to fill a large cluster.
 	ArrayWindow = 8
-	// maxPendingTasks also counts restarts, which wait for their delay or their node and don't use the window.
+	// maxPendingTasks limits all of an array's queued tasks. That includes restarts, which are waiting for their delay
+	// or their node and don't count toward the window.
 	maxPendingTasks = 64
 )
 
-// noteInstance notes the array of a written or deleted row for updateAll.
+// noteInstance is called for each instance that's written or deleted. It queues the instance's array for updateAll.
 func (t arrayRules) noteInstance(inst *model.Instance) {
 	id := inst.Array
 	if inst.JobArray != nil {
@@ -37,8 +40,7 @@ func (t arrayRules) noteInstance(inst *model.Instance) {
 	}
 }
 
-// updateAll updates the arrays that this entry has touched. New tasks must not make the command exceed the quota for
-// the size of the state. So updateAll removes them from t.grown, and addTask checks the quota itself.
+// updateAll updates the arrays that this entry has touched.
 func (t arrayRules) updateAll() {
 	grown := len(t.grown)
 	for len(t.staleArrays) > 0 {
@@ -49,36 +51,43 @@ func (t arrayRules) updateAll() {
 			t.update(inst)
 		}
 
+		// Look the array up again, because deleteTasks may have removed it.
 		if instances.Get(t, "id", id) == nil {
 			t.deleteResults(id)
 		}
 		t.staleArrays = t.staleArrays[1:]
 	}
+
+	// New tasks must not push the command over the state size quota, so they're dropped from t.grown. addTask checks
+	// the quota itself.
 	t.grown = t.grown[:grown]
 }
 
-// arrayUpdate is a copy of an array that one entry changes.
+// arrayUpdate is a mutable copy of an array, for use within one entry.
 type arrayUpdate struct {
 	*entryTx
 	*model.Array
 	inst   *model.Instance
 	layout *model.ArrayLayout
-	// outOfMoney says that the budget of the array has ended a task in this entry.
+	// outOfMoney is set once this entry has seen a task that was stopped by the array's budget.
 	outOfMoney bool
 }
 
+// edit returns a mutable copy of an array.
 func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
 	n := *old
 	n.JobArray = old.JobArray.Clone()
 	return &arrayUpdate{entryTx: t.entryTx, Array: n.JobArray, inst: &n, layout: n.JobArray.Layout()}
 }
 
+// update brings an array's tasks in line with its desired state, and writes the array if it has changed.
 func (t arrayRules) update(old *model.Instance) {
 	u := t.edit(old)
 	u.withdrawSurplusTasks()
 	u.removeEndedTasks()
-	// The check of the budget reads ShortestMS (the shortest successful task) from the stored array, so it is skipped
-	// while the new value isn't stored. The next denial of a task calls update again.
+
+	// The budget check reads ShortestMS (the shortest successful task) from the stored array, so skip it until a new
+	// value has been stored. update runs again the next time a task is denied.
 	if u.ShortestMS == old.JobArray.ShortestMS {
 		u.checkBudget()
 	}
@@ -105,7 +114,7 @@ func (t arrayRules) update(old *model.Instance) {
 	}
 }
 
-// addEndEvent reports the end of an array. The reason of the event is succeeded, failed or cancelled.
+// addEndEvent announces that an array has finished. The event's reason is "succeeded", "failed" or "cancelled".
 func (t arrayRules) addEndEvent(inst *model.Instance) {
 	outcome := "cancelled"
 	if inst.Status == model.StatusFailed {
@@ -116,12 +125,12 @@ func (t arrayRules) addEndEvent(inst *model.Instance) {
 	t.addEventOf("array.ended", inst, outcome, "array "+inst.Name+" finished: "+inst.Message)
 }
 
-// storedTasks returns the tasks of an array that have rows, in the order of their numbers.
+// storedTasks returns an array's tasks that have rows, ordered by task number.
 func storedTasks(in memdb.Reader, array string) iter.Seq[*model.Instance] {
 	return instances.Scan(in, "array", array)
 }
 
-// taskKey is the key of an instance in the index array.
+// taskKey returns an instance's key in the "array" index, or nil if the instance isn't a task.
 func taskKey(i *model.Instance) []byte {
 	if i.Array == "" || i.Group != "" {
 		return nil
@@ -130,7 +139,7 @@ func taskKey(i *model.Instance) []byte {
 	return memdb.Key(i.Array, uint64(number)) // #nosec G115 -- not negative
 }
 
-// taskCounts counts the stored tasks of an array. fresh counts the pending tasks that use the window.
+// taskCounts counts an array's stored tasks.
 type taskCounts struct{ active, pending, fresh int }
 
 func (u *arrayUpdate) countTasks() (n taskCounts) {
@@ -140,6 +149,7 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 			n.active++
 			continue
 		}
+
 		n.pending++
 		if FirstRank(u, m).Volume == "" && run.NotBefore.IsZero() {
 			n.fresh++
@@ -148,11 +158,11 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 	return n
 }
 
-// reasonMaxParallel is the reason of a pending run whose task leaves the queue, and waits in its array again.
+// reasonMaxParallel is the stop reason for a pending run whose task leaves the queue and goes back to waiting.
 const reasonMaxParallel = "max_parallel"
 
-// withdrawSurplusTasks takes the last tasks out of the queue, if more tasks are stored than may run at a time. That
-// happens after the number was lowered. Active tasks go on.
+// withdrawSurplusTasks takes the last tasks out of the queue if more are stored than can run at once, which happens
+// when that limit is lowered. Active tasks keep running.
 func (u *arrayUpdate) withdrawSurplusTasks() {
 	live := slices.DeleteFunc(slices.Collect(storedTasks(u, u.inst.ID)), func(m *model.Instance) bool { return u.latestRun(m).Phase.IsTerminal() })
 	surplus := len(live) - u.layout.MaxActive
@@ -164,8 +174,9 @@ func (u *arrayUpdate) withdrawSurplusTasks() {
 	}
 }
 
-// removeEndedTasks replaces the rows of ended tasks by their states. The entry that ends a run also creates the
-// restart, so an ended run is the final result of its task. The run stays for the logs, the results and the ledger.
+// removeEndedTasks records the outcome of each finished task in States and deletes the task's row. A restart is created
+// by the same entry that ends the previous run, so a finished run is its task's final result. The run is kept for its
+// logs, results and ledger entries.
 func (u *arrayUpdate) removeEndedTasks() {
 	for m := range storedTasks(u, u.inst.ID) {
 		run := u.latestRun(m)
@@ -197,6 +208,8 @@ func (u *arrayUpdate) removeEndedTasks() {
 		for _, rank := range gangRanks(u, m) {
 			u.volumes.keepForTask(u.inst, rank, run.Phase == model.PhaseSucceeded)
 			instances.Delete(u, rank)
+
+			// The array already stores the environment and the upload, so the run doesn't need its own copy.
 			ended := *u.latestRun(rank)
 			ended.Spec.Env, ended.Spec.Upload = nil, nil // the array has both
 			u.runs.put(&ended)
@@ -205,8 +218,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 	}
 }
 
-// checkBudget ends an array whose budget pays for no further task. It does nothing while a task is active or
-// restarts, because the budget may still get reserved money back.
+// checkBudget stops an array whose budget can't pay for another task.
 func (u *arrayUpdate) checkBudget() {
 	isTask := func(r *model.Run) bool { return r.Array == u.inst.ID }
 	if u.inst.Budget == nil || u.StopReason != "" || u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
@@ -227,7 +239,8 @@ func (u *arrayUpdate) stopForBudget() {
 	u.StopReason, u.StopMessage = string(model.CodeJobBudget), u.instances.describeExhaustedBudget(u.inst)
 }
 
-// addTasks fills the window. Limits, budgets and kill switches are checked at the placement, as for all jobs.
+// addTasks queues waiting tasks until the window is full. Limits, budgets and kill switches are checked at placement,
+// as for any other job.
 func (u *arrayUpdate) addTasks() {
 	n := u.countTasks()
 	room := min(ArrayWindow-n.fresh, maxPendingTasks-n.pending, u.layout.MaxActive-n.pending-n.active)
@@ -236,6 +249,7 @@ func (u *arrayUpdate) addTasks() {
 		if position < 0 {
 			return
 		}
+
 		if err := u.addTask(position, ""); err != nil {
 			u.StopReason, u.StopMessage = model.ReasonTaskRefused,
 				fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s", model.ErrorOf(err).Message, u.inst.Name)
@@ -243,12 +257,12 @@ func (u *arrayUpdate) addTasks() {
 	}
 }
 
-// idOrderAt is the offset of the three hex digits that sort the ids of one millisecond (RFC 9562 §6.2). addTask writes
-// the task's position there, so the tasks that one entry creates are queued in their order.
+// idOrderAt is the offset of the three hex digits that order UUIDs within one millisecond (RFC 9562 §6.2). addTask
+// writes the task's position there, so that the tasks created by one entry are queued in order.
 const idOrderAt = len("01234567-89ab-8")
 
-// addTask creates the rows and the next runs of a task. The user who started the array pays for them. runID
-// is empty, unless the task has a single run whose ID is known already.
+// addTask creates a task's rows and its next runs, which are billed to the user who started the array. runID is empty
+// unless the task has a single run whose ID is already known.
 func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
 	task.Spec = u.inst.TaskSpec(u.layout.Values(position))
@@ -261,7 +275,7 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	ranks := addEarlierRuns(u, task)
 	if task.IsGang() {
 		u.instances.put(task)
-		defer u.instances.put(task) // again, to follow the ranks
+		defer u.instances.put(task) // write it again afterward, to pick up the ranks' status
 	}
 
 	for _, m := range ranks {
@@ -276,7 +290,7 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	return nil
 }
 
-// addEarlierRuns sets the fields of a task without a row that follow from its stored runs, and returns its ranks.
+// addEarlierRuns fills in the fields of an unstored task that come from its past runs, and returns the task's ranks.
 func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Instance) {
 	ranks = newRanks(task)
 	for _, m := range ranks {
@@ -293,7 +307,7 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 	return ranks
 }
 
-// stopTasks cancels the tasks that wait. Active tasks are stopped only if the array itself is stopped.
+// stopTasks cancels waiting and queued tasks. Active tasks are stopped only if the array itself was stopped.
 func (u *arrayUpdate) stopTasks() {
 	u.States = bytes.ReplaceAll(u.States, []byte{model.TaskWaiting}, []byte{model.TaskCancelled})
 	for m := range storedTasks(u, u.inst.ID) {
@@ -303,7 +317,7 @@ func (u *arrayUpdate) stopTasks() {
 	}
 }
 
-// deleteTasks deletes the tasks of a deleted array, and the row of the array after the last task.
+// deleteTasks deletes the tasks of a deleted array. The array's own row is removed once the last task is gone.
 func (t arrayRules) deleteTasks(inst *model.Instance) {
 	for m := range storedTasks(t, inst.ID) {
 		if m.Desired != model.DesiredDeleted {
@@ -313,7 +327,7 @@ func (t arrayRules) deleteTasks(inst *model.Instance) {
 	t.instances.afterRunEnded(inst.ID)
 }
 
-// deleteResults deletes the volumes of the tasks of an array that is gone.
+// deleteResults deletes the task volumes of an array that no longer exists. They're only kept as long as the array is.
 func (t arrayRules) deleteResults(array string) {
 	for v := range volumes.Scan(t, "job", array) {
 		if v.Detached && !v.Purging {

@@ -8,12 +8,12 @@ import (
 	"berth/state/memdb"
 )
 
-// The commands for instances also start, stop and change an array (one job with many numbered tasks) and its tasks. A
-// task that is neither in the queue nor on a node is "unstored": it has no row, only a byte in Array.States. The
-// functions here write the desired state, and arrayRules.updateAll carries it out after the command.
+// The instance commands also start, stop and change arrays (jobs with many numbered tasks) and their tasks. A task that
+// is neither queued nor on a node is "unstored": it has no row, only a byte in Array.States. The functions here write
+// the desired state, and arrayRules.updateAll carries it out after the command.
 
-// start starts a new array, or starts the failed and cancelled tasks of an array again. An array that has succeeded
-// with stale inputs runs all tasks again.
+// start starts a new array, or reruns an array's failed and canceled tasks. If the array succeeded but its inputs are
+// stale, all of its tasks run again.
 func (t arrayRules) start(inst *model.Instance) error {
 	a := inst.JobArray
 	hasSucceeded := a.Counts.Succeeded == a.Counts.Total
@@ -33,7 +33,7 @@ func (t arrayRules) start(inst *model.Instance) error {
 	return u.resume()
 }
 
-// resume checks and writes an array that a user has started.
+// resume checks that an array can start, and stores it with the desired state "running".
 func (u *arrayUpdate) resume() error {
 	if denial := checkArchived(u.workspace(u.inst.Workspace)); denial != nil {
 		u.deniedWorkspace = u.inst.Workspace
@@ -63,7 +63,8 @@ func (u *arrayUpdate) resume() error {
 	}))
 }
 
-// findUnstored returns the array and the position of a task without a row; nil: no such task has the id.
+// findUnstored returns the array of an unstored task and the task's position in it. The array is nil if id doesn't
+// refer to an unstored task.
 func findUnstored(in memdb.Reader, id string) (array *model.Instance, position int) {
 	arrayID, _, ok := model.SplitTaskRef(id)
 	if !ok {
@@ -80,7 +81,7 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	return array, position
 }
 
-// changeUnstored starts or cancels a task without a row. handled is false for all other ids.
+// changeUnstored starts or cancels an unstored task. handled is false if id refers to anything else.
 func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (handled bool, err error) {
 	array, position := findUnstored(t, id)
 	if array == nil || InstanceOrTask(t, id) == nil {
@@ -104,7 +105,7 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 	return true, nil
 }
 
-// cancelTask marks a task as canceled by a user, or by a rule of the cluster if by is empty.
+// cancelTask marks a task as canceled. by is the user who canceled it, or empty if the cluster did.
 func (u *arrayUpdate) cancelTask(position int, reason, by string) {
 	u.States[position] = model.TaskCancelled
 	if by != u.inst.Owner {
@@ -112,7 +113,7 @@ func (u *arrayUpdate) cancelTask(position int, reason, by string) {
 	}
 }
 
-// restart restarts the tasks that are on nodes, and starts the failed and canceled ones. Successful tasks don't run again.
+// restart restarts an array's active tasks, and starts its failed and canceled ones. Successful tasks don't run again.
 func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 	if err := (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t.entryTx); err != nil {
 		return err
@@ -131,7 +132,7 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 	return nil
 }
 
-// stopAllOf prevents the start of further tasks in the arrays that a user owns or has started. Active tasks go on.
+// stopAllOf keeps the arrays that a removed user owns or started from starting more tasks. Active tasks keep running.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {

@@ -11,10 +11,10 @@ import (
 	"berth/state/memdb"
 )
 
-// An array is one job with many numbered tasks. Only the tasks in the queue or on nodes have rows. For readers, the
-// other tasks are built from the array, their byte in Array.States, and their earlier runs.
+// An array is one job with many numbered tasks. Only tasks that are queued or on a node have rows. The others are
+// reconstructed for readers from the array, the task's byte in Array.States, and its past runs.
 
-// InstanceOrTask returns the instance with an ID, or nil. It also finds tasks without a row, and their ranks.
+// InstanceOrTask returns the instance with the given ID, or nil. It also finds tasks without a row, and their ranks.
 func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
 	if array == nil {
@@ -31,7 +31,7 @@ func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	return describeUnstored(in, array, m, array.JobArray.States[position])
 }
 
-// describeUnstored fills in the status of a task without a row, or of one of its ranks.
+// describeUnstored fills in the status of a task that has no row, or of one of its ranks, and returns it.
 func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.TaskState) *model.Instance {
 	addEarlierRuns(in, m)
 	run := runs.Get(in, "id", m.Run)
@@ -77,8 +77,7 @@ func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.Tas
 	return m
 }
 
-// deletedRun stands for the run of a task if that run is gone: it was deleted because of its age, or the array was
-// given to another user.
+// deletedRun stands in for a task's run that's gone, because it expired or the array was transferred to another user.
 var deletedRun = model.Run{
 	Reason:  "run_deleted",
 	Message: "run details are no longer available (they expired or the array changed owners)",
@@ -110,7 +109,7 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 	}
 }
 
-// ContainersOf returns every rank of every task of a job, in order. An instance without parts is returned alone.
+// ContainersOf returns every rank of every task of a job, in order. If the job has neither, it returns the job itself.
 func ContainersOf(in memdb.Reader, job *model.Instance) (all []*model.Instance) {
 	if !job.HasParts() {
 		return append(all, job)
@@ -121,18 +120,18 @@ func ContainersOf(in memdb.Reader, job *model.Instance) (all []*model.Instance) 
 	return all
 }
 
-// StoredContainers is ContainersOf without the tasks that are neither queued nor on a node.
+// StoredContainers is like ContainersOf, but skips tasks that are neither queued nor on a node.
 func StoredContainers(in memdb.Reader, job *model.Instance) []*model.Instance {
 	return slices.Concat(storedGangs(in, job)...)
 }
 
-// StoredTasks returns the tasks of an array that are in the queue or on nodes.
+// StoredTasks returns an array's tasks that are queued or on a node.
 func (v View) StoredTasks(array string) iter.Seq[*model.Instance] {
 	return storedTasks(v.txn, array)
 }
 
-// ArrayPrice returns the price of the tasks of an array at the most expensive place that they could get; nil: the
-// tasks are free.
+// ArrayPrice returns what an array's tasks would cost at their most expensive possible placement, or nil if they're
+// free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	rate := MaxRate(in, array.Workspace, &array.Resources) * int64(max(1, array.Size))
 	if rate == 0 {

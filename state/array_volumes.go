@@ -8,17 +8,18 @@ import (
 	"berth/state/memdb"
 )
 
-// An ended task of an array has no row in the table of instances. Its volume is detached, stays until the array is
-// deleted, and is attached again at the next start of the task. To save disk space in between, the node "trims" the
-// volume: it deletes the changes to the files of the image.
+// A finished array task has no row in the instances table. Its volume is detached and kept until the array is deleted,
+// and is reattached if the task starts again. To save disk space in the meantime, the node "trims" the volume by
+// deleting the task's changes to the image's files.
 
-// keepForTask detaches the volume of an ended task, and orders its node to trim the volume. If the storage policy of
-// the array is delete, a task that has succeeded keeps only its results.
+// keepForTask detaches a finished task's volume and tells its node to trim it.
 func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 	v := volumes.Get(t, "id", m.Volume)
 	if v == nil {
 		return
 	}
+
+	// A volume on a removed node can't be trimmed or reused.
 	if removedNodes.Get(t, "id", v.Node) != nil {
 		t.keepWithJob(v)
 		return
@@ -39,12 +40,12 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 	t.put(&n)
 }
 
-// awaitingVolume returns the volume that the next start of a task gets; nil: the task gets a new volume.
+// awaitingVolume returns the volume that a task will get when it next starts, or nil if it will get a new one.
 func awaitingVolume(in memdb.Reader, m *model.Instance) *model.Volume {
 	return memdb.First(memdb.Filter(volumes.Scan(in, "job", m.Array, m.ID), func(v *model.Volume) bool { return v.AwaitsMember && !v.Purging }))
 }
 
-// returnToTask attaches the volume of its earlier attempts to a task that starts again. The caller writes m and run.
+// returnToTask reattaches the volume from a task's earlier attempts. The caller must store task and run.
 func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 	v := awaitingVolume(t, m)
 	if v == nil {
@@ -59,16 +60,16 @@ func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 	t.put(&n)
 	m.Volume = v.ID
 
-	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the task's
-	// changes. So the upload is removed from the specs, and only remembered in Code.
+	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So the
+	// upload is removed from both specs, and only remembered in Code.
 	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
 	if memdb.Count(runs.Scan(t, "task", m.ID), hasUnpacked) > 0 {
 		m.Code, m.Spec.Upload, run.Spec.Upload = m.Spec.Upload, nil, nil
 	}
 }
 
-// giveFreshVolumes lets the waiting tasks of an array start with new volumes. id names the array or one task. The old
-// volumes stay until the array is deleted.
+// giveFreshVolumes makes an array's waiting tasks start with new volumes. id refers to the whole array or to one task.
+// The old volumes may hold results, so they're kept until the array is deleted.
 func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	layout := array.JobArray.Layout()
 	for v := range volumes.Scan(t, "job", array.ID) {
@@ -82,16 +83,18 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	}
 }
 
-// applyTrim applies the report that a node has trimmed a volume. The answer to an earlier order is ignored, since the
-// task may have saved files after it.
+// applyTrim handles a node's report that it has trimmed a volume, and deletes the volume if no files are left. A report
+// for an earlier request is ignored, because the task may have saved files since then.
 func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	if v.TrimIndex != r.TrimIndex || v.Purging {
 		return
 	}
+
 	n := *v
 	n.TrimIndex = 0
 	n.IdleMiB = cmp.Or(r.IdleMiB, n.IdleMiB)
 	t.put(&n)
+
 	if r.IsEmpty {
 		t.purge(&n, "the task left no files")
 	}

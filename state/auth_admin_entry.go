@@ -4,10 +4,10 @@ import (
 	"berth/model"
 )
 
-// Entrance is a way into an instance.
+// Entrance is a way to access an instance.
 type Entrance string
 
-// The ways into an instance. The action of the audit record is "enter_" and the entrance.
+// The audit log records each access as "enter_" followed by one of these values.
 const (
 	EnterByExec     Entrance = "exec" // also berth shell and berth ssh
 	EnterByTerminal Entrance = "terminal"
@@ -17,13 +17,13 @@ const (
 	EnterToRead     Entrance = "read_files"
 	EnterToWrite    Entrance = "write_files"
 	EnterForLogs    Entrance = "logs"
-	EnterForTokens  Entrance = "tokens" // the secrets with which a client logs in to a program of the instance
+	EnterForTokens  Entrance = "tokens" // reading the login tokens of an app in the instance
 )
 
-// EnterInstance writes the audit record and the event for a caller who enters the instance or volume of another user.
-// The server has checked the permission, and lets the caller in after the command.
+// EnterInstance writes an audit record and an event when a caller accesses another user's instance or volume. The
+// server has already checked permissions, and lets the caller in once the command is applied.
 type EnterInstance struct {
-	ID       string   `cbor:"1,keyasint"` // of an instance or a volume
+	ID       string   `cbor:"1,keyasint"` // instance or volume ID
 	Entrance Entrance `cbor:"2,keyasint"`
 }
 
@@ -47,8 +47,8 @@ func (c *EnterInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// EnteredObject returns the object under which the audit log records an access. For a volume, that is its instance if
-// both have the same owner. For a task of an array, it is the array. The id is empty for an unknown object.
+// EnteredObject returns the object that the audit log records an access under. For a volume, that's its instance if
+// both have the same owner. For an array task, it's the array. id is empty if the object doesn't exist.
 func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	if volume := v.Volume(objectID); volume != nil {
 		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance

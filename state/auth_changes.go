@@ -2,17 +2,18 @@ package state
 
 import "berth/model"
 
-// A recovery must not bring back access that was revoked. So the leader stores a snapshot right after each command that
-// may have narrowed any access.
+// A recovery must not bring back access that was revoked, so the leader stores a snapshot right after any command that
+// may have reduced someone's access.
 
-// UrgentIndex returns the index of the latest command that needs a snapshot at once: it may have narrowed somebody's access,
-// or it has completed the first backup of a volume, whose instance the last snapshot may lack.
+// UrgentIndex returns the index of the latest command that needs an immediate snapshot. Such a command may have reduced
+// someone's access, or completed the first backup of a volume whose instance may be missing from the last snapshot.
 func (v View) UrgentIndex() uint64 { return positionOf(v.txn).UrgentIndex }
 
-// mayNarrowAccess lists the exceptions, so that a person's new kind of command is safe by default.
+// mayNarrowAccess reports whether a command could reduce someone's access. It assumes that any command from a user can,
+// unless it's listed here, so that new commands are safe by default.
 func mayNarrowAccess(cmd Command, by model.Role) bool {
 	switch cmd.(type) {
-	case *AdmitNode, *PromoteNode, *DemoteNode: // use up a join token, or change who gets the key
+	case *AdmitNode, *PromoteNode, *DemoteNode: // these use up a join token, or change who gets the key
 		return true
 	case *CreateInstance, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance, *WakeService,
 		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer, *CreateKey, *CreateToken, *PutTemplate,

@@ -8,12 +8,12 @@ import (
 	"berth/state/memdb"
 )
 
-// Whoever issues an API key for another user sees its secret, and can act under that user's name. So each credential
-// stores the people who may have made it (model.Bounds.IssuedBy), and the removal of a user ends the credentials that list
-// this user. The list is a copy, which no later rotation or revocation of another key changes.
+// Whoever issues an API key for another user sees its secret, and can act as that user. So each credential lists the
+// people who may have created it (model.Restrictions.IssuedBy), and removing a user revokes the credentials that list
+// them. The list is a copy, so rotating or revoking another key later doesn't change it.
 
-// peopleBehindCaller returns the people who may have sent the command, each once. The caller is the last one, unless the
-// caller is a program.
+// peopleBehindCaller returns the people who may have sent the command, without duplicates. The caller comes last, or is
+// left out if it's a service key's user.
 func (t keyRules) peopleBehindCaller() (people []string) {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		people = slices.Clone(k.IssuedBy)
@@ -24,10 +24,11 @@ func (t keyRules) peopleBehindCaller() (people []string) {
 	return append(slices.DeleteFunc(people, func(name string) bool { return name == t.env.Principal }), t.env.Principal)
 }
 
-// hasIssued reports whether the removal of u ends a credential for a workspace. people is the IssuedBy list of the
-// credential. After a removal from the cluster, any position in the list counts. After a removal from one workspace, only
-// the last position counts: the direct issuer. A user at an earlier position has issued a colleague's key. Only a cluster
-// admin can do that, and a cluster admin keeps all rights after leaving one workspace.
+// hasIssued reports whether removing u revokes a credential in workspace whose IssuedBy list is people.
+//
+// If u was removed from the cluster, any position in the list counts. If u was removed from one workspace, only the
+// last position counts, which is the direct issuer. A user earlier in the list issued a colleague's key. Only cluster
+// admins can do that, and they keep all their rights after leaving a workspace.
 func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	if u.Scope == scopeCluster {
 		return slices.Contains(people, u.User)
@@ -35,7 +36,7 @@ func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	return u.Scope == workspace && len(people) > 0 && people[len(people)-1] == u.User
 }
 
-// endIssuedBy ends the access that a removed user may have in other names.
+// endIssuedBy revokes the access that a removed user may still have under other users' names.
 func (r *removal) endIssuedBy(u *removedUser) {
 	for k := range memdb.Filter(keys.Scan(r, "id"), func(k *model.Key) bool { return u.hasIssued(k.Workspace, k.IssuedBy) }) {
 		switch w := r.workspace(k.Workspace); {
@@ -60,7 +61,8 @@ func (r *removal) endIssuedBy(u *removedUser) {
 	r.closeInstances(u)
 }
 
-// closeInstances ends the SSH keys and the public pages that a removed user may have given to instances.
+// closeInstances expires the SSH keys that a removed user may have added to instances, and closes the web apps that
+// they may have made public.
 func (r *removal) closeInstances(u *removedUser) {
 	for old := range instances.Scan(r, "issuer") {
 		if n := *old; u.hasIssued(n.Workspace, n.SSHKeyRestrictions.IssuedBy) && !n.SSHKeyRestrictions.HasExpired(r.at) {
@@ -69,13 +71,13 @@ func (r *removal) closeInstances(u *removedUser) {
 			r.count("SSH key", 1)
 		}
 	}
+
 	for inst := range memdb.ScanMentioning(instances, r, []string{string(model.WebPublic)}, "id") {
 		r.closeWebApp(inst, u)
 	}
 }
 
-// closeWebApp makes the web application of an instance private again if a removed user may have made it public. The members
-// of an array have the array's setting.
+// closeWebApp makes an instance's web app private again if a removed user may have made it public.
 func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 	if inst.Spec.WebAccess != model.WebPublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).WebAccessChangedBy) {
 		return
@@ -84,6 +86,7 @@ func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 	n := *inst
 	n.Spec.WebAccess = model.WebOwner
 	r.instances.put(&n)
+
 	if old := r.latestRun(&n); old != nil && !old.Phase.IsTerminal() {
 		run := *old
 		run.Spec.WebAccess = n.Spec.WebAccess

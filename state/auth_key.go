@@ -21,23 +21,24 @@ var keys = &memdb.Table[model.Key]{
 	},
 }
 
-// keyRetention is how long expired and revoked keys are stored. Callers with such a key are
-// told why it was refused, and fair share still finds the sponsor of its recent use.
+// keyRetention is how long expired and revoked keys are kept. Until then, callers can be told why their key was
+// rejected, and fair share can still attribute the key's recent usage to its sponsor.
 const keyRetention = 90 * 24 * time.Hour
 
-// CreateKey creates an API key. The state gets only a hash of the secret.
+// CreateKey creates an API key. Only a hash of the secret is stored.
 type CreateKey struct {
 	ID         string        `cbor:"1,keyasint"`
 	Kind       model.KeyKind `cbor:"2,keyasint"`
 	Hash       string        `cbor:"3,keyasint"`
 	Name       string        `cbor:"4,keyasint,omitempty"`
-	User       string        `cbor:"5,keyasint,omitempty"` // empty: the caller
+	User       string        `cbor:"5,keyasint,omitempty"` // defaults to the caller
 	Workspace  string        `cbor:"6,keyasint,omitempty"` // only for a workspace key
-	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // 0: as long as the caller's credential
-	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // empty: those of the caller's credential
+	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // if 0, the key expires with the caller's credential
+	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // defaults to those of the caller's credential
 	ReadOnly   bool          `cbor:"9,keyasint,omitempty"`
-	Service    bool          `cbor:"10,keyasint,omitempty"` // a key for a program, which gets a user of its own
-	// ReadContents makes a read-only key that also reads contents, such as logs and files.
+	// Service creates a key for automation, which gets a user of its own.
+	Service bool `cbor:"10,keyasint,omitempty"`
+	// ReadContents creates a read-only key that can also read contents, such as logs and files.
 	ReadContents bool `cbor:"11,keyasint,omitempty"`
 	ServicesOnly bool `cbor:"1000,keyasint,omitempty"`
 }
@@ -63,7 +64,8 @@ func (c *CreateKey) apply(t *entryTx) error {
 		ServicesOnly: c.ServicesOnly,
 	}
 
-	// A KeyDrain is for a program that drains GPUs. Each drain belongs to the user who has ordered it.
+	// A drain key is for a tool that drains GPUs. Each drain belongs to the user who requested it, and the tool must
+	// not own the drains of the person who set it up, so by default it gets its own user too.
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
 	}
@@ -122,17 +124,17 @@ func (c *CreateKey) validate() error {
 	return nil
 }
 
-// serviceUser returns the name of the user that a service key gets.
+// serviceUser returns the name of a service key's own user.
 func serviceUser(keyID string) string { return "key-" + keyID }
 
 // isServiceUser reports whether a user belongs to a service key. Such a user can't be the last owner of a workspace,
-// because the membership ends with the key.
+// because its membership ends when the key does.
 func isServiceUser(in memdb.Reader, user string) bool {
 	key := keyOfProgram(in, user)
 	return key != nil && key.Service
 }
 
-// keyOfProgram returns the key after which a user is named (see serviceUser), or nil.
+// keyOfProgram returns the key that serviceUser named a user after, or nil if there is none.
 func keyOfProgram(in memdb.Reader, user string) *model.Key {
 	if id, ok := strings.CutPrefix(user, serviceUser("")); ok {
 		return keys.Get(in, "id", id)
@@ -140,7 +142,7 @@ func keyOfProgram(in memdb.Reader, user string) *model.Key {
 	return nil
 }
 
-// checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.
+// checkGrant returns an error unless the caller is allowed to hold a key with n's kind, user and workspace.
 func (t keyRules) checkGrant(n *model.Key) error {
 	switch n.Kind {
 	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
@@ -169,7 +171,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	return t.deniedError("only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
 }
 
-// checkRank refuses admins of a workspace who change the key of an owner.
+// checkRank keeps a workspace admin from changing a key that belongs to a workspace owner.
 func (t keyRules) checkRank(workspaceID, user string) error {
 	if m := members.Get(t, "id", workspaceID, user); m == nil || m.Role != model.RoleOwner {
 		return nil
@@ -178,10 +180,10 @@ func (t keyRules) checkRank(workspaceID, user string) error {
 	return err
 }
 
-// maxIssuers limits Restrictions.IssuedWith, the list of the API keys with which a key was created or rotated.
+// maxIssuers limits Restrictions.IssuedWith, the list of API keys that were used to create or rotate a key.
 const maxIssuers = 16
 
-// RotateKey changes the secret of a key. The old secret is invalid at once.
+// RotateKey replaces a key's secret. The old secret stops working immediately.
 type RotateKey struct {
 	ID   string `cbor:"1,keyasint"`
 	Hash string `cbor:"2,keyasint"`
@@ -228,8 +230,8 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 	t.addEventOf("key."+what, k, "", fmt.Sprintf("API key %s (%s key for %s) %s by %s", k.ID, k.Kind, k.User, what, t.env.Principal))
 }
 
-// require returns a key that the caller may change: the caller's own key, a key of a workspace whose admin the caller
-// is, or any key for cluster admins. For other keys, the error is the same as for an unknown id.
+// require returns a key that the caller can change: their own key, a key in a workspace that they administer, or any
+// key if they're a cluster admin. Other keys get the same error as an unknown ID.
 func (t keyRules) require(id string) (*model.Key, error) {
 	notFound := model.Errorf(model.CodeNotFound, "API key %.40q not found", id).Advise("To list keys: `berth key ls`")
 	k := keys.Get(t, "id", id)
@@ -251,8 +253,8 @@ func (t keyRules) require(id string) (*model.Key, error) {
 	return nil, notFound
 }
 
-// prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,
-// because RevokeKey finds these credentials only through their issuers.
+// prune deletes keys that expired or were revoked more than keyRetention ago. Keys that issued credentials that are
+// still valid are kept, because RevokeKey can only find those credentials through their issuers.
 func (t keyRules) prune() {
 	isIssuer := t.findIssuers()
 	for k := range keys.Scan(t, "id") {
@@ -266,9 +268,9 @@ func (t keyRules) prune() {
 	}
 }
 
-// NoteKeyUse stores when keys were last used, in µs since 1970. People find unused keys by it.
+// NoteKeyUse records when keys were last used, so that people can find unused keys.
 type NoteKeyUse struct {
-	Used map[string]int64 `cbor:"1,keyasint"` // by key id
+	Used map[string]int64 `cbor:"1,keyasint"` // Unix microseconds, keyed by key ID
 }
 
 func (c *NoteKeyUse) apply(t *entryTx) error {
@@ -282,8 +284,8 @@ func (c *NoteKeyUse) apply(t *entryTx) error {
 	return nil
 }
 
-// checkCaller checks that the caller's API key is still valid when the entry is applied, and
-// has the rights that the authenticating server found.
+// checkCaller checks that the caller's API key is still valid when the entry is applied, and that it has the rights
+// that the authenticating server recorded in the entry.
 func (t keyRules) checkCaller(cmd Command) error {
 	if t.env.Key == "" {
 		return nil
@@ -307,12 +309,13 @@ func (t keyRules) checkCaller(cmd Command) error {
 	return nil
 }
 
-// Key returns an API key, also an expired or revoked one; nil when there is none.
+// Key returns an API key, even if it's expired or revoked, or nil if there is none.
 func (v View) Key(id string) *model.Key { return keys.Get(v.txn, "id", id) }
 
-// Keys returns all API keys by id, also expired and revoked ones.
+// Keys returns all API keys ordered by ID, including expired and revoked ones.
 func (v View) Keys() iter.Seq[*model.Key] { return keys.Scan(v.txn, "id") }
 
+// countValid returns how many valid API keys a user has.
 func (t keyRules) countValid(user string) int {
 	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool { return k.User == user && k.Status(t.at) == "valid" })
 }

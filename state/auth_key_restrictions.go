@@ -7,13 +7,15 @@ import (
 	"berth/model"
 )
 
-// The restrictions of a credential (API key, SSH key, join token) are its expiry and the client addresses that may use it.
-// Nobody can create a credential with wider restrictions than their own, so a stolen key can't be turned into a better key.
+// A credential (an API key, SSH key or join token) is restricted by its expiry and by the client addresses that can use
+// it. Nobody can create a credential with looser restrictions than their own, so a stolen key can't be traded for a
+// better one.
 
-// confine limits a new credential to the restrictions of the caller. Every command that creates a credential calls confine. A
-// later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
-// both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,
-// such as "the API key".
+// confine applies the caller's restrictions to a new credential. Every command that creates a credential must call it.
+// what names the credential in messages, such as "the API key".
+//
+// A later expiry is shortened, and a credential without AllowedIPs inherits the caller's. Both changes are reported in
+// Result.Notice. Addresses outside the caller's AllowedIPs are an error.
 func (t keyRules) confine(what string, b *model.Restrictions) error {
 	own := t.callerRestrictions()
 	if own.HasExpired(t.at) {
@@ -30,7 +32,6 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 		b.AllowedIPs = own.AllowedIPs
 		limits = append(limits, "from "+shortList(own.AllowedIPs))
 	}
-
 	if len(limits) > 0 {
 		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", matching the restrictions on " + t.callerCredential()
 	}
@@ -39,7 +40,7 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 	return t.checkRestrictions(what, b)
 }
 
-// checkRestrictions refuses a credential that is valid longer, or for more clients, than the caller's credential.
+// checkRestrictions rejects a credential that's valid for longer, or from more addresses, than the caller's own.
 func (t keyRules) checkRestrictions(what string, b *model.Restrictions) error {
 	switch own := t.callerRestrictions(); {
 	case b.Outlasts(own):
@@ -50,7 +51,7 @@ func (t keyRules) checkRestrictions(what string, b *model.Restrictions) error {
 	return nil
 }
 
-// callerRestrictions returns the restrictions of the caller's credential. IssuedWith is the caller's API key.
+// callerRestrictions returns the restrictions on the caller's credential, with IssuedWith set to the caller's API key.
 func (t keyRules) callerRestrictions() *model.Restrictions {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		return &model.Restrictions{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
@@ -58,7 +59,7 @@ func (t keyRules) callerRestrictions() *model.Restrictions {
 	return &model.Restrictions{ExpiresAt: t.env.GrantsUntil.UTC()}
 }
 
-// callerCredential names the caller's credential in messages.
+// callerCredential returns how messages refer to the caller's credential.
 func (t keyRules) callerCredential() string {
 	if t.env.Key != "" {
 		return "your API key"

@@ -10,14 +10,15 @@ import (
 	"berth/state/memdb"
 )
 
-// Each credential names the API keys with which it was created or rotated (IssuedWith). The "family" of a key is the key
-// and all keys that descend from it. A thief may have created these keys, so they are revoked together.
+// Each credential lists the API keys that were used to create or rotate it (IssuedWith). A key's "family" is the key
+// itself and all keys that descend from it. If the key was stolen, the thief may have created those, so they're revoked
+// together.
 
-// RevokeKey revokes an API key and the credentials that were issued with the key, directly or through other keys;
-// findRevocable has the exceptions. Revoking a revoked key is no error.
+// RevokeKey revokes an API key and the credentials that were issued with it, directly or through other keys. See
+// findRevocable for the exceptions. Revoking a key twice isn't an error.
 type RevokeKey struct {
 	ID         string `cbor:"1,keyasint"`
-	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // only the key itself becomes invalid
+	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // revoke only the key itself
 }
 
 func (c *RevokeKey) apply(t *entryTx) error {
@@ -46,7 +47,8 @@ func (c *RevokeKey) apply(t *entryTx) error {
 	return nil
 }
 
-// endIssuedWith ends the credentials other than API keys that were issued with some API keys, and returns their numbers.
+// endIssuedWith revokes the SSH keys, join tokens and notification targets that were issued with the given API keys,
+// and returns how many of each there were.
 func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
 	isIssuer := map[string]bool{}
 	for _, k := range issuers {
@@ -60,9 +62,10 @@ func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, ende
 		t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
 }
 
-// findRevocable returns the keys of first.Family that are revoked together with first. Two kinds of keys are left out,
-// with the keys that they have issued: keys that the caller may not revoke, so that a former admin can't lock a team
-// out, and the caller's own key, so that a new key can revoke the key that has created it.
+// findRevocable returns first and the keys in its family that are revoked along with it. Two kinds of keys are spared,
+// together with the keys that they issued:
+//   - keys that the caller isn't allowed to revoke, so that a former admin can't lock a team out
+//   - the caller's own key, so that a new key can revoke the key that created it
 func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 	return first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
 		_, err := t.require(k.ID)
@@ -70,14 +73,14 @@ func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 	}))
 }
 
-// describeRevocation says what has ended with a key, and how many keys stay because the caller may not revoke them.
+// describeRevocation tells the caller what was revoked along with a key, and how many keys are still valid because the
+// caller isn't allowed to revoke them.
 func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
 		sentences = append(sentences, fmt.Sprintf("also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
 			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
-
 	if sshKeys > 0 {
 		sentences = append(sentences, "SSH keys can be added back (berth ssh-key add FILE.pub)")
 	}
@@ -94,7 +97,7 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 	return strings.Join(sentences, ". ")
 }
 
-// findIssuers returns the ids of the API keys with which valid credentials were issued, directly or through other keys.
+// findIssuers returns the IDs of the API keys that issued a still-valid credential, directly or through other keys.
 func (t keyRules) findIssuers() map[string]bool {
 	var ids []string
 	add := func(valid bool, issuedWith []string) {
@@ -103,16 +106,15 @@ func (t keyRules) findIssuers() map[string]bool {
 		}
 	}
 
+	// Collect the direct issuers of each kind of credential.
 	for k := range keys.Scan(t, "id") {
 		add(k.Status(t.at) == "valid", k.IssuedWith)
 	}
-
 	for a := range authorizedKeys.Scan(t, "id") {
 		for i := range a.Keys {
 			add(!a.Keys[i].HasExpired(t.at), a.Keys[i].IssuedWith)
 		}
 	}
-
 	for inst := range instances.Scan(t, "issuer") {
 		add(inst.DeletedAt.IsZero() && !inst.SSHKeyRestrictions.HasExpired(t.at), inst.SSHKeyRestrictions.IssuedWith)
 	}
@@ -139,16 +141,18 @@ func (t keyRules) revoke(old *model.Key) {
 	if !old.RevokedAt.IsZero() {
 		return
 	}
+
 	n := *old
 	n.RevokedAt = t.at
 	n.ModifyIndex = t.index
 	keys.Put(t, &n)
+
 	t.addKeyEvent(&n, "revoked")
 	t.removeServiceUser(&n)
 }
 
-// removeServiceUser ends the membership of the user of a service key, which is a key for a program with a user of its
-// own. The user's runs go on, as after the end of any key.
+// removeServiceUser removes a service key's own user from its workspace. The user's runs continue, as they do when any
+// other key is revoked or expires.
 func (t keyRules) removeServiceUser(k *model.Key) {
 	if m := members.Get(t, "id", k.Workspace, k.User); k.Service && m != nil && m.Role != "" {
 		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)

@@ -9,8 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The server that authenticated the caller writes the caller's role into the log entry (Envelope). The functions below
-// decide what the caller may do, when the entry is applied.
+// The server that authenticates a caller writes the caller's role into the log entry (see Envelope). The functions in
+// this file decide what the caller is allowed to do when the entry is applied.
 
 // isClusterAdmin reports whether the caller is a cluster admin, or one of the cluster's own servers.
 func (c *Caller) isClusterAdmin() bool {
@@ -31,16 +31,18 @@ func (t *entryTx) requireAdmin() error {
 	return nil
 }
 
-// roleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster admins and the cluster's
-// own servers are RoleClusterAdmin in all workspaces. For all other callers, the role comes from the stored membership,
-// not from the log entry.
+// roleOf returns a caller's role in a workspace, or "" if the caller isn't a member. Cluster admins and the cluster's
+// own servers have RoleClusterAdmin in every workspace. Everyone else's role comes from their stored membership, not
+// from the log entry.
 func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	switch {
 	case by.isClusterAdmin():
 		return model.RoleClusterAdmin
 	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
 		return ""
-	case by.Run != "": // even for an admin; RunCaller checks for a removal
+	case by.Run != "":
+		// A run token acts as a plain member, even if its owner is an admin. RunCaller has already checked that the
+		// owner wasn't removed.
 		return model.RoleMember
 	}
 
@@ -54,13 +56,14 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	return m.Role // empty if the row only records that a non-member is blocked
 }
 
-// checkOwner refuses callers who may not change an object or read its contents. Members have access to their own
-// objects; owners and admins of the workspace have access to all objects. A user who isn't a member any more has no
-// access, not even to the user's own objects. Commands and readers share this rule.
+// checkOwner returns an error unless the caller can change an object and read its contents. Members can access their
+// own objects, and workspace owners and admins can access all of them. Former members have no access, even to their own
+// objects. Commands and readers share this rule.
 func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 	if by.Run != "" {
 		return checkParent(in, by, x)
 	}
+
 	o := x.Ownership()
 	role := roleOf(in, by, o.Workspace)
 	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
@@ -71,25 +74,24 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 		o.Object, cmp.Or(o.Owner, "the workspace"), by.Principal)
 }
 
-// isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
-// for the record of costs, and another person may have this name now.
+// isOfFormerUser reports whether x is a run whose user has since been removed. A run keeps its user's name for cost
+// records, and someone else may have that name now.
 func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
 	run, isRun := x.(*model.Run)
 	return isRun && (run.IsUserRemoved ||
 		run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created))
 }
 
-// RoleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
-// admins have the role RoleClusterAdmin in all workspaces.
+// RoleOf returns a caller's role in a workspace, or "" if the caller isn't a member. Cluster admins have
+// RoleClusterAdmin in every workspace.
 func (v View) RoleOf(by Caller, workspaceID string) model.Role {
 	return roleOf(v.txn, by, workspaceID)
 }
 
-// CheckOwner refuses callers who may not read the contents of an object. The same rule applies to
-// changes of the object.
+// CheckOwner returns an error unless the caller can read an object's contents. The same rule applies to changing it.
 func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.txn, by, x) }
 
-// requireMember returns a workspace in which the caller may create objects.
+// requireMember returns a workspace if the caller can create objects in it.
 func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
 	if !t.isMemberOf(id) { // only members may learn that the workspace exists
 		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", id)
@@ -97,25 +99,24 @@ func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
 	return t.workspace(id), nil
 }
 
-// isMemberOf reports whether a workspace exists, and the caller has a role there.
+// isMemberOf reports whether a workspace exists and the caller has a role in it.
 func (t *entryTx) isMemberOf(id string) bool {
 	w := t.workspace(id)
 	return w != nil && w.DeletedAt.IsZero() && roleOf(t, t.env.Caller, id) != ""
 }
 
-// requireWorkspaceAdmin returns a workspace if the caller may change its settings, not only the
-// objects in the workspace.
+// requireWorkspaceAdmin returns a workspace if the caller can change its settings, and not just the objects in it.
 func (t *entryTx) requireWorkspaceAdmin(id string) (*model.Workspace, error) {
 	return t.requireRole(id, "this requires the workspace owner or admin role", model.RoleOwner, model.RoleAdmin)
 }
 
-// requireWorkspaceOwner returns a workspace if the caller may archive or delete it.
+// requireWorkspaceOwner returns a workspace if the caller can archive or delete it.
 func (t *entryTx) requireWorkspaceOwner(id string) (*model.Workspace, error) {
 	return t.requireRole(id, "only a workspace owner can archive or delete the workspace", model.RoleOwner)
 }
 
-// requireRole returns a workspace if the caller is a cluster admin or has one of the roles there.
-// why is the reason of a refusal.
+// requireRole returns a workspace if the caller is a cluster admin or has one of the allowed roles in it. Otherwise it
+// returns an error that starts with why.
 func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Workspace, error) {
 	w, err := t.requireMember(id)
 	if err != nil {
@@ -127,8 +128,8 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 	return w, nil
 }
 
-// checkPriority refuses a priority above 0 unless a cluster admin asks for it: such runs go
-// before the runs of all workspaces, and may preempt them.
+// checkPriority allows only cluster admins to use a priority above 0, because such runs go ahead of every workspace's
+// runs and can preempt them.
 func (t *entryTx) checkPriority(priority int) error {
 	if priority > 0 && !t.env.isClusterAdmin() {
 		return model.ErrorOf(t.deniedError(fmt.Sprintf("priority %d requires cluster admin rights", priority))).

@@ -7,10 +7,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A reader is a member of the workspace who reads the log, the sweep values, the metrics and the results of a colleague's
-// instance, because the instance has the option readers.
+// An instance can share its results with the workspace (Instance.ResultsAccess). A "reader" is a member who can then
+// read the log, sweep values, metrics and results of a colleague's instance.
 
-// CheckReader refuses callers who may not read the sweep values, the metrics and the results of an instance, or the
+// CheckReader returns an error unless the caller can read an instance's sweep values, metrics and results, or the
 // results on a volume.
 func (v View) CheckReader(by Caller, x model.Owned) error {
 	denial := checkOwner(v, by, x)
@@ -28,8 +28,9 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	return nil
 }
 
-// CheckLogReader refuses callers who may not read the log of an instance.
+// CheckLogReader returns an error unless the caller can read an instance's log.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
+	// A port that was removed from the instance stays open until the run restarts.
 	run := v.Run(inst.Run)
 	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0 // a closed port stays open until a restart
 	if (inst.MayLogLogins() || stillPublic) && checkOwner(v, by, inst) != nil {
@@ -39,8 +40,8 @@ func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	return v.CheckReader(by, inst)
 }
 
-// instanceOfResults returns the instance or array whose option readers applies to an instance or a volume; nil: it is
-// deleted, or the volume has another owner now.
+// instanceOfResults returns the instance or array whose ResultsAccess setting applies to x, which is an instance or a
+// volume. It returns nil if that instance was deleted, or if the volume now has a different owner.
 func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 	switch x := x.(type) {
 	case *model.Instance:
@@ -57,8 +58,8 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 	return inst
 }
 
-// IsOpenTo reports whether the results of an instance or on a volume belong to a user, or are open to the workspace. The
-// rights of admins don't count, because an admin's access needs an audit record.
+// IsOpenTo reports whether the results of an instance or volume belong to user, or are shared with the workspace.
+// Admin rights don't count, because an admin's access has to be audited.
 func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	inst := instanceOfResults(in, x)
 	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)

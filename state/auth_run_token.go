@@ -13,12 +13,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A run token lets a container act for its owner (Caller.Run). The jobs that it submits are children of its instance.
-// The container's code may be hostile, so it must neither read what its instance lacks, nor plant anything that the
-// owner's other work would pick up. See "Run tokens" in api/DESIGN.md.
+// A run token lets a container act on its owner's behalf (see Caller.Run). The jobs that it submits are children of its
+// instance. The container's code may be hostile, so it must not be able to read anything that its instance can't, or
+// plant anything that the owner's other work would pick up. See "Run tokens" in api/DESIGN.md.
 
-// RunCaller returns who a run's token acts as, and its level: model.APIServices, model.APIJobs, or "" if it's invalid.
-// Lowering the option takes effect immediately, and raising it at the next start.
+// RunCaller returns the caller that a run's token acts as, and its access level: model.APIServices, model.APIJobs, or
+// "" if the token is invalid. Lowering an instance's level takes effect immediately, and raising it at the next start.
 func (v View) RunCaller(id string) (by Caller, level string) {
 	run := v.Run(id)
 	if run == nil || !run.Phase.IsActive() {
@@ -32,7 +32,7 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 
 	by = Caller{Principal: inst.Owner, Role: model.RoleMember, Workspace: inst.Workspace}
 	since := run.Times.Created
-	if roleOf(v, by, inst.Workspace) == "" { // a cluster admin needs no membership
+	if roleOf(v, by, inst.Workspace) == "" { // the owner may be a cluster admin, who needs no membership
 		since = inst.CreatedAt
 	}
 	if WasRemovedSince(v, by, since) {
@@ -47,8 +47,8 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 	return by, level
 }
 
-// NameScope returns the scope of a caller's job names. That's the requested one, except for a run token, whose names
-// must not replace the owner's other jobs or take over their dependents. run is Caller.Run.
+// NameScope returns the scope for a caller's job names. run is Caller.Run. Most callers get the scope that they
+// requested. A run token gets its own, so that it can't replace the owner's other jobs or take over their dependents.
 func (v View) NameScope(run, requested string) string {
 	if run == "" {
 		return requested
@@ -62,7 +62,7 @@ func (v View) NameScope(run, requested string) string {
 	return run // the token is no longer valid, and no job has this scope
 }
 
-// checkRunCaller refuses all commands of a run token that aren't listed here.
+// checkRunCaller rejects any command from a run token that isn't explicitly allowed here.
 func (t *entryTx) checkRunCaller(cmd Command) error {
 	if t.env.Run == "" {
 		return nil
@@ -75,7 +75,6 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	if _, isWake := cmd.(*WakeService); isWake {
 		return nil
 	}
-
 	if level == model.APIJobs {
 		switch c := cmd.(type) {
 		case *CreateInstance, *StopInstance, *DeleteInstance, *SetWorkspaceImageNames, *StoreAnswer:
@@ -89,7 +88,7 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	return model.InsideError("do this")
 }
 
-// checkParent is checkOwner for a run token.
+// checkParent is checkOwner for a run token, which can only access objects that its own instance created.
 func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 	parent := ""
 	switch x := x.(type) {
@@ -107,7 +106,7 @@ func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 	return nil
 }
 
-// checkNewChild checks an instance that a run token creates. It accepts those of other callers.
+// checkNewChild checks an instance that a run token is creating. It does nothing for other callers.
 func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
 	switch upload := child.Spec.Upload; {
 	case t.env.Run == "":
@@ -125,16 +124,16 @@ func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
 	return t.checkChild(child)
 }
 
-// checkChildStart checks a child again, because the owner may have changed it or its parent.
+// checkChildStart checks a child again when it's started, because the owner may have changed it or its parent.
 func (t *entryTx) checkChildStart(id, digest string) error {
 	job := JobOf(t, InstanceOrTask(t, id))
 	if job == nil || job.Parent != t.env.Instance {
-		return nil // the command refuses it
+		return nil // the command itself rejects this
 	}
 	return t.checkChild(withDigest(job, digest))
 }
 
-// checkChild refuses a job that would get more than the calling run has.
+// checkChild rejects a job that would have more access than the calling run.
 func (t *entryTx) checkChild(child *model.Instance) error {
 	if !t.view().mayUseImage(t.env.Caller, child.Spec.ImageDigest) {
 		return model.InsideError("use your private image " + child.Spec.Image)
@@ -142,7 +141,8 @@ func (t *entryTx) checkChild(child *model.Instance) error {
 	return cmp.Or(checkWithinParent(child, &t.view().Run(t.env.Run).Spec), checkSiblings(t, child))
 }
 
-// checkChangedChild keeps the owner from passing something to a parent by accident, through a child that it can read.
+// checkChangedChild checks an update from old to n. A parent can read its children, so this keeps the owner from
+// accidentally exposing something to the parent by giving it to a child.
 func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	if n.Parent == "" {
 		return nil
@@ -156,6 +156,8 @@ func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	return cmp.Or(checkWithinParent(n, &has), checkSiblings(in, n))
 }
 
+// checkWithinParent rejects a child with secrets, shares or published ports that its parent doesn't have, or with its
+// own way for other people to get in.
 func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 	for _, s := range child.Spec.Secrets {
 		if !slices.ContainsFunc(parent.Secrets, func(has model.SecretRef) bool { return has.Name == s.Name }) {
@@ -184,6 +186,7 @@ func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 	return nil
 }
 
+// checkSiblings rejects a child that depends on a job with a different parent.
 func checkSiblings(in memdb.Reader, child *model.Instance) error {
 	for _, d := range child.After {
 		if job := instances.Get(in, "id", d.ID); job != nil && job.Parent != child.Parent {
@@ -198,13 +201,14 @@ func beyondParentError(child *model.Instance, what string) error {
 		Advise("Submit the job from outside, with your own login")
 }
 
-// mayUseImage reports whether a run token may run an image. The owner's private images have files of other instances.
+// mayUseImage reports whether a run token can run an image. The owner's private images contain files from other
+// instances, so they're off limits unless the token's instance is running the image or saved it.
 func (v View) mayUseImage(by Caller, digest string) bool {
 	return digest == v.Run(by.Run).Spec.ImageDigest || v.ImportScope(digest, oci.Scope{Workspace: by.Workspace, Owner: by.Principal}).Owner == "" ||
 		memdb.Count(imageNames.Scan(v, "digest", digest), func(n *model.ImageName) bool { return n.SavedBy == by.Instance }) > 0
 }
 
-// CheckImageReplacement refuses to let a run token replace or remove an image that its instance didn't save.
+// CheckImageReplacement keeps a run token from replacing or removing an image that its instance didn't save.
 func (v View) CheckImageReplacement(by Caller, stored string) error {
 	old := v.ImageName(stored)
 	if by.Run == "" || old == nil {
@@ -215,8 +219,9 @@ func (v View) CheckImageReplacement(by Caller, stored string) error {
 	if old.SavedBy != by.Instance {
 		return model.Errorf(model.CodeDenied, "can't replace image %s: it wasn't saved from inside this instance", name).Advise("Choose another name")
 	}
-	// All tasks of a sweep run the same code, and each would end up using the image that was saved last. Setups are
-	// named after their job, and any task can evict them.
+
+	// All tasks of a sweep run the same code, and each would end up using the image that was saved last. Setup images
+	// are exempt: they're named after their job, and any task can evict them.
 	if old.Setup == nil && old.SavedInScope != v.NameScope(by.Run, "") {
 		return model.Errorf(model.CodeDenied, "can't replace image %s: another task or rank of this job saved it", name).
 			Advise("Choose a name that's unique to this task or rank")
@@ -229,8 +234,8 @@ func (v View) ActiveChildren(id string) iter.Seq[*model.Instance] {
 	return instances.Scan(v, "parent", id)
 }
 
-// hasBusyChildren reports whether jobs keep a run from being idle. One that waits for a dependency, or for the run's own
-// end, may wait forever.
+// hasBusyChildren reports whether a run has submitted jobs that keep it from counting as idle. Jobs that are waiting
+// for a dependency, or for the run itself to finish, don't count, because they may wait forever.
 func (v View) hasBusyChildren(run *model.Run) bool {
 	for job := range v.ActiveChildren(cmp.Or(run.JobID(), run.Instance)) {
 		if !job.AwaitsDependencies() && !v.waitsForParent(job, run) {
@@ -240,7 +245,7 @@ func (v View) hasBusyChildren(run *model.Run) bool {
 	return false
 }
 
-// waitsForParent reports whether a queued job can't run beside its parent, even if nothing else is running.
+// waitsForParent reports whether a queued job can't run alongside its parent, even if nothing else is running.
 func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 	if job.Status != model.StatusPending {
 		return false
@@ -260,7 +265,8 @@ func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*1000
 }
 
-// resetIdleParent follows the submission or the end of a child. If its parent is idle, the node reports that again.
+// resetIdleParent clears the idle state of a job's parent after the job is submitted or finishes. If the parent is
+// still idle, its node reports that again.
 func (t runRules) resetIdleParent(child *model.Instance) {
 	if child.Parent == "" {
 		return

@@ -9,7 +9,8 @@ import (
 // TopicSignOuts changes when a browser signs out.
 const TopicSignOuts Topic = "sign_outs"
 
-// maxSignOuts limits the sessions in a signOutList. It's far more than a person ends in the 12 hours that a session lasts.
+// maxSignOuts limits the sessions in a signOutList. It's far more than anyone signs out of in the 12 hours that a
+// session lasts.
 const maxSignOuts = 64
 
 // signOutList holds a user's most recently ended browser sessions, oldest first. Sessions that are restricted to a
@@ -25,9 +26,12 @@ var signOuts = memdb.NewTable(TopicSignOuts, func(l *signOutList) []byte { retur
 // SignOut ends a browser session. Deleting its cookie isn't enough, because each web app that the browser has opened
 // has its own cookie on another origin.
 type SignOut struct {
-	User      string `cbor:"1,keyasint"`
-	Workspace string `cbor:"2,keyasint,omitempty"` // the only workspace that the session can use; empty: unrestricted
-	Session   string `cbor:"3,keyasint"`
+	User string `cbor:"1,keyasint"`
+
+	// Workspace is the only workspace that the session can use, or empty if the session is unrestricted.
+	Workspace string `cbor:"2,keyasint,omitempty"`
+
+	Session string `cbor:"3,keyasint"`
 }
 
 func (c *SignOut) apply(t *entryTx) error {
@@ -35,6 +39,7 @@ func (c *SignOut) apply(t *entryTx) error {
 	if old := signOuts.Get(t, "id", c.User, c.Workspace); old != nil {
 		kept = old.Sessions[max(0, len(old.Sessions)+1-maxSignOuts):]
 	}
+
 	signOuts.Put(t, &signOutList{
 		User:      c.User,
 		Workspace: c.Workspace,
@@ -43,7 +48,7 @@ func (c *SignOut) apply(t *entryTx) error {
 	return nil
 }
 
-// HasSignedOut reports whether a user has ended a browser session.
+// HasSignedOut reports whether a user has signed out of a browser session.
 func (v View) HasSignedOut(user, session string) bool {
 	for l := range signOuts.Scan(v.txn, "id", user) {
 		if slices.Contains(l.Sessions, session) {

@@ -8,15 +8,16 @@ import (
 	"berth/state/memdb"
 )
 
-// authorizedKeys has a row for each user with SSH keys in a workspace.
+// authorizedKeys holds one row for each user with SSH keys in a workspace.
 var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedKeys) []byte {
 	return memdb.Key(a.Workspace, a.User)
 })
 
-// AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
-// workspace, also to running instances, within the bounds of the caller: the expiry and the allowed client addresses of
-// the caller's API key or token. If the same public key is stored with an earlier expiry, the new key replaces it. The
-// caller's expired keys are deleted.
+// AddAuthorizedKey stores an SSH key that lets the caller log in to their instances in a workspace, including ones that
+// are already running. The key inherits the expiry and allowed client addresses of the caller's API key or token.
+//
+// If the same public key is already stored with an earlier expiry, the new key replaces it. The caller's expired keys
+// are deleted.
 type AddAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -69,7 +70,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	return nil
 }
 
-// RemoveAuthorizedKey deletes an SSH key of the caller.
+// RemoveAuthorizedKey deletes one of the caller's SSH keys.
 type RemoveAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -92,11 +93,12 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 	return nil
 }
 
-// removeSSHKeysOf deletes some SSH keys of a user, and returns their number.
+// removeSSHKeysOf deletes those of a user's SSH keys that match isRemoved, and returns how many it deleted.
 func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(model.SSHKey) bool) int {
 	if !slices.ContainsFunc(old.Keys, isRemoved) {
 		return 0
 	}
+
 	n := *old
 	n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved)
 	if len(n.Keys) == 0 {
@@ -107,8 +109,7 @@ func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(mode
 	return len(old.Keys) - len(n.Keys)
 }
 
-// removeSSHKeys deletes each stored SSH key for which isIssued(key.IssuedWith) is true, and returns the number of
-// deleted keys.
+// removeSSHKeys deletes every SSH key whose IssuedWith list matches isIssued, and returns how many it deleted.
 func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
 	for a := range authorizedKeys.Scan(t, "id") {
 		count += t.removeSSHKeysOf(a, func(k model.SSHKey) bool { return isIssued(k.IssuedWith) })
@@ -116,7 +117,7 @@ func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
 	return count
 }
 
-// confineSSHKeys gives the bounds of the caller to the public keys in the environment of a new instance.
+// confineSSHKeys applies the caller's restrictions to the public keys in a new instance's environment.
 func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
 		return nil
@@ -124,8 +125,8 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	return t.keys.confine("the instance's SSH key", &inst.SSHKeyRestrictions)
 }
 
-// expireSSHKeys makes the public keys of instances expire now if the instance was created with one of these API keys
-// (issuers). The result is the number of changed instances.
+// expireSSHKeys expires the public keys of the instances that were created with one of the given API keys. It returns
+// how many instances it changed.
 func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	for _, k := range issuers {
 		for inst := range instances.Scan(t, "issuer", k.ID) {
@@ -147,9 +148,9 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 	return nil
 }
 
-// restoreSSHKeys replaces the SSH keys of a snapshot by the keys of the state before the restore: a key that was
-// deleted after the snapshot must not permit a login again. The same applies to the public key of an instance whose
-// issuing API key was revoked. If the snapshot is of another cluster, the keys of the snapshot stay.
+// restoreSSHKeys replaces a restored snapshot's SSH keys with those from before the restore, so that a key that was
+// deleted after the snapshot can't be used to log in again. The same goes for an instance's public key if the API key
+// that issued it was revoked. A snapshot from another cluster keeps its own keys.
 func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
@@ -175,7 +176,7 @@ func (t restorer) restoreSSHKeys(present View) {
 	}
 }
 
-// AuthorizedKeys returns the SSH keys of a user in a workspace; nil when there are none.
+// AuthorizedKeys returns a user's SSH keys in a workspace, or nil if there are none.
 func (v View) AuthorizedKeys(workspaceID, user string) *model.AuthorizedKeys {
 	return authorizedKeys.Get(v.txn, "id", workspaceID, user)
 }

@@ -6,11 +6,11 @@ import (
 	"berth/model"
 )
 
-// With Cluster.RequiresLogin, an operator closes the two ways into an instance that need no login to berth: public pages
-// (web applications in the container), and ports that are published on the host.
+// With Cluster.RequiresLogin, an operator closes the two ways into an instance that bypass berth's login: public web
+// apps, and ports that are published on the node.
 
-// checkLogin refuses a new public page or a new port without a login, if the cluster requires a login. An instance that
-// had such a setting before may keep it, but the setting is ignored (HasPublicWebApps, model.Run.RequiresLogin).
+// checkLogin rejects a newly public web app or a newly published port if the cluster requires a login. An instance that
+// already had such a setting can keep it, but it has no effect (see HasPublicWebApps and model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	isPublished := func(p model.Port) bool { return p.Publish }
 	switch {
@@ -24,12 +24,13 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	return nil
 }
 
-// HasPublicWebApps reports whether the pages of an instance are open without a login.
+// HasPublicWebApps reports whether an instance's web apps can be opened without logging in.
 func (v View) HasPublicWebApps(inst *model.Instance) bool {
 	return inst.Spec.WebAccess == model.WebPublic && !v.Cluster().RequiresLogin
 }
 
-// describePublishedPorts names the instances whose active runs have published ports; empty: there are none.
+// describePublishedPorts returns a notice that lists the instances whose active runs have published ports, or "" if
+// there are none.
 func (t runRules) describePublishedPorts() string {
 	var names []string
 	for run := range runs.Scan(t, "node") {
@@ -38,6 +39,7 @@ func (t runRules) describePublishedPorts() string {
 			names = append(names, t.workspace(inst.Workspace).Slug+"/"+inst.Name)
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}

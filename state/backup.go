@@ -12,8 +12,8 @@ import (
 	"berth/state/memdb"
 )
 
-// backups has the backups of all subjects. A server writes and deletes their data (cluster/transfer). A row is deleted after
-// its data, or when its target is gone.
+// backups holds the backups of all subjects: volumes, logs, results, uploads and images. A server writes and deletes
+// their data (see cluster/transfer). A row is deleted after its data is, or when its target is gone.
 var backups = &memdb.Table[model.Backup]{
 	Name: TopicBackups,
 	Indexes: []memdb.Index[model.Backup]{
@@ -33,15 +33,16 @@ var backups = &memdb.Table[model.Backup]{
 	},
 }
 
-// backupFailure is the latest failure of a subject's backup. A success deletes it.
+// backupFailure records a subject's latest failed backup. It's deleted when a backup succeeds.
 type backupFailure struct {
 	Subject model.Subject         `cbor:"1,keyasint"`
 	Latest  model.TransferFailure `cbor:"2,keyasint"`
-	// FullNode is the id of the backup node that had no room for the volume of an instance; see isOutOfRoom.
+	// FullNode is the ID of the backup node that had no space for an instance's volume, if that was the cause.
 	FullNode string `cbor:"3,keyasint,omitempty"`
 }
 
-// maxEvictingFailures is how often in a row a volume can fail to fit before it counts as too large; see isOutOfRoom.
+// maxEvictingFailures is how many times in a row a volume can fail to fit before it counts as too large. Until then,
+// less important backups are evicted to make space for it (see isOutOfRoom).
 const maxEvictingFailures = 3
 
 var backupFailures = &memdb.Table[backupFailure]{
@@ -54,7 +55,7 @@ var backupFailures = &memdb.Table[backupFailure]{
 	},
 }
 
-// BackupFailure returns nil unless the latest backup of a subject has failed.
+// BackupFailure returns why a subject's latest backup failed, or nil if it didn't.
 func BackupFailure(in memdb.Reader, s model.Subject) *model.TransferFailure {
 	if f := backupFailures.Get(in, "id", s.ID, string(s.Kind)); f != nil {
 		return &f.Latest
@@ -73,24 +74,25 @@ func (v View) OpenBackups() iter.Seq[*model.Backup] {
 	return backups.Scan(v, "unfinished", string(model.BackupOpen))
 }
 
-// BackupsToDelete returns the backups that a server has to delete now. The backups of a subject in one target take turns,
-// because each of two deletions would leave the shared chunks to the other.
+// BackupsToDelete returns the backups that a server has to delete now. It returns at most one per subject and target,
+// because two concurrent deletions would each leave their shared chunks for the other to delete.
 func (v View) BackupsToDelete() []*model.Backup {
 	isAllowed := func(b *model.Backup) bool { return b.Target != "" || !v.IsBucketReadOnly() }
 	return slices.CompactFunc(slices.Collect(memdb.Filter(backups.Scan(v, "unfinished", string(model.BackupDeleting)), isAllowed)),
 		func(a, b *model.Backup) bool { return a.Subject == b.Subject && a.Target == b.Target })
 }
 
-// backupRowsOf returns the backups of a subject in all phases, oldest first.
+// backupRowsOf returns a subject's backups in all phases, oldest first.
 func backupRowsOf(in memdb.Reader, s model.Subject) iter.Seq[*model.Backup] {
 	return backups.Scan(in, "subject", s.ID, string(s.Kind))
 }
 
-// backupsOf is backupRowsOf without the backups that are being deleted.
+// backupsOf is like backupRowsOf, but skips backups that are being deleted.
 func backupsOf(in memdb.Reader, s model.Subject) iter.Seq[*model.Backup] {
 	return memdb.Filter(backupRowsOf(in, s), func(b *model.Backup) bool { return b.Phase != model.BackupDeleting })
 }
 
+// newestBackup returns a subject's newest matching backup in any phase, or nil.
 func newestBackup(in memdb.Reader, s model.Subject, matches func(*model.Backup) bool) (newest *model.Backup) {
 	for b := range memdb.Filter(backupRowsOf(in, s), matches) {
 		newest = b
@@ -98,8 +100,8 @@ func newestBackup(in memdb.Reader, s model.Subject, matches func(*model.Backup) 
 	return newest
 }
 
-// BackupToRead returns the best backup with the data of a subject that isn't a disk, or nil. It may be outdated, and is
-// damaged or unreachable if there is no other.
+// BackupToRead returns the best backup to read a subject's data from, or nil. It isn't meant for whole volumes. The
+// backup may be outdated. It may also be damaged or unreachable, if there's no better one.
 func BackupToRead(in memdb.Reader, s model.Subject) *model.Backup {
 	return cmp.Or(newestBackup(in, s, func(b *model.Backup) bool { return isIntact(b) && isStoreReachable(in, b.Target) }),
 		newestBackup(in, s, (*model.Backup).HasData))
@@ -107,26 +109,28 @@ func BackupToRead(in memdb.Reader, s model.Subject) *model.Backup {
 
 func isComplete(b *model.Backup) bool { return b.Phase == model.BackupComplete }
 
+// openBackupOf returns the backup of a subject that's being written, or nil.
 func openBackupOf(in memdb.Reader, s model.Subject) *model.Backup {
 	return memdb.First(backups.Scan(in, "unfinished", string(model.BackupOpen), s.ID, string(s.Kind)))
 }
 
+// beginBackup gives a planned backup its ID and number, and stores it.
 func (t *entryTx) beginBackup(b *model.Backup) {
 	b.ID = t.derivedID()
 	b.Number = t.index
 	backups.Put(t, b)
 }
 
-// EndBackup records the outcome of an open backup. For a backup in another phase, nothing changes.
+// EndBackup records the outcome of an open backup. It does nothing if the backup is in another phase.
 type EndBackup struct {
 	ID         string `cbor:"1,keyasint"`
-	Error      string `cbor:"2,keyasint,omitempty"` // empty: the backup is complete and durable
+	Error      string `cbor:"2,keyasint,omitempty"` // empty if the backup is complete and durable
 	Head       string `cbor:"3,keyasint,omitempty"`
 	DataMiB    int64  `cbor:"4,keyasint,omitempty"`
 	StoredMiB  int64  `cbor:"5,keyasint,omitempty"`
 	HasMetrics bool   `cbor:"6,keyasint,omitempty"`
-	IsNoRoom   bool   `cbor:"7,keyasint,omitempty"` // the Error is that the target lacks room
-	AgeMS      int64  `cbor:"8,keyasint,omitempty"` // how long ago the original had the content of the backup
+	IsNoRoom   bool   `cbor:"7,keyasint,omitempty"` // the backup failed because the target is full
+	AgeMS      int64  `cbor:"8,keyasint,omitempty"` // how long ago the backup's content was captured
 }
 
 func (c *EndBackup) apply(t *entryTx) error {
@@ -169,27 +173,32 @@ func (c *EndBackup) apply(t *entryTx) error {
 		n.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
 		n.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
 	}
+
 	backups.Put(t, &n)
 	backupFailures.Delete(t, &backupFailure{Subject: n.Subject})
 	return nil
 }
 
-// deleteReplacedBackups deletes the older backups of a subject that keeps no history. A backup without data replaces none with data.
+// deleteReplacedBackups deletes the backups that newest replaces, for a subject that keeps no history.
 func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
+	// If the original is gone, keep a copy in another target, so that the data is still in two places.
 	var second *model.Backup
 	if needsSecondBackup(t, s, t.at) {
 		second = newestBackup(t, s.Subject, func(b *model.Backup) bool {
 			return isSafe(t, b, s, t.at) && b.CreatedAt.Equal(newest.CreatedAt) && b.Target != newest.Target
 		})
 	}
+
 	for old := range memdb.Filter(backupsOf(t, s.Subject), isComplete) {
+		// An empty backup never replaces one with data, which may be the only copy left.
 		if old != second && (newest.HasData() || !old.HasData()) {
 			t.deleteBackup(old)
 		}
 	}
 }
 
-// noteBackupFailure does nothing if s is nil.
+// noteBackupFailure records that a subject's backup failed, and adds an event if the subject is a volume. It does
+// nothing if s is nil.
 func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	if s == nil {
 		return
@@ -201,7 +210,7 @@ func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	}
 }
 
-// MarkBackupDamaged records that a part of a complete backup is missing or changed. The subject gets a new, full backup.
+// MarkBackupDamaged records that part of a complete backup is missing or corrupt. The subject gets a new full backup.
 type MarkBackupDamaged struct {
 	ID      string `cbor:"1,keyasint"`
 	Problem string `cbor:"2,keyasint"`
@@ -212,6 +221,7 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	if old == nil || !isIntact(old) {
 		return nil
 	}
+
 	n := *old
 	n.Problem = cmp.Or(c.Problem, "integrity check failed")
 	backups.Put(t, &n)
@@ -220,18 +230,20 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	return nil
 }
 
-// isBackupNeeded reports whether an instance, a move or an open backup is going to read a backup.
+// isBackupNeeded reports whether an open backup, an instance or a volume move is going to read b.
 func isBackupNeeded(in memdb.Reader, b *model.Backup) bool {
 	open := openBackupOf(in, b.Subject)
 	return open != nil && (open.Base == b.ID || open.From == b.ID) || memdb.First(instances.Scan(in, "backup", b.ID)) != nil ||
 		memdb.Count(volumes.Scan(in, "incoming"), func(v *model.Volume) bool { return v.Incoming.Backup == b.ID }) > 0
 }
 
+// deleteBackup marks a backup so that a server deletes its data. An empty backup has none, so its row is deleted now.
 func (t *entryTx) deleteBackup(b *model.Backup) {
 	if isComplete(b) && !b.HasData() {
 		backups.Delete(t, b)
 		return
 	}
+
 	n := *b
 	n.Phase = model.BackupDeleting
 	n.Base = ""
@@ -245,7 +257,7 @@ func (t *entryTx) cancelOpenBackup(s model.Subject) {
 	}
 }
 
-// ForgetBackup deletes the row of a backup whose data is deleted.
+// ForgetBackup deletes a backup's row once its data has been deleted.
 type ForgetBackup struct {
 	ID       string `cbor:"1,keyasint"`
 	FreedMiB int64  `cbor:"2,keyasint,omitempty"`
@@ -259,7 +271,7 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 
 	backups.Delete(t, old)
 
-	// The chunks that newer backups of a disk share stay in the store, and count for the next backup now.
+	// Chunks that a volume's newer backups share stay in the store, and now count toward the next backup.
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
 	if next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext)); next != nil && old.Subject.IsDisk() {
 		n := *next

@@ -8,22 +8,22 @@ import (
 	"berth/state/memdb"
 )
 
-// A snapshot is older than its stores. So after a cluster has lost its latest state, it reads each store, adopts the newer
-// backups, and drops those that were deleted (cluster/recovery).
+// A snapshot is older than the contents of the backup stores. So after a cluster loses its latest state, it reads each
+// store, adopts the backups that were made since, and drops the ones that were deleted (see cluster/recovery).
 
-// BackupRecord has the rows with which a restored cluster adopts a backup. The backup's head stores it.
+// BackupRecord holds the rows that a restored cluster needs to adopt a backup. It's stored in the backup's head.
 type BackupRecord struct {
-	// Backup is the row while the backup was open.
+	// Backup is the backup's row as it was while the backup was being written.
 	Backup model.Backup `cbor:"1,keyasint"`
 	// Volume is set for the backup of a volume or of its results.
 	Volume *model.Volume `cbor:"2,keyasint,omitempty"`
 	// Run is the finished run that wrote the results, without its Spec.
 	Run *model.Run `cbor:"3,keyasint,omitempty"`
-	// Image is an image that has the blob.
+	// Image is set for the backup of a blob, and is an image that contains the blob.
 	Image *model.ImageName `cbor:"4,keyasint,omitempty"`
 }
 
-// EncodeBackupRecord returns the BackupRecord of an open backup.
+// EncodeBackupRecord returns the encoded BackupRecord for an open backup.
 func (v View) EncodeBackupRecord(b *model.Backup) []byte {
 	record := BackupRecord{Backup: *b}
 	switch id := b.Subject.ID; b.Subject.Kind {
@@ -48,8 +48,9 @@ func (v View) EncodeBackupRecord(b *model.Backup) []byte {
 // Decode reads the result of EncodeBackupRecord.
 func (r *BackupRecord) Decode(data []byte) error { return memdb.Unmarshal(data, r) }
 
-// AdoptBackup adds a complete backup from a store, and whatever the state lacks of its subject. If the state has no use
-// for the backup, nothing changes. The data then stays in the store, because only backups with a row are ever deleted.
+// AdoptBackup adds a complete backup that was found in a store, along with any rows for its subject that the state is
+// missing. If the state has no use for the backup, nothing changes. Its data then stays in the store, because only
+// backups with a row are ever deleted.
 type AdoptBackup struct {
 	BackupRecord `cbor:"1,keyasint"`
 }
@@ -80,7 +81,7 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 	source := FindSource(t, b.Subject, t.at)
 	switch {
 	case source != nil && c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner):
-		// The volume was transferred after the snapshot, so the backup has another person's files.
+		// The volume was transferred after the snapshot, so the backup contains someone else's files.
 	case source != nil, isLogOfActiveRun(t, b.Subject):
 		t.insertBackup(&b)
 	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !isLeftover:
@@ -93,7 +94,8 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 	return nil
 }
 
-// isReplaced reports whether the state has a good backup that makes b unnecessary: a newer one, or the same in b's target.
+// isReplaced reports whether the state has an intact backup that makes b unnecessary: either a newer one, or the same
+// one in the same target.
 func isReplaced(in memdb.Reader, b *model.Backup) bool {
 	for other := range memdb.Filter(backupsOf(in, b.Subject), isIntact) {
 		same := other.CreatedAt.Equal(b.CreatedAt) && other.Target == b.Target
@@ -109,13 +111,16 @@ func isLogOfActiveRun(in memdb.Reader, s model.Subject) bool {
 	return s.Kind == model.SubjectLog && run != nil && run.Phase.IsActive()
 }
 
-// insertBackup writes a new row before the subject's newer backups. Those can exist because stores are read in any order.
+// insertBackup stores b and renumbers the subject's backups so that they stay in chronological order. Newer backups may
+// already exist, because stores are read in any order.
 func (t *entryTx) insertBackup(b *model.Backup) {
 	b.Number = t.index
 	for _, other := range slices.Backward(slices.Collect(backupRowsOf(t, b.Subject))) {
 		if !other.CreatedAt.After(b.CreatedAt) {
 			break
 		}
+
+		// Swap numbers, which moves b in front of the newer backup.
 		newer := *other
 		newer.Number = b.Number
 		backups.Put(t, &newer)
@@ -162,13 +167,15 @@ func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 	if array == nil || array.JobArray == nil || array.Desired != model.DesiredRunning || array.Owner != v.Owner {
 		return
 	}
+
 	u := t.edit(array)
 	position, exists := u.layout.Position(ended.Instance)
 	if !exists || u.StopReason != "" || u.WaitReason != "" {
 		return
 	}
 
-	// The end of an earlier task may have queued this one under a new ID. Its log is stored under the old ID.
+	// When an earlier task finished, this one may have been queued under a new run ID. Replace that run, because the
+	// log is stored under the old ID.
 	if task := instances.Get(t, "id", ended.Instance); task != nil {
 		queued := t.latestRun(task)
 		if queued.Phase != model.PhasePending || queued.Attempt != 1 || task.Volume != "" {
@@ -188,7 +195,7 @@ func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 	t.instances.put(u.inst)
 }
 
-// adoptEndOfRun ends a run that is queued or active in the snapshot, and has since finished with the results on v.
+// adoptEndOfRun ends a run that's queued or active in the snapshot, but has since finished and left its results on v.
 // Otherwise the job would be shown as lost, or would run and be paid for again.
 func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
 	run := runs.Get(t, "id", ended.ID)
@@ -220,11 +227,13 @@ func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
 	t.repeatEnd(&placed, ended)
 }
 
+// isSamePerson reports whether two owner names are the same, ignoring the prefix that marks a removed user.
 func isSamePerson(a, b string) bool {
 	return strings.TrimPrefix(a, model.FormerUserPrefix) == strings.TrimPrefix(b, model.FormerUserPrefix)
 }
 
-// adopt adds a volume that is newer than the snapshot. If the snapshot has its instance, the instance continues on it.
+// adopt adds a volume that was created after the snapshot. saved is the subject whose backup revealed it. If the
+// snapshot contains the volume's instance, the instance switches to this volume.
 func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	found := model.Volume{
 		ID:        v.ID,
@@ -239,7 +248,7 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 		CreatedAt: v.CreatedAt,
 	}
 	if saved.Kind == model.SubjectResults && instances.Get(t, "id", v.Job) == nil {
-		// The results can then be downloaded by the job's name, as after the job's deletion.
+		// This lets users download the results by job name, as they can after deleting a job.
 		found.Job = v.Job
 		found.Scope = v.Scope
 	}
@@ -252,6 +261,8 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	if t.putFound(found); volumes.Get(t, "id", v.ID) == nil {
 		return
 	}
+
+	// The instance's older volume may contain a user's work, so it's set aside instead of deleted.
 	inst := *old
 	if inst.Volume != "" {
 		t.setAside(&inst)
@@ -259,7 +270,8 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	_ = t.runs.abandonActive(t.returnFound(&inst, v.Node, v.ID)) // mayContinueOn has checked the run
 }
 
-// mayContinueOn reports whether an instance, which may be nil, had changed to a newer volume, and can do so again now.
+// mayContinueOn reports whether an instance had switched to the newer volume v, and can switch to it again now. inst
+// may be nil.
 func mayContinueOn(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner || v.Detached || v.Job != "" || nodes.Get(in, "id", v.Node) == nil {
 		return false
@@ -269,7 +281,7 @@ func mayContinueOn(in memdb.Reader, inst *model.Instance, v *model.Volume) bool 
 	return (present == nil || present.CreatedAt.Before(v.CreatedAt)) && (run == nil || !run.Phase.IsActive() || !nodes.Get(in, "id", run.Node).Reachable)
 }
 
-// DropBackups deletes the rows of complete backups that their store no longer has.
+// DropBackups deletes the rows of complete backups that are no longer in their store.
 type DropBackups struct {
 	IDs []string `cbor:"1,keyasint"`
 }
@@ -283,7 +295,7 @@ func (c *DropBackups) apply(t *entryTx) error {
 	return nil
 }
 
-// EndStoreRead takes a store out of Recovery.UnreadStores.
+// EndStoreRead records that a backup store has been read, by removing it from Recovery.UnreadStores.
 type EndStoreRead struct {
 	Target string `cbor:"1,keyasint,omitempty"`
 }
@@ -293,7 +305,7 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 	n.Recovery.UnreadStores = withoutTarget(n.Recovery.UnreadStores, c.Target)
 	clusters.Put(t, &n)
 
-	// The bucket works, and may be another one than before. So earlier failures are no reason to wait.
+	// The bucket works, and may not be the same one as before, so earlier failures are no reason to delay backups.
 	if c.Target == "" {
 		for failure := range backupFailures.Scan(t, "id") {
 			backupFailures.Delete(t, failure)
@@ -304,15 +316,16 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 	return nil
 }
 
-// withoutTarget returns a new slice, or nil.
+// withoutTarget returns a copy of targets without target, or nil if nothing is left.
 func withoutTarget(targets []string, target string) []string {
 	return append([]string(nil), slices.DeleteFunc(slices.Clone(targets), func(x string) bool { return x == target })...)
 }
 
-// beginReadingStores follows the loss of the latest state. It also drops the claim on the bucket, because the state may be
-// a copy whose original still runs.
+// beginReadingStores marks the backup stores as unread after the latest state was lost. It also drops the claim on the
+// bucket, because this state may be a copy of a cluster that's still running.
 func (t *entryTx) beginReadingStores() {
 	t.dropBucketClaim()
+
 	n := *t.cluster()
 	unfinished := n.Recovery
 	n.Recovery = model.Recovery{Since: t.view().At()}
@@ -332,12 +345,13 @@ func (t *entryTx) beginReadingStores() {
 		}
 	}
 
-	// The state may come from an earlier restore, and still lack the backups of a node that hasn't connected since.
+	// The state may come from an earlier restore, and still be missing the backups on a node that hasn't reconnected.
 	for _, target := range unfinished.UnreadStores {
 		n.Recovery.Since = earliest(n.Recovery.Since, unfinished.Since)
 		if !slices.Contains(n.Recovery.UnreadStores, target) {
 			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, target)
 		}
 	}
+
 	clusters.Put(t, &n)
 }

@@ -5,8 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// A bucket has one owner, which backupstore.OpenStore enforces. The state follows, so that a cluster that only reads
-// plans no backups and no deletions, and can say why.
+// Only one cluster can own a bucket, which backupstore.OpenStore enforces. The state tracks ownership too, so that a
+// cluster with read-only access doesn't schedule backups or deletions, and can explain why.
 
 // IsBucketReadOnly reports whether the cluster has a bucket that it doesn't own.
 func (v View) IsBucketReadOnly() bool { return isBucketReadOnly(v) }
@@ -16,7 +16,7 @@ func isBucketReadOnly(in memdb.Reader) bool {
 	return bucket != nil && bucket.IsReadOnly
 }
 
-// LoseBucket records that another cluster has replaced a claim in the bucket.
+// LoseBucket records that another cluster has taken over the bucket. Claim is the ID of the claim that it replaced.
 type LoseBucket struct {
 	Claim string `cbor:"1,keyasint"`
 }
@@ -29,7 +29,7 @@ func (c *LoseBucket) apply(t *entryTx) error {
 	return nil
 }
 
-// RereadBucket has the leader compare the bucket with the state's backups, and then retry those that have failed.
+// RereadBucket tells the leader to compare the bucket with the backups in the state, and then retry failed backups.
 type RereadBucket struct{}
 
 func (*RereadBucket) apply(t *entryTx) error {
@@ -38,20 +38,21 @@ func (*RereadBucket) apply(t *entryTx) error {
 		return nil
 	}
 
-	// The state has lost nothing, so whatever it doesn't know in the bucket was deleted on purpose.
+	// Unless a recovery is under way, the state hasn't lost anything, so any unknown backup was deleted on purpose.
 	if len(n.Recovery.UnreadStores) == 0 {
 		n.Recovery.Since = t.at
 	}
-	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "") // the empty target is the bucket
 	clusters.Put(t, &n)
 
+	// The last snapshot may be gone from the bucket too, so ask for a new one.
 	t.position.SnapshotAt = 0
 	t.position.SnapshotInBucket = ""
 	t.position.UrgentIndex = t.index
 	return nil
 }
 
-// HasFailedBackups reports whether the latest backup of some subject has failed.
+// HasFailedBackups reports whether any subject's latest backup has failed.
 func (v View) HasFailedBackups() bool {
 	return memdb.First(backupFailures.Scan(v, "id")) != nil
 }

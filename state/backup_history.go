@@ -8,19 +8,20 @@ import (
 	"berth/state/memdb"
 )
 
-// The volume of an instance keeps the last backup of each day for a week. The other backups are extras: only the newest
-// few stay, and periodic ones are the first to go when space is short. So a short interval doesn't cost any history.
+// An instance's volume keeps the last backup of each day for a week. The other backups are extras: only the newest few
+// are kept, and periodic ones are the first to go when space is short. So a short interval doesn't cost any history.
 
 const (
-	// recentBackups is how many of the backups that follow a request or a stop stay. Periodic backups don't push them out.
+	// recentBackups is how many backups to keep that were made on request or after a stop. Periodic backups don't push
+	// them out.
 	recentBackups = 12
-	// recentPeriodicBackups is how many periodic backups stay. It leaves two hours to notice a mistake.
+	// recentPeriodicBackups is how many periodic backups to keep. It leaves two hours to notice a mistake.
 	recentPeriodicBackups = 3
 
 	backupDay = 24 * time.Hour
 )
 
-// newerBackups returns the usable backups that can stand in for b, oldest first.
+// newerBackups returns the usable backups of v that are newer than b and can stand in for it, oldest first.
 func newerBackups(in memdb.Reader, b *model.Backup, v *model.Volume) []*model.Backup {
 	return slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
 		if x.Number <= b.Number || !x.IsUsable() {
@@ -40,7 +41,9 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	if len(newer) == 0 {
 		return false
 	}
-	// Retention counts from the next backup, so the state before a mistake is kept for a week even after a long vacation.
+
+	// Retention counts from the next backup, so the files from before a mistake are kept for a week, even after a long
+	// vacation.
 	if now.Sub(newer[0].CreatedAt) >= model.BackupRetention {
 		return true
 	}
@@ -51,15 +54,17 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	lastOfDay := !isSameDay(b, newer[0])
 	switch {
 	case lastOfDay && now.Sub(b.CreatedAt) < backupDay:
-		// It's about to become the last resort. Without it, the present one would never be replaced.
+		// It's about to become the last resort. Without it, the current one would never be replaced.
 		return false
 	case !lastOfDay && b.IsPeriodic:
+		// A periodic extra goes once there are enough newer backups, or as soon as its space is needed.
 		return len(newer) >= recentPeriodicBackups || isSpaceShort(in, b, newer[len(newer)-1])
 	case !lastOfDay && memdb.Count(slices.Values(newer), isNotPeriodic) >= recentBackups:
+		// Any other extra only goes once there are enough newer ones of its kind.
 		return true
 	}
 
-	// When the target needs room, the oldest backup goes first.
+	// Everything else is kept unless the owner's quota is nearly full. Then the oldest backup goes first.
 	if !isQuotaNearlyFull(in, b) {
 		return false
 	}
@@ -71,14 +76,14 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 
 func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
 
-// isSpaceShort reports whether b could keep another backup out of its target: the next one of its volume, which is
-// probably as large as the newest, or anyone's that was refused.
+// isSpaceShort reports whether b could keep another backup out of its target. That's either the volume's next backup,
+// which is probably as large as newest, or anyone's backup that has already been rejected for lack of space.
 func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
 	return isQuotaNearlyFull(in, b) || RoomFor(in, b, b.Target) < newest.StoredMiB || isOutOfRoom(in, b.Target)
 }
 
-// isFirstToMakeRoom reports whether a backup is the one to delete for its owner's quota: no periodic extra is about to
-// go, and the owner has no larger volume with a backup to spare on its target.
+// isFirstToMakeRoom reports whether b is the backup to delete to free up its owner's quota. That's the case if no
+// periodic extra is about to be deleted, and the owner has no larger volume with a backup to spare on the same target.
 func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	mib := map[string]int64{}
 	hasSpare := map[string]bool{}
@@ -99,6 +104,7 @@ func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
 			nextLastResort := !extra && now.Sub(x.CreatedAt) < backupDay
 			hasSpare[id] = hasSpare[id] || !nextLastResort
 		}
+
 		if hasSpare[id] {
 			most = max(most, mib[id])
 		}

@@ -11,24 +11,28 @@ import (
 	"berth/state/memdb"
 )
 
-// The volume of a running job is backed up so that a restart can resume from it. Such a backup has no history, and gives
-// way to the backups of instances. The ranks of a gang begin their backups in one log entry, and resume only from such a set.
+// A running job's volume is backed up so that a restart can resume from it. These backups keep no history, and are
+// evicted to make space for the backups of instances. All ranks of a gang start their backups in the same log entry.
+// Those backups form a "set", and a gang only resumes from a complete set.
 
 const (
-	// jobBackupInterval is the longest break between two backups of a running job.
+	// jobBackupInterval is the longest time between two backups of a running job.
 	jobBackupInterval = time.Hour
-	// maxSetSkew is how far apart the backups of a set may be captured. They can end much further apart, because the
+	// maxSetSkew is how far apart the backups in a set can be captured. They may finish much further apart, because the
 	// rank that saves the checkpoints has the most to send.
 	maxSetSkew = time.Minute
-	// skewedSetRetry is the time until the next set after a skewed one. That set has only the changes, so it's faster.
+	// skewedSetRetry is how long to wait before replacing a set that exceeded maxSetSkew. The new set only contains the
+	// changes, so it's faster.
 	skewedSetRetry = 5 * time.Minute
 )
 
-// volumesOfGang returns the volumes of all ranks of an instance's gang, or that of a single job; nil if one has none. inst may be nil.
+// volumesOfGang returns the volume of each rank in an instance's gang, or the one volume of a single-node job. It
+// returns nil if inst is nil or any rank has no volume.
 func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) {
 	if inst == nil {
 		return nil
 	}
+
 	for _, rank := range gangRanks(in, inst) {
 		v := volumes.Get(in, "id", rank.Volume)
 		if v == nil {
@@ -39,11 +43,12 @@ func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) 
 	return all
 }
 
-// gangOfVolume returns nil unless a subject is the present volume of a rank.
+// gangOfVolume returns the rank whose current volume is s, or nil if s is anything else.
 func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 	if !s.IsDisk() {
 		return nil
 	}
+
 	v := volumes.Get(in, "id", s.ID)
 	if inst := instances.Get(in, "id", v.Instance); inst != nil && inst.Group != "" && inst.Volume == v.ID {
 		return inst
@@ -51,8 +56,8 @@ func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 	return nil
 }
 
-// findResumeSet returns the newest consistent backups of some volumes, one for each; nil: there are none. Until a restored
-// volume has a backup, the one that it came from counts.
+// findResumeSet returns the newest consistent set of backups, with one for each of the volumes, or nil if there is no
+// such set. Until a restored volume has a backup of its own, the backup that it was restored from counts.
 func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 	candidates := make([][]*model.Backup, len(all)) // newest first
 	for i, v := range all {
@@ -82,9 +87,10 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 	return nil
 }
 
-// gangPlan says whether the ranks of a gang need a new set of backups, and whether they can all begin it.
+// gangPlan says whether a gang needs a new set of backups, and whether all of its ranks can start one.
 type gangPlan struct{ due, canBegin bool }
 
+// planGang returns the plan for the gang that a rank belongs to. It's computed once for each gang.
 func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	if plan, known := p.gangs[rank.Group]; known {
 		return plan
@@ -111,7 +117,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	return plan
 }
 
-// isJobBackupExpired is isBackupExpired for the volume of a job that is within reach.
+// isJobBackupExpired is isBackupExpired for a job's volume on a reachable node.
 func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool {
 	switch {
 	case isOutOfRoom(in, b.Target), HasChangedSince(v, b) && hasSucceededOn(in, v) && BackupToRead(in, ResultsOf(v.ID)) != nil:
@@ -124,30 +130,32 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 	return !slices.Contains(findResumeSet(in, volumesOfGang(in, instances.Get(in, "id", v.Instance))), b)
 }
 
-// hasSucceededOn reports whether the last run on a volume has succeeded.
+// hasSucceededOn reports whether the last run on a volume succeeded.
 func hasSucceededOn(in memdb.Reader, v *model.Volume) bool {
 	last := lastRunOnVolume(in, v.ID)
 	return last != nil && last.Phase == model.PhaseSucceeded
 }
 
-// lastRunOnVolume returns the latest run that has used a volume, or nil. A volume has the ID of its first run.
+// lastRunOnVolume returns the latest run that used a volume, or nil.
 func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
 	return cmp.Or(memdb.First(runs.ScanBackward(in, "volume", id)), runs.Get(in, "id", id))
 }
 
-// isOutOfRoom reports whether a target has lately refused the volume of an instance for lack of room. Then the backups of jobs
-// and model services leave the target. If that doesn't help for a few attempts, the volume is simply too large, and
-// they come back.
+// isOutOfRoom reports whether a target recently rejected an instance's volume for lack of space. While that's the case,
+// the backups of jobs and model services are evicted from the target. If that doesn't help after a few attempts, the
+// volume is simply too large, and they're allowed back.
 func isOutOfRoom(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }
 
-// resumeSetOf returns the backups from which a pending restart and the other ranks of its gang have to resume, because its
-// volume can't come along; nil: the run keeps its volume, or there is no set and it starts over.
+// resumeSetOf returns the backups that a pending restart and the rest of its gang must resume from, because the run
+// can't take its volume along. It returns nil if the run keeps its volume, or if there is no set and it starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 	if whyVolumeIsLeft(in, run) == "" && (run.Group == "" || !awaitsLostNode(in, run)) {
 		return nil
 	}
+
+	// Moving the volume is better than going back to a backup, as long as that's possible.
 	v := instanceVolume(in, run)
 	hasFailedToMove := v.MoveFailure != nil && v.MoveFailure.Count >= movesBeforeFailover
 	if !IsOutOfReach(in, v) && !hasFailedToMove && !isHeldByStuckRun(in, v) {
@@ -156,7 +164,8 @@ func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 	return findSetOfIdleGang(in, instances.Get(in, "id", run.Instance))
 }
 
-// findSetOfIdleGang returns nil while a rank has an active run.
+// findSetOfIdleGang returns the set that an instance's gang can resume from. It returns nil while any of the gang's
+// volumes is being moved or is used by an active run.
 func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	all := volumesOfGang(in, inst)
 	if slices.ContainsFunc(all, func(v *model.Volume) bool {
@@ -167,7 +176,8 @@ func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	return findResumeSet(in, all)
 }
 
-// nextResume returns a pending run that a Tick lets resume from a backup at once; nil: none. Until then the run isn't placed.
+// nextResume returns a pending run that has to resume from a backup, or nil if there is none. The time is in the past,
+// so that a Tick handles the run right away. The run isn't placed until then.
 func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if resumeSetOf(in, run) != nil {
@@ -177,16 +187,17 @@ func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 	return nil, time.Time{}
 }
 
-// resume lets a job, or all ranks of its gang, start from their backups, if they have a set. Ranks whose nodes have survived
-// go back too. The old volumes are kept.
+// resume makes a job, or all ranks of its gang, start from their backups if there's a complete set. Ranks whose nodes
+// survived are rolled back too. The old volumes are kept, because they may have newer files than the backups.
 func (t volumeRules) resume(run *model.Run) {
 	job := instances.Get(t, "id", run.Instance)
 	ranks := gangRanks(t, job)
 	lostNode := nodeName(t, instanceVolume(t, run).Node)
+
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst := *instances.Get(t, "id", ranks[i].ID)
 		old := volumes.Get(t, "id", ranks[i].Volume)
-		if old.Job == "" { // it was transferred, and may have a person's work
+		if old.Job == "" { // the volume was transferred, and may contain someone's work
 			t.setAside(&inst)
 		} else {
 			t.keepWithJob(old)

@@ -8,15 +8,21 @@ import (
 	"berth/state/memdb"
 )
 
-// subjectKinds lists everything that must outlive its node. The schedule, the quota, the checks and AtRisk work from this
-// list, so a kind only says where its originals are and when they need a backup.
+// subjectKinds lists the kinds of data that must survive the loss of their node. Scheduling, quotas, integrity checks
+// and AtRisk all work from this list, so a kind only has to say where its originals are and when they need a backup.
 var subjectKinds = []subjectKind{volumeKind{}, logKind{}, resultsKind{}, uploadKind{}, blobKind{}}
 
+// subjectKind is one kind of data that gets backed up.
+//
+// The methods that list IDs may return duplicates, and may leave out subjects that already have a backup.
 type subjectKind interface {
 	name() model.SubjectKind
-	// source returns nil if the subject was deleted, or nothing needs it anymore.
+
+	// source describes a subject's original. It returns nil if the subject was deleted or is no longer needed.
 	source(in memdb.Reader, id string, now time.Time) *Source
-	// dueAt returns when the original needs a backup; zero if it doesn't. last is its newest backup, or nil.
+
+	// dueAt returns when the original needs a backup, or the zero time if it doesn't. last is its newest backup,
+	// or nil.
 	dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time
 
 	// The lists may repeat an id, and may leave out subjects that already have a backup.
@@ -25,7 +31,8 @@ type subjectKind interface {
 	all(in memdb.Reader, isWanted func(id string) bool) iter.Seq[string]
 	// changed returns the ids of the subjects that may have become due since an earlier view.
 	changed(v, since View) iter.Seq[string]
-	// overdue returns the ids of the subjects whose backup may be late. It doesn't read all completed jobs.
+
+	// overdue returns the IDs of the subjects whose backup may be late, without scanning every completed job.
 	overdue(in memdb.Reader) iter.Seq[string]
 }
 
@@ -46,22 +53,22 @@ func kindOf(s model.Subject) subjectKind {
 	return nil
 }
 
-// Source describes the original of a subject.
+// Source describes the original of a subject: the data that its backups are made from.
 type Source struct {
 	model.Subject
 	Workspace, Owner string
-	Name             string // of the instance, job or image
-	Node             string // id; the node may have been removed
+	Name             string // name of the instance, job or image
+	Node             string // ID of the node with the original, which may have been removed
 	SizeMiB          int64  // upper bound
 
-	whyUnreadable string    // empty: the node can send the original now
+	whyUnreadable string    // empty if the node can send the original now
 	lost          bool      // no node has the original
-	away          bool      // it's lost, or on an unreachable node
-	changedAt     time.Time // of the original's row
-	slots         int64     // how many of maxOpenSlots a backup takes; 0 counts as 1
+	away          bool      // the original is lost, or on an unreachable node
+	changedAt     time.Time // when the original's row last changed
+	slots         int64     // how many of maxOpenSlots a backup takes, where 0 counts as 1
 }
 
-// FindSource returns nil if a subject was deleted, or nothing needs it anymore.
+// FindSource describes a subject's original. It returns nil if the subject was deleted or is no longer needed.
 func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 	kind := kindOf(subject)
 	if kind == nil {
@@ -90,7 +97,7 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 // IsReadable reports whether the node can send the original now.
 func (s *Source) IsReadable() bool { return s.whyUnreadable == "" }
 
-// String names the subject for people. All blobs of an image have the same name.
+// String names the subject in messages. All blobs of an image have the same name.
 func (s *Source) String() string {
 	if s.Kind == model.SubjectBlob {
 		return "image " + s.Name
@@ -98,8 +105,7 @@ func (s *Source) String() string {
 	return "the " + string(s.Kind) + " of " + s.Name
 }
 
-// dueOnce is dueAt for originals that never change. While automatic backups are off, only a drain makes one: unlike a
-// volume, such an original has no other way to leave its node.
+// dueOnce implements dueAt for originals that never change, and so need only one backup.
 func dueOnce(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	if last != nil || backupSettings(in).Interval() == 0 && !isDrained(in, s.Node) {
 		return time.Time{}
@@ -112,8 +118,8 @@ func isDrained(in memdb.Reader, nodeID string) bool {
 	return node != nil && node.DrainsVolumes
 }
 
-// listSubjects returns the subjects of some backups, those with a failed backup, and the ids that list returns for each
-// kind, without repeats.
+// listSubjects returns, without duplicates, the subjects that list returns for each kind, the subjects of the given
+// backups, and the subjects whose latest backup failed.
 func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string]) iter.Seq[model.Subject] {
 	return func(yield func(model.Subject) bool) {
 		isListed := map[model.Subject]bool{}

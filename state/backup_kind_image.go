@@ -12,28 +12,29 @@ import (
 	"berth/state/memdb"
 )
 
-// No registry has a saved or imported image, so its blobs are backed up, for as long as a row of imageNames lists them.
+// A saved or imported image isn't in any registry, so its blobs are backed up for as long as an image name lists them.
 
-// BlobOf returns the subject for a blob of an image. The images of one person in one workspace share their blobs, so ten
-// saves store their common base once. Nothing is shared between people: that would reveal who has the same data.
+// BlobOf returns the subject for one of an image's blobs. A user's images in one workspace share their blobs, so ten
+// saves store their common base once. Nothing is shared between users, because that would reveal who has the same data.
 func BlobOf(name *model.ImageName, digest string) model.Subject {
-	user := strings.TrimPrefix(ownerOfImage(name), model.FormerUserPrefix) // the id outlasts the removal of the user
+	user := strings.TrimPrefix(ownerOfImage(name), model.FormerUserPrefix) // removing the user must not change the ID
 	return model.Subject{Kind: model.SubjectBlob, ID: model.UploaderID("", name.Workspace, user) + digest}
 }
 
 func ownerOfImage(name *model.ImageName) string { return cmp.Or(name.Owner, name.User) }
 
-// blobLink leads from a blob to an image that has it.
+// blobLink maps a blob to an image that contains it.
 type blobLink struct {
 	Subject   string
 	Reference string
 	model.ImageBlob
 }
 
-// blobLinks is updated by each write of imageNames. Snapshots don't contain it.
+// blobLinks is derived from imageNames and updated on every write to it. It isn't stored in snapshots.
 var blobLinks = memdb.NewTable("blob_links", func(l *blobLink) []byte { return memdb.Key(l.Subject, l.Reference) })
 
-// updateBlobLinks follows a write of an image name; nil stands for no row.
+// updateBlobLinks updates blobLinks after an image name is written. before is nil for a new row, and after is nil for a
+// deleted one.
 func updateBlobLinks(txn *memdb.Txn, before, after *model.ImageName) {
 	for _, link := range linksOfImage(before) {
 		blobLinks.Delete(txn, link)
@@ -50,17 +51,17 @@ func linksOfImage(name *model.ImageName) (links []*blobLink) {
 	return links
 }
 
-// BlobHolder is a node that has an image with some blob.
+// BlobHolder is a node that stores an image containing a particular blob.
 type BlobHolder struct {
 	Node *model.Node
 	oci.Blob
 	Bytes int64
-	// isOriginal is false for an image that the node has pulled from another node. Such an image may lack layers that
-	// were unpacked already, and is deleted when the disk fills up.
+	// isOriginal is false if the node pulled the image from another node. Such a copy may be missing layers that were
+	// already unpacked, and is deleted when the disk fills up.
 	isOriginal bool
 }
 
-// BlobHolders returns the nodes that may have a blob, the best one first.
+// BlobHolders returns the nodes that may have a blob, best first.
 func BlobHolders(in memdb.Reader, blob model.Subject) (holders []BlobHolder) {
 	for link := range blobLinks.Scan(in, "id", blob.ID) {
 		name := imageNames.Get(in, "id", link.Reference)
@@ -145,7 +146,7 @@ func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName
 	}))
 }
 
-// ImagesOnlyInBackups returns the images that have a complete backup, and that no reachable node has.
+// ImagesOnlyInBackups returns the images that are fully backed up, but aren't on any reachable node.
 func (v View) ImagesOnlyInBackups() iter.Seq[*model.ImageName] {
 	keyOf := func(reference, digest string) [2]string {
 		if oci.WorkspaceOf(reference) == "" { // a node may have an image of the cluster under a short name

@@ -11,14 +11,17 @@ import (
 )
 
 const (
-	// lastLinesDelay is how long the backup of a log waits if the node doesn't confirm that the container is gone.
+	// lastLinesDelay is how long a log's backup waits for more output if the node hasn't confirmed that the container
+	// is gone.
 	lastLinesDelay = time.Minute
-	maxLogMiB      = 64 // more than a node keeps of one run
+	// maxLogMiB is an upper bound on the log that a node keeps for one run.
+	maxLogMiB = 64
 )
 
-// LogOf returns the subject for the log and the metrics of a job's run.
+// LogOf returns the subject for the log and metrics of a job's run.
 func LogOf(run string) model.Subject { return model.Subject{Kind: model.SubjectLog, ID: run} }
 
+// logKind is the subjectKind for the logs of jobs.
 type logKind struct{}
 
 func (logKind) name() model.SubjectKind { return model.SubjectLog }
@@ -29,6 +32,7 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		return nil
 	}
 
+	// Nobody can ask for a deleted job's log, so it no longer needs a backup.
 	job := instances.Get(in, "id", cmp.Or(run.Array, run.Instance))
 	node := nodes.Get(in, "id", run.Node)
 	if job == nil { // no request can name the log of a deleted job
@@ -43,7 +47,6 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		SizeMiB:   maxLogMiB,
 		changedAt: run.Times.Ended,
 	}
-
 	if run.Array != "" {
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}
@@ -53,11 +56,13 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	return s
 }
 
-// hasAdoptedLog reports whether a run has a backup of its log although it is active. It has ended in a state that is lost.
+// hasAdoptedLog reports whether a run's log has a backup even though the run is still active. That happens if the run
+// finished after the snapshot that the cluster was restored from.
 func hasAdoptedLog(in memdb.Reader, run *model.Run) bool {
 	return run.Phase.IsActive() && BackupToRead(in, LogOf(run.ID)) != nil
 }
 
+// mayStillWrite reports whether a finished run's container could still be adding to its log.
 func mayStillWrite(run *model.Run, node *model.Node, now time.Time) bool {
 	if run.Reason == model.ReasonNodeRebooted {
 		return false
@@ -82,7 +87,8 @@ func (logKind) changed(v, since View) iter.Seq[string] {
 	}), runID)
 }
 
-// overdue returns nothing: a log is late together with the results of its job, or has a failed backup.
+// overdue returns nothing. If a log's backup is late, then so is the backup of its job's results, or it has failed.
+// Both cases are found anyway.
 func (logKind) overdue(memdb.Reader) iter.Seq[string] { return func(func(string) bool) {} }
 
 func runID(run *model.Run) string { return run.ID }

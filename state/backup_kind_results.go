@@ -14,6 +14,7 @@ func ResultsOf(volume string) model.Subject {
 	return model.Subject{Kind: model.SubjectResults, ID: volume}
 }
 
+// resultsKind is the subjectKind for the results directory on a job's volume.
 type resultsKind struct{}
 
 func (resultsKind) name() model.SubjectKind { return model.SubjectResults }
@@ -47,6 +48,7 @@ func (resultsKind) changed(v, since View) iter.Seq[string] {
 	return withResults(v, memdb.WrittenSince(volumes, v, since))
 }
 
+// overdue returns the volumes whose results have waited longest for a backup, up to MaxLateBackups.
 func (resultsKind) overdue(in memdb.Reader) iter.Seq[string] {
 	left := MaxLateBackups
 	oldest := takeWhile(unsavedResults.Scan(in, "id"), func(*unsaved) bool { left--; return left >= 0 })
@@ -57,7 +59,7 @@ func withResults(in memdb.Reader, some iter.Seq[*model.Volume]) iter.Seq[string]
 	return mapToIDs(memdb.Filter(some, func(v *model.Volume) bool { return hasResults(in, v) }), volumeID)
 }
 
-// hasResults reports whether the results on a volume should have a backup, or have one.
+// hasResults reports whether the results on a volume should have a backup, or already have one.
 func hasResults(in memdb.Reader, v *model.Volume) bool {
 	return v.ShowsBackup == "" && IsVolumeOfJob(in, v) || memdb.First(backupsOf(in, ResultsOf(v.ID))) != nil
 }
@@ -71,18 +73,19 @@ func IsVolumeOfJob(in memdb.Reader, v *model.Volume) bool {
 	return inst != nil && inst.Kind == model.KindJob
 }
 
+// isInteractive reports whether a volume is attached to an instance that isn't a job.
 func isInteractive(in memdb.Reader, v *model.Volume) bool {
 	return !v.Detached && !IsVolumeOfJob(in, v)
 }
 
-// hasOnlyBackupOfResults reports whether the results of a volume have a backup, and the whole volume has no newer one.
+// hasOnlyBackupOfResults reports whether a volume's results have a backup that's newer than any of the whole volume.
 func hasOnlyBackupOfResults(in memdb.Reader, v *model.Volume) bool {
 	saved := BackupToRead(in, ResultsOf(v.ID))
 	whole := LastBackup(in, v.ID)
 	return saved != nil && (whole == nil || whole.CreatedAt.Before(saved.CreatedAt))
 }
 
-// SavedResults returns the backup of the results on a volume that its owner may read, or nil.
+// SavedResults returns the backup of a volume's results, or nil if there is none that the volume's owner can read.
 func (v View) SavedResults(volume *model.Volume) *model.Backup {
 	if b := BackupToRead(v, ResultsOf(volume.ID)); b != nil && !volume.IsErased() && (!b.IsWithdrawn || isLostOrFenced(v, volume) && !volume.Purging) {
 		return b
@@ -90,7 +93,8 @@ func (v View) SavedResults(volume *model.Volume) *model.Backup {
 	return nil
 }
 
-// OutdateBackups records that a user copies files to a volume without a run, so the volume and its results need new backups.
+// OutdateBackups records that a user is copying files to a volume outside of a run, so both the volume and its results
+// need new backups.
 type OutdateBackups struct {
 	Volume string `cbor:"1,keyasint"`
 }
@@ -105,7 +109,8 @@ func (c *OutdateBackups) apply(t *entryTx) error {
 	return nil
 }
 
-// outdateResults notes that the results on a volume can change from now on.
+// outdateResults records that a volume's results may change from now on. Their backups are kept until new ones replace
+// them, except for empty backups, which aren't worth keeping.
 func (t *entryTx) outdateResults(volume string) {
 	for b := range backupsOf(t, ResultsOf(volume)) {
 		if !b.HasData() {
@@ -118,8 +123,8 @@ func (t *entryTx) outdateResults(volume string) {
 	}
 }
 
-// withdrawResults hides the outdated results of a volume that is transferred, because they may have files that the previous owner
-// has deleted.
+// withdrawResults hides the outdated result backups of a transferred volume from its new owner, because they may
+// contain files that the previous owner deleted. Up-to-date backups go to the new owner.
 func (t *entryTx) withdrawResults(v *model.Volume) {
 	for b := range backupsOf(t, ResultsOf(v.ID)) {
 		n := *b
@@ -131,11 +136,12 @@ func (t *entryTx) withdrawResults(v *model.Volume) {
 	}
 }
 
-// unsavedResults has the idle volumes of jobs whose results have no backup, not even an open one, oldest first.
+// unsavedResults lists the idle job volumes whose results have no backup, not even an open one, oldest first.
 var unsavedResults = memdb.NewTable("unsaved", func(u *unsaved) []byte { return memdb.Key(uint64(max(0, u.since)), u.volume) }) // #nosec G115 -- not negative
 
+// unsaved is a row in unsavedResults.
 type unsaved struct {
-	since  int64 // µs since 1970
+	since  int64 // when the volume became idle, in Unix microseconds
 	volume string
 }
 
@@ -143,6 +149,7 @@ func unsavedOf(v *model.Volume) *unsaved { return &unsaved{idleSince(v).UnixMicr
 
 func idleSince(v *model.Volume) time.Time { return cmp.Or(v.IdleSince, v.UpdatedAt) }
 
+// holdsFinalResults reports whether v is a job's volume that's on disk and no longer in use. v may be nil.
 func holdsFinalResults(v *model.Volume) bool {
 	return v != nil && v.Job != "" && v.OnDisk && !v.Purging && v.IdleMiB != 0
 }
@@ -151,7 +158,8 @@ func lacksBackupOfResults(in memdb.Reader, v *model.Volume) bool {
 	return holdsFinalResults(v) && memdb.Count(backupsOf(in, ResultsOf(v.ID)), func(b *model.Backup) bool { return !b.IsOutdated }) == 0
 }
 
-// updateUnsavedResults follows a write of a volume or of a backup of its results; nil stands for no row.
+// updateUnsavedResults updates unsavedResults after a volume or a backup of its results is written. before is nil for a
+// new volume, and after is nil for a deleted one.
 func updateUnsavedResults(txn *memdb.Txn, before, after *model.Volume) {
 	if holdsFinalResults(before) {
 		unsavedResults.Delete(txn, unsavedOf(before))

@@ -10,16 +10,17 @@ import (
 	"berth/state/memdb"
 )
 
-// An upload is an archive of a user's files, which the node unpacks into the volume before the start. Spec.Upload is an
-// archive that still has to be unpacked. Afterwards a job keeps it in Instance.Code, in case the job gets a new volume.
+// An upload is an archive of a user's files, which the node unpacks into the volume before a run starts. It's in
+// Spec.Upload until it has been unpacked. After that, a job keeps it in Instance.Code in case it gets a new volume.
 
-// forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace
-// files that the user has changed since.
+// forgetUpload clears an instance's upload once its volume contains the files, so that later runs don't overwrite the
+// user's changes.
 func (t instanceRules) forgetUpload(id string) {
 	inst := instances.Get(t, "id", id)
 	if inst == nil || inst.Spec.Upload == nil {
 		return
 	}
+
 	n := *inst
 	if n.Kind == model.KindJob {
 		n.Code = n.Spec.Upload
@@ -28,7 +29,7 @@ func (t instanceRules) forgetUpload(id string) {
 	t.put(&n)
 }
 
-// jobUploadOf returns the upload that a new volume of a job gets; nil: there is none.
+// jobUploadOf returns the upload to unpack into a job's new volume, or nil if there is none.
 func jobUploadOf(inst *model.Instance) *model.Upload {
 	if inst.Code == nil || inst.Code.ID == "" {
 		return nil
@@ -36,11 +37,10 @@ func jobUploadOf(inst *model.Instance) *model.Upload {
 	return inst.Code
 }
 
-// lossReasons are those of runs that have ended because their node was lost.
+// lossReasons are the reasons that a run can end with when its node is lost.
 var lossReasons = []string{model.ReasonNodeFenced, model.ReasonLeaseExpired, model.ReasonAbandoned}
 
-// neededUpload returns the archive that the servers must keep for an instance; nil: none. A job needs its archive until
-// its end, because the job may lose its volume, and afterwards if it has ended that way.
+// neededUpload returns the archive that the servers must keep for an instance, or nil if there is none.
 func neededUpload(inst *model.Instance) *model.Upload {
 	switch {
 	case inst.Desired == model.DesiredDeleted:
@@ -51,7 +51,7 @@ func neededUpload(inst *model.Instance) *model.Upload {
 	return inst.Spec.Upload
 }
 
-// NeededUploads returns the archives that the servers must keep, by id.
+// NeededUploads returns the archives that the servers must keep, ordered by ID.
 func NeededUploads(in memdb.Reader) (all []*model.Upload) {
 	for inst := range instances.Scan(in, "upload") {
 		all = append(all, neededUpload(inst))
@@ -62,11 +62,12 @@ func NeededUploads(in memdb.Reader) (all []*model.Upload) {
 // UploadOf returns the subject for an upload.
 func UploadOf(id string) model.Subject { return model.Subject{Kind: model.SubjectUpload, ID: id} }
 
+// uploadKind is the subjectKind for uploads.
 type uploadKind struct{}
 
 func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
 
-// source prefers a reachable server: a user may have sent the same archive to several.
+// source prefers a copy on a reachable server, since a user may have sent the same archive to several servers.
 func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
@@ -93,7 +94,7 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	return s
 }
 
-// dueAt ignores that automatic backups are off: a queued job must survive the loss of one server.
+// dueAt asks for a backup even if automatic backups are off, because a queued job must survive the loss of one server.
 func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time {
 	if last != nil {
 		return time.Time{}

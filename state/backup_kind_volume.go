@@ -11,12 +11,17 @@ import (
 )
 
 const (
-	backupDelayAfterStop = 5 * time.Minute // a restart needs no backup
-	firstBackupAfter     = time.Hour       // of a new volume in use
-	// rebootTime is how long a periodic backup waits for its unreachable backup node, which needs only the changes.
+	// backupDelayAfterStop is how long a volume must be idle before it's backed up, so that a restart doesn't cause
+	// a backup.
+	backupDelayAfterStop = 5 * time.Minute
+	// firstBackupAfter is the longest that a new volume can be in use before its first backup.
+	firstBackupAfter = time.Hour
+	// rebootTime is how long a periodic backup waits for an unreachable backup node. Waiting is worthwhile, because
+	// that node only needs the changes.
 	rebootTime = time.Hour
 )
 
+// volumeKind is the subjectKind for whole volumes.
 type volumeKind struct{}
 
 func (volumeKind) name() model.SubjectKind { return model.SubjectVolume }
@@ -43,14 +48,13 @@ func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
 	}
 }
 
-// dueAt backs up the volume of a job only while the job runs.
 func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	switch v, interval := volumes.Get(in, "id", s.ID), backupSettings(in).Interval(); {
 	case interval == 0 || !getsBackups(v) || v.Job != "" && runUsingVolume(in, v) == nil || last != nil && !HasChangedSince(v, last):
 		return time.Time{}
 	case last == nil && v.RestoredFrom != "": // the backup that it came from may be on its node now, or may expire
 		return v.CreatedAt
-	case v.IdleMiB != 0:
+	case v.IdleMiB != 0: // the volume isn't in use
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
 	case last == nil:
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
@@ -65,14 +69,14 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	}
 }
 
-// endOfBackup returns when a complete backup ended. The interval counts from there, so that a slow link gets a break.
+// endOfBackup returns when a complete backup finished. The interval counts from then, so that a slow link gets a break.
 func endOfBackup(b *model.Backup) time.Time { return latestOf(b.CreatedAt, b.CompletedAt) }
 
 func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(volumes.Scan(in, "backed-up"), volumeID)
 }
 
-// changed has all volumes with regular backups, because time alone makes them due.
+// changed includes every volume that gets regular backups, because those become due just by time passing.
 func (k volumeKind) changed(v, since View) iter.Seq[string] {
 	written := memdb.Filter(memdb.WrittenSince(volumes, v, since), func(x *model.Volume) bool {
 		return memdb.First(backupsOf(v, model.VolumeSubject(x.ID))) != nil
@@ -84,14 +88,15 @@ func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in,
 
 func volumeID(v *model.Volume) string { return v.ID }
 
+// getsBackups reports whether a volume gets regular backups. A job's volume only does while it's in use.
 func getsBackups(v *model.Volume) bool {
 	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && (v.Job == "" || v.IdleMiB == 0)
 }
 
-// BackedUpVolumes returns the volumes that get regular backups. CountBackup counts no others.
+// BackedUpVolumes returns the volumes that get regular backups. CountBackup ignores all others.
 func (v View) BackedUpVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v, "backed-up") }
 
-// CountBackup adds a volume to the counts, unless it is a volume that needs no backup, such as that of an ended job.
+// CountBackup adds a volume to counts, unless it needs no backup, like the volume of a finished job.
 func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 	if !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" {
 		return
@@ -112,32 +117,33 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 	}
 }
 
-// HasChangedSince reports whether a volume may have files that one of its backups lacks.
+// HasChangedSince reports whether a volume may have changed since one of its backups was made.
 func HasChangedSince(v *model.Volume, c *model.Backup) bool {
 	return v.IdleMiB == 0 || v.IdleSince.After(c.CreatedAt)
 }
 
-// Backups returns the backups of a volume that its owner may see, in all phases, oldest first.
+// Backups returns the backups of a volume that its owner can see, in all phases, oldest first.
 func (v View) Backups(volume string) iter.Seq[*model.Backup] {
 	return memdb.Filter(backupRowsOf(v, model.VolumeSubject(volume)), func(c *model.Backup) bool { return !c.IsWithdrawn })
 }
 
-// LastBackup returns the newest usable backup of a volume; nil: there is none.
+// LastBackup returns a volume's newest usable backup, or nil if there is none.
 func LastBackup(in memdb.Reader, volume string) *model.Backup {
 	return newestBackup(in, model.VolumeSubject(volume), (*model.Backup).IsUsable)
 }
 
-// hasBackup reports whether a volume, or its results, would outlive the volume's node.
+// hasBackup reports whether a volume, or at least its results, would survive the loss of its node.
 func hasBackup(in memdb.Reader, v *model.Volume) bool {
 	return newestBackup(in, v.Subject(), isComplete) != nil || BackupToRead(in, ResultsOf(v.ID)) != nil
 }
 
-// describeDisk fills in what a restore and the retention rules need to know about the volume of a new backup.
+// describeDisk fills in the details about a new backup's volume that restores and the retention rules need.
 func describeDisk(in memdb.Reader, b *model.Backup) {
 	v := volumes.Get(in, "id", b.Subject.ID)
 	b.SizeMiB = v.SizeMiB
 	b.IsFromWorker = isWorker(in, v.Node)
 	b.IsPeriodic = v.Job == "" && v.IdleMiB == 0
+
 	if inst := instances.Get(in, "id", v.Instance); inst != nil {
 		b.Origin = model.BackupOrigin{
 			Kind:         inst.Kind,
@@ -151,7 +157,7 @@ func describeDisk(in memdb.Reader, b *model.Backup) {
 	}
 }
 
-// BackUpVolume begins a backup of a volume, unless one is being written already. The result is the id of the backup.
+// BackUpVolume starts a backup of a volume, unless one is already being written. The result is the backup's ID.
 type BackUpVolume struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -162,6 +168,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return err
 	}
 
+	// If the volume is already being read, reuse that backup, and keep it as long as a requested one.
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
 		if open.IsPeriodic {
 			requested := *open
@@ -172,7 +179,9 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return nil
 	}
 
+	// Any other open backup only copies older data between targets.
 	t.cancelOpenBackup(v.Subject())
+
 	source := sourceOfVolume(t, v)
 	source.Subject = v.Subject()
 	next, why := newBackupPlanner(t, t.at).planBackup(source, nil)
@@ -199,12 +208,16 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	if isBackupNeeded(t, old) {
 		return model.Errorf(model.CodeConflict, "backup %s is in use by a restore or another backup", old.ID).Advise("Try again later")
 	}
+
+	// A mistake or a stolen key must not be able to erase every backup.
 	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
 		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the one kept as a 24-hour restore point")
 	}
 
 	t.result.Object = old.ID
 	t.deleteBackup(old)
+
+	// If the volume was deleted, its row only stays for its backups. Write it again, in case that was the last one.
 	if v.KeepsBackups() {
 		t.volumes.put(new(*volumes.Get(t, "id", v.ID))) // it may have no backup left
 	}
@@ -213,7 +226,8 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	return nil
 }
 
-// closeShown deletes the temporary volumes that show removed backups of a volume.
+// closeShown deletes the temporary volumes that ShowBackup created from removed backups, so that the files are really
+// gone.
 func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) bool) {
 	for x := range volumes.Scan(t, "lasting", v.Workspace) {
 		if b := backups.Get(t, "id", x.ShowsBackup); b != nil && isRemoved(b) && !x.Purging {
@@ -222,7 +236,7 @@ func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) b
 	}
 }
 
-// requireBackup returns a backup of a volume that the caller may change, and its VolumeOfBackup.
+// requireBackup returns a volume backup that the caller can change, and its volume as returned by VolumeOfBackup.
 func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, error) {
 	notFound := model.Errorf(model.CodeNotFound, "backup %.40q not found", id)
 	b := backups.Get(t, "id", id)
@@ -234,6 +248,7 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 		return nil, nil, notFound
 	}
 
+	// A withdrawn backup is hidden from the volume's new owner, so don't reveal that it exists.
 	err := checkOwner(t, t.env.Caller, v)
 	if err != nil && b.IsWithdrawn {
 		return nil, nil, notFound
@@ -246,7 +261,7 @@ func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 	return v.IsLost() || node != nil && !node.Reachable && !node.FencedAt.IsZero()
 }
 
-// isBackupExpired reports whether the cluster deletes a backup of an existing volume by itself. While a volume is out of reach, all its backups stay.
+// isBackupExpired reports whether the cluster should automatically delete a backup of a volume that still exists.
 func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Subject.ID)
 	switch {

@@ -7,21 +7,21 @@ import (
 	"berth/state/memdb"
 )
 
-// backupPercent is the largest part of a node's storage that backups may use.
+// backupPercent is the largest share of a node's storage that backups can use.
 const backupPercent = 20
 
-// backupUse is the space that the backups of one person take on one target.
+// backupUse is the space that one user's backups take up on one target.
 type backupUse struct {
 	Target, Owner string
 	MiB           int64
-	SecondaryMiB  int64 // the part of MiB for which isSecondary is true
+	SecondaryMiB  int64 // the part of MiB that's used by secondary backups (see isSecondary)
 }
 
-// backupUses is updated by each write. Snapshots don't contain it.
+// backupUses is derived from backups and updated on every write to it. It isn't stored in snapshots.
 var backupUses = memdb.NewTable("backup_uses", func(u *backupUse) []byte { return memdb.Key(u.Target, u.Owner) })
 
-// isSecondary is false only for the files that people can't make again: the volumes of instances, except for services
-// with models, whose weights can be downloaded.
+// isSecondary reports whether a backup is less important because its data can be recreated. That's true of everything
+// but the volumes of instances. Services with models count as secondary too, since their weights can be downloaded.
 func isSecondary(b *model.Backup) bool {
 	return !b.Subject.IsDisk() || b.Origin.Kind == model.KindJob || b.Origin.ServesModels
 }
@@ -32,11 +32,12 @@ func (u *backupUse) add(b *model.Backup, sign int64) {
 	}
 }
 
-// addBackupUse adds or subtracts a backup, which may be nil.
+// addBackupUse adds a backup to backupUses if sign is 1, or subtracts it if sign is -1. b may be nil.
 func addBackupUse(txn *memdb.Txn, b *model.Backup, sign int64) {
 	if b == nil || b.StoredMiB == 0 {
 		return
 	}
+
 	use := backupUse{Target: b.Target, Owner: b.Owner}
 	if old := backupUses.Get(txn, "id", b.Target, b.Owner); old != nil {
 		use = *old
@@ -47,12 +48,14 @@ func addBackupUse(txn *memdb.Txn, b *model.Backup, sign int64) {
 	}
 }
 
-// freeBackupSpace returns how many MiB of further backups a target can store. A bucket has no limit.
+// freeBackupSpace returns how many more MiB of backups a target can store. A bucket has no limit.
 func freeBackupSpace(in memdb.Reader, target string) int64 {
 	node := nodes.Get(in, "id", target)
 	if node == nil {
 		return math.MaxInt32
 	}
+
+	// Backups can use the node's reserve and any storage that runs don't need, up to backupCapacity.
 	stored := StorageOn(in, target).BackupsMiB
 	reserveLeft := max(0, node.Facts.BackupReserveMiB()-stored)
 	return max(0, min(backupCapacity(node)-stored, max(0, spareStorage(in, node))+reserveLeft))
@@ -60,9 +63,7 @@ func freeBackupSpace(in memdb.Reader, target string) int64 {
 
 func backupCapacity(node *model.Node) int64 { return node.Facts.StorageMiB * backupPercent / 100 }
 
-// quotaOf returns the MiB that the owner of a backup may use on a node for backups like it, and how many of them are in use.
-// A person gets three quarters of what others have left, so there is always room for a colleague. Secondary backups share
-// half of the capacity, so they can't keep the volumes of instances out.
+// quotaOf returns how many MiB the owner of b can use on a node for backups like b, and how many are already in use.
 func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used int64) {
 	var own, others backupUse
 	for use := range backupUses.Scan(in, "id", node.ID) {
@@ -74,12 +75,14 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		}
 	}
 
+	// Only volumes keep a history. For other subjects, don't count the backups that b replaces.
 	for old := range backupsOf(in, b.Subject) {
-		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner { // b replaces it
+		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner {
 			own.add(old, -1)
 		}
 	}
 
+	// A user gets three quarters of what the others have left over, so there's always space for a colleague.
 	quota = (backupCapacity(node) - others.MiB) * 3 / 4
 	if secondary := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4; isSecondary(b) && secondary-own.SecondaryMiB < quota-own.MiB {
 		return secondary, own.SecondaryMiB
@@ -87,7 +90,7 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 	return quota, own.MiB
 }
 
-// RoomFor returns how many MiB a new backup may take on a target.
+// RoomFor returns how many MiB a new backup can use on a target, given the free space and its owner's quota.
 func RoomFor(in memdb.Reader, b *model.Backup, target string) int64 {
 	room := freeBackupSpace(in, target)
 	if node := nodes.Get(in, "id", target); node != nil {
@@ -97,7 +100,7 @@ func RoomFor(in memdb.Reader, b *model.Backup, target string) int64 {
 	return room
 }
 
-// isQuotaNearlyFull reports whether the owner of a backup has used nine tenths of the quota on its target.
+// isQuotaNearlyFull reports whether a backup's owner has used 90% of their quota on its target.
 func isQuotaNearlyFull(in memdb.Reader, b *model.Backup) bool {
 	node := nodes.Get(in, "id", b.Target)
 	if node == nil {

@@ -9,11 +9,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A restore never overwrites a volume. The instance only notes the backup (Instance.FromBackup), and its next run gets a new
-// volume from the backup, on whichever node the run is placed.
+// A restore never overwrites a volume. The instance only records the backup in Instance.FromBackup, and its next run
+// gets a new volume from that backup on whichever node it's placed.
 
-// RestoreVolume lets an instance go on from a backup. The present volume is detached and kept. The instance must not have
-// an active run, except on an unreachable node: that run is given up, and starts again elsewhere.
+// RestoreVolume makes an instance continue from a backup. Its current volume is detached and kept. The instance must
+// not have an active run, except on an unreachable node. Such a run is abandoned and starts again elsewhere.
 type RestoreVolume struct {
 	Instance string `cbor:"1,keyasint"`
 	Backup   string `cbor:"2,keyasint"`
@@ -48,7 +48,8 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
 	}
 
-	if t.view().canReturnTo(&n, from.Origin) { // the files belong to that image, and another one would set them aside
+	// The backup's files belong with the image that it was made with. Starting another image would set them aside.
+	if t.view().canReturnTo(&n, from.Origin) {
 		n.Spec.ImageDigest = from.Origin.ImageDigest
 		t.result.Notice += ". Image " + n.Spec.Image + " was rolled back to match the backup"
 	}
@@ -58,7 +59,7 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 	return t.runs.abandonActive(&n)
 }
 
-// startFromBackup checks that an instance may use a backup, and notes the backup. The caller writes inst.
+// startFromBackup checks that an instance can use a backup, and sets inst.FromBackup. The caller must store inst.
 func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 	c, v, err := t.requireCompleteBackup(id)
 	switch {
@@ -78,6 +79,7 @@ func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 	return nil
 }
 
+// requireCompleteBackup is like requireBackup, but also rejects a backup that's being written or deleted.
 func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Volume, error) {
 	c, v, err := t.requireBackup(id)
 	if err == nil && (!isComplete(c) || v.IsErased()) {
@@ -87,8 +89,8 @@ func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Vol
 	return c, v, err
 }
 
-// whyBackupIsUnusable returns why the next run of an instance can't get its volume from Instance.FromBackup now; empty: it
-// can, or the instance doesn't start from a backup.
+// whyBackupIsUnusable returns why an instance's next run can't get its volume from Instance.FromBackup right now. Both
+// results are empty if it can, or if the instance doesn't start from a backup.
 func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message string) {
 	if inst == nil || inst.FromBackup == "" {
 		return "", ""
@@ -105,7 +107,7 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 	return "", ""
 }
 
-// AdviseRestore returns how the instance of a volume can go on without the volume, as the end of a sentence.
+// AdviseRestore returns advice on how a volume's instance can continue without it, worded as the end of a sentence.
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	c := newestBackup(in, v.Subject(), func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
 	if c == nil && LastBackup(in, v.ID) == nil {
@@ -117,11 +119,11 @@ func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	return fmt.Sprintf("restore the backup from %s: berth volume restore %s --start", words.Time(c.CreatedAt), v.Name)
 }
 
-// shownBackupLifetime is how long the volume of a ShowBackup stays.
+// shownBackupLifetime is how long the volume that ShowBackup creates is kept.
 const shownBackupLifetime = 24 * time.Hour
 
-// ShowBackup restores a backup into a detached volume, from which its owner can get single files. The result is the id of
-// this volume, which may exist already.
+// ShowBackup restores a backup into a temporary detached volume, so that its owner can copy individual files out of it.
+// The result is that volume's ID. If such a volume already exists, it's reused.
 type ShowBackup struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -155,7 +157,8 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		PurgeAnnounced: true,
 	}
 
-	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node) // this node has the image of the instance
+	// Prefer the original volume's node, which already has the instance's image.
+	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node)
 	if node == nil {
 		node, why = chooseTarget(t, n, from.IsFromWorker, "")
 	}

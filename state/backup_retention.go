@@ -10,24 +10,25 @@ import (
 	"berth/state/memdb"
 )
 
-// A mistake or a stolen key must not erase everything. So each request that leads to the deletion of a volume first sets
-// Volume.BackupsKeptUntil. The node deletes the disk as usual. If that time hasn't come, the row then stays as a lost
-// volume with its backups, until Tick or a cluster admin clears the time.
+// A mistake or a stolen key must not be able to erase everything. So any request that leads to a volume's deletion
+// first sets Volume.BackupsKeptUntil. The node deletes the disk as usual. If that time is still in the future, the row
+// stays behind as a lost volume with its backups, until Tick or a cluster admin clears the field.
 
-// protectBackups keeps the backups of a volume for a week from now, but not beyond the retention of its workspace or job.
-// The caller writes v.
+// protectBackups keeps a volume's backups for a week from now, but not beyond the retention period of its workspace or
+// job. The caller must store v.
 func (t volumeRules) protectBackups(v *model.Volume) {
 	retention := t.workspace(v.Workspace).Retention.Duration()
 	v.BackupsKeptUntil = t.at.Add(min(model.BackupRetention, retention))
 	switch job := cmp.Or(instances.Get(t, "id", v.Job), instances.Get(t, "id", v.Instance)); {
 	case job != nil && !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job)):
+		// Deleting a finished job must not make its data last longer than it would have anyway.
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
 	case job == nil && v.Job != "": // the deletion of the job has applied its retention
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, cmp.Or(v.PurgeAt, v.BackupsKeptUntil))
 	}
 }
 
-// followDeletion precedes each write of a volume, and decides whether the backups of a deleted volume stay.
+// followDeletion is called before every write of a volume. It decides whether a deleted volume's backups are kept.
 func (t volumeRules) followDeletion(v *model.Volume) {
 	old := cmp.Or(volumes.Get(t, "id", v.ID), v)
 	if v.Policy == "delete" && old.Policy != "delete" && !v.Detached { // for a final deletion, which protects nothing itself
@@ -37,12 +38,14 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 		return
 	}
 
+	// If the protection has run out, or there's nothing to protect, the volume is erased completely.
 	hasBackups := LastBackup(t, v.ID) != nil || t.view().SavedResults(v) != nil || hasWithdrawnBackup(t, v)
 	if !v.BackupsKeptUntil.After(t.at) || !hasBackups {
 		v.BackupsKeptUntil = time.Time{}
 		return
 	}
 
+	// If this write starts the deletion, backups in progress can't finish, because the disk is going away.
 	if !old.Purging {
 		t.cancelOpenBackup(v.Subject())
 		t.cancelOpenBackup(ResultsOf(v.ID))
@@ -50,7 +53,7 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 	}
 }
 
-// describeKeptBackup says how to get the files of a deleted volume back; empty: no backup stays.
+// describeKeptBackup explains how to get a deleted volume's files back. It returns "" if no backup is kept.
 func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
 	if !v.KeepsBackups() || LastBackup(in, v.ID) == nil && BackupToRead(in, ResultsOf(v.ID)) == nil {
 		return ""
@@ -62,7 +65,7 @@ func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
 	return fmt.Sprintf("the last backup of %s is kept until %s. To restore it: %s", v.Name, words.Time(v.BackupsKeptUntil), command)
 }
 
-// withKeptBackup adds describeKeptBackup to a text about the deletion of a volume.
+// withKeptBackup appends the result of describeKeptBackup to a message about a volume's deletion.
 func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
 	if kept := describeKeptBackup(in, v); kept != "" {
 		return text + "; " + kept
@@ -70,7 +73,7 @@ func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
 	return text
 }
 
-// keepOnlyBackups records that the disk of a deleted volume is gone.
+// keepOnlyBackups records that a deleted volume's disk is gone. Its row stays, so that its backups can be restored.
 func (t volumeRules) keepOnlyBackups(v *model.Volume) {
 	n := *v
 	n.OnDisk = false
@@ -80,7 +83,8 @@ func (t volumeRules) keepOnlyBackups(v *model.Volume) {
 	t.put(&n)
 }
 
-// dropBackups ends the protection of a deleted volume's backups.
+// dropBackups stops protecting a volume's backups, so that they're deleted. It also deletes the volume itself, if that
+// hasn't happened yet.
 func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	n := *v
 	n.BackupsKeptUntil = time.Time{}
@@ -92,8 +96,8 @@ func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	}
 }
 
-// shortenProtection applies a new retention of a workspace to the backups of its deleted volumes. It leaves them at least
-// PurgeWarning, so that a mistake can be corrected.
+// shortenProtection applies a workspace's new retention period to the backups of its deleted volumes. It leaves them at
+// least model.PurgeWarning, so that a mistake can be corrected.
 func (t volumeRules) shortenProtection(w *model.Workspace) {
 	end := t.at.Add(max(w.Retention.Duration(), model.PurgeWarning))
 	for v := range volumes.Scan(t, "detached", w.ID) {
@@ -104,8 +108,8 @@ func (t volumeRules) shortenProtection(w *model.Workspace) {
 	}
 }
 
-// isLastResort reports whether a backup is the newest of its volume, or shows the volume as it was a day ago (if no backup is
-// that old, the oldest does). The second helps if somebody wipes the files and then asks for new backups.
+// isLastResort reports whether b is one of a volume's two most protected backups: the newest one, and the one that
+// shows the volume as it was a day ago. The second helps if someone wipes the files and then requests new backups.
 func isLastResort(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	isDayOld := func(x *model.Backup) bool { return x.IsUsable() && now.Sub(x.CreatedAt) >= backupDay }
 	earlier := cmp.Or(newestBackup(in, b.Subject, isDayOld), memdb.First(memdb.Filter(backupsOf(in, b.Subject), (*model.Backup).IsUsable)))

@@ -10,21 +10,21 @@ import (
 	"berth/state/memdb"
 )
 
-// Risk is a subject that depends on a node: it has no up-to-date backup anywhere else.
+// Risk is a subject that depends on one node, because it has no up-to-date backup anywhere else.
 type Risk struct {
 	*Source
-	// IsOnlyCopy reports that the subject would be lost with the node.
+	// IsOnlyCopy is set if losing the node would lose the subject.
 	IsOnlyCopy bool
-	// IsPending reports that a backup is being written, or is about to begin.
+	// IsPending is set if a backup is being written, or is about to start.
 	IsPending bool
-	// IsLate reports that the backup has failed, can't start for lack of space, or has been due for a day.
+	// IsLate is set if the backup has failed, can't start for lack of space, or has been due for a day.
 	IsLate bool
-	// Problem says why there is no backup; empty if the next one isn't due yet, or only waits for its turn.
+	// Problem explains why there is no backup. It's empty if the next one isn't due yet, or is just waiting in line.
 	Problem string
 }
 
-// AtRisk returns the subjects that depend on a node, or on the bucket if node is empty. It reads no completed job that has
-// good backups elsewhere.
+// AtRisk returns the subjects that depend on a node, or on the bucket if node is empty. It avoids reading completed
+// jobs that have good backups elsewhere.
 func AtRisk(in memdb.Reader, node string, now time.Time) iter.Seq[*Risk] {
 	isDoubtful := func(b *model.Backup) bool {
 		return !b.IsUsable() || b.IsOutdated || b.Target == node || !isStoreSafe(in, b.Target, node) || !isStoreReachable(in, b.Target)
@@ -37,10 +37,11 @@ func AtRisk(in memdb.Reader, node string, now time.Time) iter.Seq[*Risk] {
 	return findRisks(in, now, subjects, func(*Source) string { return node })
 }
 
-// MaxLateBackups limits LateBackups. When a cluster gets its first target, all completed jobs are late.
+// MaxLateBackups limits how many risks LateBackups returns. When a cluster gets its first backup target, every
+// completed job is late at once.
 const MaxLateBackups = 1000
 
-// LateBackups returns the late ones among the risks of all nodes; none if the cluster can't store backups.
+// LateBackups returns the subjects on any node whose backup is late. It returns nil if the cluster can't store backups.
 func (v View) LateBackups(now time.Time) (late []*Risk) {
 	if !v.CanStoreBackups() {
 		return nil
@@ -54,12 +55,13 @@ func (v View) LateBackups(now time.Time) (late []*Risk) {
 	return late
 }
 
-// WhyBackupIsLate returns the Problem of a volume or its results; empty: neither backup is late.
+// WhyBackupIsLate returns why the backup of a volume or of its results is late, or "" if neither is.
 func (v View) WhyBackupIsLate(volume *model.Volume, now time.Time) string {
 	subjects := []model.Subject{model.VolumeSubject(volume.ID)}
 	if hasResults(v, volume) {
 		subjects = append(subjects, ResultsOf(volume.ID))
 	}
+
 	for risk := range findRisks(v, now, slices.Values(subjects), func(s *Source) string { return s.Node }) {
 		if risk.IsLate {
 			return risk.Problem
@@ -81,8 +83,9 @@ func findRisks(in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject],
 	}
 }
 
-// assess returns nil if a subject doesn't depend on a node.
+// assess describes how a subject depends on a node, or returns nil if it doesn't.
 func (p *backupPlanner) assess(s *Source, node string) *Risk {
+	// Find out whether the subject is missing a backup.
 	backup := p.locate(s.Subject, node)
 	next, problem := p.findMissing(s)
 	failure := BackupFailure(p.in, s.Subject)
@@ -100,11 +103,14 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	if missing && failure != nil {
 		problem = failure.Message
 	}
+
+	// Find out whether that backup is on its way, or late.
 	due := p.isDue(s)
 	isAlmostReadable := due && !s.IsReadable() && !s.away
 	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	overdue := due && !s.lost && pastDeadline
 	blocked := due && next == nil && p.lacksRoom(s)
+
 	return &Risk{
 		Source:     s,
 		Problem:    problem,
@@ -114,7 +120,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	}
 }
 
-// hasOnlyCopy reports whether a subject would be lost with a node.
+// hasOnlyCopy reports whether losing a node would lose a subject.
 func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
 	switch {
 	case backup.awaited:
@@ -129,9 +135,9 @@ func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
 
 // backupLocation says where a subject's newest data is backed up, as seen from one node.
 type backupLocation struct {
-	isHere    bool
-	elsewhere bool // on another reachable target, or there's no data to lose
-	awaited   bool // an instance is going to start from a backup on the node, of any age
+	isHere    bool // it's backed up on this node
+	elsewhere bool // it's backed up on another reachable target, or there's no data to lose
+	awaited   bool // an instance is going to start from a backup on this node, even if it isn't the newest
 }
 
 func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
@@ -148,7 +154,8 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 			continue
 		}
 
-		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) { // replicas of a backup share its time
+		// Copies of a backup have the same creation time, so a different time means newer data.
+		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) {
 			newest = b
 			found.isHere = false
 			found.elsewhere = false
@@ -163,7 +170,8 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 	return found
 }
 
-// describeOnlyCopies names what would be lost with a node, or with the bucket if node is empty.
+// describeOnlyCopies returns the names of the subjects that would be lost with a node, or with the bucket if node is
+// empty.
 func describeOnlyCopies(in memdb.Reader, node string, now time.Time) (names []string) {
 	for risk := range AtRisk(in, node, now) {
 		if risk.IsOnlyCopy {
@@ -177,9 +185,8 @@ func describeOnlyCopies(in memdb.Reader, node string, now time.Time) (names []st
 // maxDrainRisks limits how many risks DescribeDrain reads.
 const maxDrainRisks = 1000
 
-// DescribeDrain returns how many backups the drain of a node still has to make, and what can't leave the node, with the
-// reasons. Backups that have failed or are impossible aren't counted, so the number reaches 0. Volumes leave by moving, so
-// they are stuck only as the backups of other nodes.
+// DescribeDrain returns how many backups are still needed to drain a node, and what can't leave the node and why.
+// Backups that have failed or are impossible don't count as pending, so the number eventually reaches 0.
 func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []string) {
 	for risk := range takeWhile(AtRisk(v, node, now), func(*Risk) bool { return pending+len(stuck) < maxDrainRisks }) {
 		if risk.IsPending {
@@ -188,6 +195,7 @@ func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []st
 			stuck = append(stuck, risk.String()+": "+cmp.Or(risk.Problem, "still in use"))
 		}
 	}
+
 	slices.Sort(stuck)
 	return pending, slices.Compact(stuck)
 }

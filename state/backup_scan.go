@@ -12,18 +12,21 @@ import (
 	"berth/state/memdb"
 )
 
-// maxUpdatedSubjects limits one UpdateBackups.
+// maxUpdatedSubjects limits the subjects in one UpdateBackups command.
 const maxUpdatedSubjects = 500
 
-// BackupScan finds the UpdateBackups that the leader has to propose. The zero value is ready for All.
+// BackupScan finds the UpdateBackups commands that the leader has to propose. The zero value is ready for a call to
+// All.
 type BackupScan struct {
+	// scanned is the view that the latest scan read.
 	scanned View
-	targets string // at the latest call of All; see describeTargets
-	// unsettled has the subjects that lacked a complete backup in scanned, or whose backups had to change.
+	// targets is what describeTargets returned during the latest call to All.
+	targets string
+	// unsettled lists the subjects that had no complete backup in scanned, or whose backups needed to change.
 	unsettled []model.Subject
 }
 
-// All reads all subjects, and so all completed jobs.
+// All scans every subject. It's expensive, because it reads every completed job.
 func (s *BackupScan) All(v View, now time.Time) []Command {
 	s.targets = describeTargets(v, now)
 	s.unsettled = nil
@@ -34,22 +37,24 @@ func (s *BackupScan) All(v View, now time.Time) []Command {
 	return due
 }
 
-// Changed reads only the subjects that were unsettled at the previous scan, or have changed since. Call All first.
+// Changed scans only the subjects that were unsettled in the previous scan, or have changed since. Call All first.
 func (s *BackupScan) Changed(v View, now time.Time) []Command {
 	since := s.scanned
 	return s.scan(v, now, listSubjects(v, memdb.WrittenSince(backups, v, since), func(k subjectKind) iter.Seq[string] { return k.changed(v, since) }))
 }
 
-// HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the latest All.
+// HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the
+// latest call to All.
 func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
 	return s.targets != describeTargets(v, now)
 }
 
-// describeTargets returns a text that changes when settled subjects may need new backups because of the nodes or the bucket.
+// describeTargets returns a fingerprint of the nodes and the bucket. It changes whenever a change to them could make
+// settled subjects need new backups.
 func describeTargets(v View, now time.Time) string {
 	var b strings.Builder
 	targets := targetsByRoom(v)
-	if len(targets) > 1 { // each subject has a target that isn't its own node
+	if len(targets) > 1 {
 		targets = []string{"several"}
 	}
 	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
@@ -60,6 +65,8 @@ func describeTargets(v View, now time.Time) string {
 	return b.String()
 }
 
+// scan checks the given subjects and those that were unsettled last time. It returns the command that updates their
+// backups, or nil if there's nothing to do.
 func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject]) []Command {
 	earlier := s.unsettled
 	planner := newBackupPlanner(v, now)
@@ -69,6 +76,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 		return nil
 	}
 
+	// Find the unsettled subjects, and put those that have been due the longest first.
 	dueAt := map[model.Subject]time.Time{}
 	for _, subject := range slices.AppendSeq(earlier, subjects) {
 		source := FindSource(v, subject, now)
@@ -99,7 +107,8 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	return []Command{due}
 }
 
-// isSettled reports whether a subject has all the backups that it can have, and none that will expire. source may be nil.
+// isSettled reports whether a subject has all the backups that it can have, and none that will expire. source is nil if
+// the subject is gone.
 func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 	count := countRows(backupsOf(p.in, subject))
 	if source == nil {
@@ -108,9 +117,13 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 	if next, _ := p.findMissing(source); next != nil || openBackupOf(p.in, subject) != nil {
 		return false
 	}
+
+	// All of a volume's backups expire eventually, except for the last one.
 	if subject.IsDisk() {
 		last := LastBackup(p.in, subject.ID)
 		return count == 0 || count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
+
+	// Keep watching an original without a backup that's only unreadable for the moment.
 	return count > 0 || source.IsReadable() || source.away
 }

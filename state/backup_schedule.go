@@ -10,24 +10,25 @@ import (
 	"berth/state/memdb"
 )
 
-// Each subject needs to exist in two places. The leader compares the state with this goal, so the commands that end runs,
-// move volumes, name images or remove nodes needn't know about backups.
+// Every subject should exist in two places. The leader compares the state against that goal, so the commands that end
+// runs, move volumes, name images or remove nodes don't need to know about backups.
 
 const (
-	// maxOpenSlots limits the open backups of one queue, so that others soon get their turn.
+	// maxOpenSlots limits the open backups in one backupQueue, so that other queues don't have to wait long.
 	maxOpenSlots = 32
-	mibPerSlot   = 256
-	// maxBackups limits the rows of one subject in one target, apart from those that a previous owner has kept.
+	// mibPerSlot is how much data takes up one slot. A volume always takes all of them.
+	mibPerSlot = 256
+	// maxBackups limits a subject's backups in one target, not counting those that a previous owner has kept.
 	maxBackups = 32
-	// backupPatience is how long a node may be unreachable before the cluster stops waiting for it. It doesn't follow
-	// the backup interval, because giving up a node copies everything that it holds.
+	// backupPatience is how long a node can be unreachable before the cluster stops waiting for it. It's independent
+	// of the backup interval, because giving up on a node means copying everything that it holds.
 	backupPatience = 24 * time.Hour
 )
 
-// UpdateBackups begins and deletes the backups of some subjects, as far as that is due.
+// UpdateBackups starts the backups that are due for Subjects, and deletes expired ones.
 type UpdateBackups struct {
 	Subjects []model.Subject `cbor:"1,keyasint"`
-	// WarnsOwners also warns the owners of late backups, which reads all volumes.
+	// WarnsOwners also warns the owners of late backups, which requires reading every volume.
 	WarnsOwners bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -54,21 +55,24 @@ func (c *UpdateBackups) apply(t *entryTx) error {
 	return nil
 }
 
-// backupPlanner decides about many subjects, and reads the room of the targets only once.
+// backupPlanner decides which backups to start and delete. One planner serves many subjects, so that the targets only
+// have to be ranked once.
 type backupPlanner struct {
 	in      memdb.Reader
 	now     time.Time
-	targets []string
-	slots   map[backupQueue]int64 // in use
-	gangs   map[string]gangPlan   // by Instance.Group
+	targets []string              // most free space first
+	slots   map[backupQueue]int64 // slots in use
+	gangs   map[string]gangPlan   // keyed by Instance.Group
 }
 
+// backupQueue identifies a group of backups that share maxOpenSlots.
 type backupQueue struct {
 	kind        model.SubjectKind
 	node, owner string
 }
 
-// queueOf puts all volumes of a node into one queue, because reading a whole disk disturbs the node's runs.
+// queueOf returns a subject's queue. All volumes on a node share one, whoever owns them, because reading a whole disk
+// slows down the node's runs.
 func queueOf(s *Source) backupQueue {
 	if s.IsDisk() {
 		return backupQueue{s.Kind, s.Node, ""}
@@ -86,7 +90,7 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 	}
 
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
-		// An extra backup that a user has asked for delays nobody.
+		// An extra backup that a user requested takes no slots, so that it doesn't delay anyone.
 		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {
 			p.slots[queueOf(s)] += max(1, s.slots)
 		}
@@ -94,18 +98,20 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 	return p
 }
 
-// plan returns the backup to begin now, without its id, and the backups to delete. source may be nil.
+// plan returns the backup to start now, which has no ID yet, and the backups to delete. source is nil if the subject
+// is gone.
 func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model.Backup, obsolete []*model.Backup) {
+	// Backups go when their subject does, and a volume's backups also expire. Keep any that are about to be read.
 	for b := range backupsOf(p.in, subject) {
 		if (source == nil || subject.IsDisk() && isBackupExpired(p.in, b, p.now)) && !isBackupNeeded(p.in, b) {
 			obsolete = append(obsolete, b)
 		}
 	}
-
 	if source == nil {
 		return nil, obsolete
 	}
 
+	// A subject has at most one open backup.
 	next, _ = p.findMissing(source)
 	switch open, queue := openBackupOf(p.in, subject), queueOf(source); {
 	case open != nil && p.isPointless(open, next, source):
@@ -118,7 +124,8 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 	}
 }
 
-// mayBegin reports whether it's the turn of a missing backup. The ranks of a gang begin together, whatever else is open.
+// mayBegin reports whether a missing backup can start now. The ranks of a gang start together, even if their queues are
+// full.
 func (p *backupPlanner) mayBegin(next *model.Backup, s *Source) bool {
 	if rank := gangOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
 		return p.planGang(rank).canBegin
@@ -135,6 +142,7 @@ func (p *backupPlanner) isPointless(open, next *model.Backup, s *Source) bool {
 	return next == nil || next.From != open.From || !isStoreSafe(p.in, open.Target, s.Node) || !isStoreReachable(p.in, open.Target)
 }
 
+// isInterrupted reports whether the node that an open backup reads from or writes to has just become unreachable.
 func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 	from := s.Node
 	if copied := backups.Get(p.in, "id", open.From); copied != nil {
@@ -143,7 +151,8 @@ func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 	return IsBrieflyAway(nodes.Get(p.in, "id", from), p.now) || IsBrieflyAway(nodes.Get(p.in, "id", open.Target), p.now)
 }
 
-// findMissing returns the backup that a subject needs now, or why it can't get that backup. Both are empty if it needs none.
+// findMissing returns the backup that a subject needs now, or why it can't get that backup. Both results are empty if
+// it doesn't need one.
 func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
 	from := p.findBackupToCopy(s)
 	due := p.isDue(s)
@@ -165,7 +174,7 @@ func (p *backupPlanner) isDue(s *Source) bool {
 
 func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
-// backupDueAt returns when the original of a subject has to be read for a backup; zero: never.
+// backupDueAt returns when a subject's original next has to be backed up, or the zero time if it doesn't.
 func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	kind := kindOf(s.Subject)
 	last := newestBackup(in, s.Subject, isComplete)
@@ -176,6 +185,7 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 		return s.changedAt
 	}
 
+	// Even an unchanged original needs a new backup if its target stays unreachable.
 	at := kind.dueAt(in, s, last)
 	if at.IsZero() && last.HasData() {
 		return givenUpAt(in, last.Target, s)
@@ -183,20 +193,20 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	return at
 }
 
-// givenUpAt returns when the backups on an unreachable target stop counting; zero: the target is reachable.
+// givenUpAt returns when the backups on an unreachable target stop counting, or the zero time if it's reachable.
 func givenUpAt(in memdb.Reader, target string, s *Source) time.Time {
 	switch node := nodes.Get(in, "id", target); {
 	case node == nil || node.Reachable:
 		return time.Time{}
-	case isDrained(in, s.Node):
+	case isDrained(in, s.Node): // the original is going away, so don't wait
 		return node.Since
 	default:
 		return node.Since.Add(backupPatience)
 	}
 }
 
-// latestBackups returns the undamaged backups with the newest data of a subject, oldest first. There are several after a
-// copy from target to target.
+// latestBackups returns the undamaged backups that contain a subject's newest data, oldest first. There are several if
+// a backup was copied from one target to another.
 func latestBackups(in memdb.Reader, subject model.Subject) (latest []*model.Backup) {
 	for b := range memdb.Filter(backupsOf(in, subject), isIntact) {
 		if len(latest) > 0 && !latest[0].CreatedAt.Equal(b.CreatedAt) {
@@ -207,25 +217,27 @@ func latestBackups(in memdb.Reader, subject model.Subject) (latest []*model.Back
 	return latest
 }
 
+// isIntact reports whether a backup is complete, isn't empty, and has no known damage.
 func isIntact(b *model.Backup) bool { return b.HasData() && b.Problem == "" }
 
-// isSafe reports whether a backup counts as one of the places of its subject.
+// isSafe reports whether a backup counts as one of the two places where its subject should exist.
 func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
 	end := givenUpAt(in, b.Target, s)
 	return isIntact(b) && isStoreSafe(in, b.Target, s.Node) && (end.IsZero() || now.Before(end))
 }
 
-// needsSecondBackup reports whether a backup has to stand in for an original that is gone, so that the loss of one more
-// node loses nothing. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
+// needsSecondBackup reports whether a second backup has to stand in for an original that's gone, so that losing one
+// more node loses no data. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
 func needsSecondBackup(in memdb.Reader, s *Source, now time.Time) bool {
 	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.lost || isGivenUp(nodes.Get(in, "id", s.Node), now))
 }
 
+// isGivenUp reports whether the cluster has stopped waiting for an unreachable node.
 func isGivenUp(n *model.Node, now time.Time) bool {
 	return !n.Reachable && (!n.FencedAt.IsZero() || now.Sub(n.Since) >= backupPatience)
 }
 
-// findBackupToCopy returns a readable backup if the subject has too few safe ones.
+// findBackupToCopy returns a readable backup to copy if the subject has too few safe ones, and nil otherwise.
 func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 	safe := 0
 	for _, b := range latestBackups(p.in, s.Subject) {
@@ -243,7 +255,8 @@ func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 	return nil
 }
 
-// planBackup returns a new backup of the original, or of from unless that is nil, or why none can begin.
+// planBackup returns a new backup that copies from, or that reads the original if from is nil. If no backup can start,
+// it returns the reason instead.
 func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.Backup, why string) {
 	next = &model.Backup{Subject: s.Subject, CreatedAt: p.now}
 	switch {
@@ -272,7 +285,8 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 		return nil, fmt.Sprintf("backup limit reached (%d). Try again after the oldest backups are deleted", maxBackups)
 	}
 
-	// After a damaged backup nothing is shared, because older backups may have the same damaged chunks.
+	// A volume's backup shares chunks with the previous one. If that's damaged, start from scratch, because older
+	// backups may contain the same damaged chunks.
 	base := newestBackup(p.in, s.Subject, func(b *model.Backup) bool { return isComplete(b) && isInTarget(b) })
 	if s.IsDisk() && base != nil && base.Problem == "" {
 		next.Base = base.ID
@@ -280,8 +294,7 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	return next, ""
 }
 
-// mayFit reports whether a backup is worth a try. A small stream always fits, and the volume of an instance may displace
-// those of jobs and model services.
+// mayFit reports whether a backup is worth trying on a target.
 func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 	switch {
 	case !b.Subject.IsDisk():
@@ -292,11 +305,12 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 	return RoomFor(in, b, target) > 0 || memdb.First(memdb.Filter(backups.Scan(in, "disks", target), isSecondary)) != nil
 }
 
-// lacksRoom reports whether a subject has targets, but none with room for a backup of its original.
+// lacksRoom reports whether a subject has targets, but none with space for a backup of its original.
 func (p *backupPlanner) lacksRoom(s *Source) bool {
 	if !s.IsDisk() || !s.IsReadable() {
 		return false
 	}
+
 	next := &model.Backup{Subject: s.Subject, Owner: s.Owner}
 	describeDisk(p.in, next)
 
@@ -324,12 +338,12 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })
 		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
 	})
-
 	if len(targets) == 0 {
 		return "", p.whyNoTarget(s)
 	}
 
-	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() { // that target needs only the changes
+	// Move the target of a volume's last backup to the front, because it only needs the changes.
+	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() {
 		if i := slices.Index(targets, last.Target); i > 0 {
 			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])
 		}
@@ -339,7 +353,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 	return targets[failures/2%len(targets)], "" // the next target after every two failures
 }
 
-// whyNoTarget explains why no node can take a backup of s.
+// whyNoTarget explains why no node can store a backup of s.
 func (p *backupPlanner) whyNoTarget(s *Source) string {
 	for node := range nodes.Scan(p.in, "id") {
 		if !node.Reachable && node.ID != s.Node {

@@ -7,13 +7,14 @@ import (
 	"berth/state/memdb"
 )
 
-// The leader stores snapshots of the state beside the backups (cluster/recovery).
+// The leader stores snapshots of the state alongside the backups (see cluster/recovery).
 
-// maxSnapshotNodes limits the workers that store snapshots.
+// maxSnapshotNodes limits how many workers store snapshots.
 const maxSnapshotNodes = 2
 
-// SnapshotTargets returns the stores for the snapshots of the cluster, as values of Backup.Target. Without a bucket, these
-// are workers, because servers have the state anyway. An outage doesn't change the choice: it would scatter old snapshots.
+// SnapshotTargets returns where the cluster's snapshots are stored, as Backup.Target values. Without a bucket, they go
+// to workers, because servers already have the state. An outage doesn't change the choice, since that would leave old
+// snapshots scattered around.
 func (v View) SnapshotTargets() (targets []string) {
 	if bucket := backupSettings(v).Bucket; bucket != nil {
 		if bucket.IsReadOnly {
@@ -32,8 +33,9 @@ func (v View) SnapshotTargets() (targets []string) {
 
 // RecordSnapshot records that a snapshot has reached at least one of the SnapshotTargets.
 type RecordSnapshot struct {
-	At time.Time `cbor:"1,keyasint"` // View.At of the snapshot
-	// FolderInBucket is the snapshot's folder, or empty if the snapshot is on workers.
+	// At is the snapshot's View.At.
+	At time.Time `cbor:"1,keyasint"`
+	// FolderInBucket is the snapshot's directory in the bucket, or empty if the snapshot is on workers.
 	FolderInBucket string `cbor:"2,keyasint,omitempty"`
 }
 
@@ -43,11 +45,11 @@ func (c *RecordSnapshot) apply(t *entryTx) error {
 	return nil
 }
 
-// SnapshotInBucket returns the folder of the latest snapshot that was stored in the bucket, or "" if none is known.
+// SnapshotInBucket returns the directory of the latest snapshot in the bucket, or "" if none is known.
 func (v View) SnapshotInBucket() string { return positionOf(v.txn).SnapshotInBucket }
 
-// IsRestorable reports whether a backup would come back together with its job after the loss that the cluster is
-// protected against. A job's results are of little use without the job, which is only in the cluster's state.
+// IsRestorable reports whether both a backup and its job would survive the kind of loss that the cluster is protected
+// against. A job's results are of little use without the job itself, which only exists in the cluster's state.
 func (v View) IsRestorable(b *model.Backup) bool {
 	// Without a bucket, berth protects against the loss of one node, and another server would still have the state.
 	if backupSettings(v).Bucket == nil && memdb.Count(v.Nodes(), isServer) > 1 {

@@ -9,7 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// Backups are stored in the bucket of the cluster. Without a bucket, another node stores them: their backup node.
+// Backups are stored in the cluster's bucket. If there is none, each backup is stored on another node, called its
+// backup node. A "target" is one of these stores: a node ID, or "" for the bucket.
 
 func backupSettings(in memdb.Reader) *model.BackupSettings {
 	return &cmp.Or(clusters.Get(in, "id", "cluster"), &model.Cluster{}).BackupSettings
@@ -20,7 +21,7 @@ func (v View) CanStoreBackups() bool {
 	return backupSettings(v).Bucket != nil || countRows(v.Nodes()) > 1
 }
 
-// targetsByRoom returns the targets for new backups, the one with the most room first.
+// targetsByRoom returns the targets for new backups, starting with the one that has the most free space.
 func targetsByRoom(in memdb.Reader) (targets []string) {
 	if isBucketReadOnly(in) {
 		return nil
@@ -40,18 +41,19 @@ func targetsByRoom(in memdb.Reader) (targets []string) {
 	return targets
 }
 
+// isStoreReachable reports whether a target can be reached. The bucket always counts as reachable.
 func isStoreReachable(in memdb.Reader, target string) bool {
 	node := nodes.Get(in, "id", target)
 	return node == nil || node.Reachable
 }
 
-// isStoreSafe reports whether a backup with this Target would survive the loss of the original's node, and is in a store that stays.
+// isStoreSafe reports whether a target would survive the loss of the original's node, and is going to stay in use.
 func isStoreSafe(in memdb.Reader, target, nodeOfOriginal string) bool {
 	node := nodes.Get(in, "id", target)
 	return node == nil || backupSettings(in).Bucket == nil && target != nodeOfOriginal && !node.DrainsVolumes && node.FencedAt.IsZero()
 }
 
-// forgetStore deletes the rows of all backups in a target, and none of their data.
+// forgetStore deletes the rows of all backups in a target, but leaves their data alone.
 func (t *entryTx) forgetStore(target string) {
 	for b := range backups.Scan(t, "id") {
 		if b.Target == target {
@@ -60,7 +62,7 @@ func (t *entryTx) forgetStore(target string) {
 	}
 }
 
-// changeBackupSettings applies the fields of the command that are about backups.
+// changeBackupSettings applies the command's backup-related fields to s.
 func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings) error {
 	s.TrustsWorkerDisks = *cmp.Or(c.TrustsWorkerDisks, &s.TrustsWorkerDisks)
 	s.IsKeySaved = *cmp.Or(c.IsKeySaved, &s.IsKeySaved)
@@ -76,12 +78,12 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 		return nil
 	}
 
+	// Deal with the backups in the old bucket.
 	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL && !isRemounted(s.Bucket, c.Bucket) {
 		if err := t.volumes.leaveBucket(s.Bucket.URL, c.Bucket.URL); err != nil {
 			return err
 		}
 	}
-
 	if s.Bucket != nil && isOnNewDisk(s.Bucket, c.Bucket) {
 		if names := describeOnlyCopies(t, "", t.at); len(names) > 0 {
 			t.result.Notice = "the previous disk has the only copy of " + shortList(names) + ". If it still works, mount it and take it over again"
@@ -96,7 +98,6 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	if c.Bucket.IsDirectory() {
 		return nil
 	}
-
 	_, _, _, err := model.ParseBucketURL(c.Bucket.URL)
 	return err
 }
@@ -111,8 +112,8 @@ func isOnNewDisk(old, next *model.Bucket) bool {
 	return next.IsDirectory() && next.URL == old.URL && next.Claim.Replaces == "" && next.Claim.ID != old.Claim.ID
 }
 
-// leaveBucket forgets the backups in a bucket, and leaves their data there. If they are the only copy of a volume, only the
-// server of the bucket may change, and the backups are expected there.
+// leaveBucket forgets the backups in the old bucket, but leaves their data there. If any of them is the only copy of
+// something, it refuses, unless only the bucket's server changes. The backups are then expected on the new server.
 func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	_, oldName, oldPrefix, _ := model.ParseBucketURL(oldURL)
 	_, newName, newPrefix, _ := model.ParseBucketURL(newURL)

@@ -9,11 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// The older backups of a transferred volume may have files that the previous owner has deleted, such as tokens. They are
-// withdrawn from the new owner: they stay with Backup.Owner and count for her quota until they expire.
+// The older backups of a transferred volume may contain files that the previous owner deleted, such as tokens. So
+// they're "withdrawn": hidden from the new owner. They stay with Backup.Owner, and count toward that user's quota until
+// they expire.
 
-// transferBackups divides the backups of a volume between its previous owner and its new owner. old is the volume before
-// the transfer, and v after it.
+// transferBackups divides a volume's backups between its previous owner and its new one. old is the volume before the
+// transfer, and v is the volume after it.
 func (t volumeRules) transferBackups(old, v *model.Volume) {
 	t.cancelOpenBackup(v.Subject())
 
@@ -22,17 +23,18 @@ func (t volumeRules) transferBackups(old, v *model.Volume) {
 		n := *b
 		switch {
 		case b.IsWithdrawn && b.Owner != v.Owner:
-			// It stays with the owner before an earlier transfer.
+			// It stays with the owner from before an earlier transfer.
 			continue
 		case b.IsWithdrawn:
-			// The volume returns to her.
+			// The volume is going back to the backup's owner.
 			n.IsWithdrawn = false
 			n.VolumeName = ""
 			n.ExpiresAt = time.Time{}
 		case !HasChangedSince(v, b):
-			// It has the same files as the volume.
+			// It contains the same files as the volume, so there's nothing to hide.
 			n.Owner = v.Owner
 		default:
+			// It may contain deleted files, so it stays with the previous owner.
 			n.IsWithdrawn = true
 			n.Owner = old.Owner
 			n.VolumeName = old.Name
@@ -47,8 +49,8 @@ func (t volumeRules) transferBackups(old, v *model.Volume) {
 	t.withdrawResults(v)
 }
 
-// offerWithdrawnBackup gives the owner the last backup before the transfer if nothing else is left of a volume. An outage
-// of the volume's node isn't enough: an admin must have fenced the node.
+// offerWithdrawnBackup gives a volume's new owner the last backup from before the transfer, if nothing else is left of
+// the volume. An outage of the volume's node isn't enough: an admin must have fenced the node.
 func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 	b := newestBackup(t, v.Subject(), isComplete)
 	if b == nil || !b.IsWithdrawn || !isLostOrFenced(t, v) {
@@ -65,7 +67,7 @@ func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 	backups.Put(t, &n)
 }
 
-// isWithdrawnBackupExpired is isBackupExpired for a withdrawn backup. As always, the retention counts from the next backup.
+// isWithdrawnBackupExpired is isBackupExpired for a withdrawn backup. As usual, retention counts from the next backup.
 func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	end := b.ExpiresAt
 	if end.IsZero() {
@@ -80,7 +82,8 @@ func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) b
 		return true
 	}
 
-	// The volumes that she still has matter more to her than one that she gave up. The oldest backup goes first.
+	// When the quota is nearly full, the volumes that the user still owns matter more than one that they gave away. The
+	// oldest backup goes first.
 	isOlder := func(x *model.Backup) bool { return x.Owner == b.Owner && x.Target == b.Target && x.Number < b.Number }
 	return isQuotaNearlyFull(in, b) && newestBackup(in, b.Subject, isOlder) == nil
 }
@@ -89,8 +92,8 @@ func hasWithdrawnBackup(in memdb.Reader, v *model.Volume) bool {
 	return newestBackup(in, v.Subject(), func(b *model.Backup) bool { return isComplete(b) && b.IsWithdrawn }) != nil
 }
 
-// VolumeOfBackup returns the volume of a backup as the owner of the backup knows it, or nil if it's gone. For a withdrawn
-// backup, that is a detached volume with the owner and the name from before the transfer, which must not be stored.
+// VolumeOfBackup returns a backup's volume as the backup's owner knows it, or nil if it's gone. For a withdrawn backup,
+// that's a detached copy with the owner and name from before the transfer, which must not be stored.
 func VolumeOfBackup(in memdb.Reader, b *model.Backup) *model.Volume {
 	v := volumes.Get(in, "id", b.Subject.ID)
 	if v == nil || !b.IsWithdrawn {
@@ -105,7 +108,7 @@ func VolumeOfBackup(in memdb.Reader, b *model.Backup) *model.Volume {
 	return &former
 }
 
-// WithdrawnBackups returns the complete backups that a user has kept of volumes that were transferred away from her.
+// WithdrawnBackups returns the complete backups that a user has kept from volumes that now belong to someone else.
 func (v View) WithdrawnBackups(workspace, owner string) iter.Seq[*model.Backup] {
 	return memdb.Filter(backups.Scan(v, "withdrawn", owner), func(b *model.Backup) bool {
 		volume := v.Volume(b.Subject.ID)

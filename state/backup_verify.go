@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// checkInterval returns the time between two checks of a backup. It's no multiple of a day, so that a host that is off at
-// night doesn't miss all checks. Volumes are few, and are checked more often.
+// checkInterval returns the time between two integrity checks of a backup. It isn't a whole number of days, so that a
+// node that's off at night doesn't miss every check. There are few volumes, so they're checked more often.
 func checkInterval(s model.Subject) time.Duration {
 	if s.IsDisk() {
 		return 23 * time.Hour
@@ -17,17 +17,21 @@ func checkInterval(s model.Subject) time.Duration {
 	return 7 * 23 * time.Hour
 }
 
-// phaseOf returns the seconds since the latest multiple of an interval since 1970.
+// phaseOf returns how many seconds into an interval a time falls, with intervals counted from the Unix epoch.
 func phaseOf(at time.Time, interval time.Duration) uint64 {
 	return uint64(max(0, at.Unix()) % int64(interval/time.Second)) // #nosec G115 -- not negative
 }
 
+// checkKey returns a backup's key in the "checked" index. It orders each kind's intact backups by when in the interval
+// they're due for a check.
 func checkKey(b *model.Backup) []byte {
 	return memdb.KeyIf(isIntact(b), string(b.Subject.Kind), phaseOf(b.CreatedAt, checkInterval(b.Subject)), b.ID)
 }
 
-// BackupsToCheck returns the intact backups whose age will reach a multiple of their check interval within the
-// window. So a restart forgets no check. It reads no other backups: a window in the past would include all new ones.
+// BackupsToCheck returns the intact backups whose age will reach a multiple of their check interval within the window.
+// The schedule only depends on creation times, so a restart doesn't skip any checks.
+//
+// It reads no other backups. That's why the window is in the future: one in the past would include every new backup.
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})

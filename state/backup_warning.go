@@ -13,13 +13,13 @@ import (
 // backupWarningInterval is how often an owner is warned while backups are late.
 const backupWarningInterval = 24 * time.Hour
 
-// backupWarning is the daily warning to a user. It covers all their late backups in a workspace, so a sweep causes only one.
-// Only the volume of another instance causes an earlier one.
+// backupWarning records the daily warning to a user about late backups. One warning covers all of their backups in a
+// workspace, so a sweep causes only one. The next comes early only if another instance's volume becomes late.
 type backupWarning struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Owner     string    `cbor:"2,keyasint"`
 	At        time.Time `cbor:"3,keyasint"`
-	// Volumes has the IDs of the instance volumes that the warnings since At have covered.
+	// Volumes lists the IDs of the instance volumes that the user has been warned about since At.
 	Volumes []string `cbor:"4,keyasint,omitempty"`
 }
 
@@ -29,12 +29,12 @@ func (w *backupWarning) isRecent(now time.Time) bool {
 	return w != nil && now.Sub(w.At) < backupWarningInterval
 }
 
-// isInstanceVolume reports whether a risk concerns somebody's own work, and not one of possibly thousands of jobs.
+// isInstanceVolume reports whether a risk is about an instance's volume, rather than one of possibly thousands of jobs.
 func isInstanceVolume(in memdb.Reader, risk *Risk) bool {
 	return risk.IsDisk() && volumes.Get(in, "id", risk.ID).Job == ""
 }
 
-// isNews reports whether the owner of a late backup is due a warning about it.
+// isNews reports whether the owner of a late backup should be warned about it now.
 func isNews(in memdb.Reader, risk *Risk, now time.Time) bool {
 	last := backupWarnings.Get(in, "id", risk.Workspace, risk.Owner)
 	if !last.isRecent(now) {
@@ -43,7 +43,7 @@ func isNews(in memdb.Reader, risk *Risk, now time.Time) bool {
 	return isInstanceVolume(in, risk) && !slices.Contains(last.Volumes, risk.ID)
 }
 
-// lateBackupsToWarnOf returns the LateBackups that are news to their owners, grouped by workspace and owner.
+// lateBackupsToWarnOf returns the late backups whose owners should be warned now, grouped by workspace and owner.
 func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
 	positions := map[[2]string]int{}
 	for _, risk := range v.LateBackups(now) {
@@ -62,6 +62,7 @@ func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
 	return groups
 }
 
+// warnOfLateBackups adds an event for each user who is due a warning, and records the warnings.
 func (t *entryTx) warnOfLateBackups() {
 	for old := range backupWarnings.Scan(t, "id") {
 		if !old.isRecent(t.at) {

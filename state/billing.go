@@ -7,15 +7,15 @@ import (
 	"berth/state/billing"
 )
 
-// Costs answers questions about prices, budgets, costs and leases (running time whose price is reserved in the budgets),
-// for one View and one point in time.
+// Costs answers questions about prices, budgets, costs and leases for one View at one point in time. A lease is run
+// time whose cost has been reserved in the budgets.
 type Costs struct {
 	View
 	*billing.Books
 	at time.Time
 }
 
-// Costs returns the billing data at the time "now", or at the time of the last entry if that is later.
+// Costs returns the billing data as of now, or as of the last entry if that's later.
 func (v View) Costs(now time.Time) Costs {
 	at := v.effectiveTime(now)
 	return Costs{v, billing.Read(v, at), at}
@@ -37,9 +37,8 @@ func (t *entryTx) books() *billing.Books {
 	return t.openBooks
 }
 
-// claimBooks is like books, for an external run: a program outside of the cluster that reports its own costs. berth
-// can't verify these costs, so a caller may use only half of the rest of a shared budget, unless the caller manages that
-// budget.
+// claimBooks is like books, but for an external run: work outside the cluster that reports its own costs. berth can't
+// verify those costs, so a caller can use only half of what's left in a shared budget, unless they manage that budget.
 func (t *entryTx) claimBooks(run *model.Run) *billing.Books {
 	b := t.books()
 	b.SetClaim(t.claimOf(run))

@@ -9,12 +9,12 @@ import (
 	"berth/state/billing"
 )
 
-// Each active run has a meter (billing.Meter) with the time that is charged, and the time that is granted: reserved in the
-// budgets by a lease. Charges follow the heartbeats of the nodes, so the readers in this file add an estimate for the time
-// since the latest charge.
+// Each active run has a meter (billing.Meter) that tracks how much time has been charged, and how much has been
+// granted, meaning reserved in the budgets by a lease. Charges are based on node heartbeats, so the views in this file
+// add an estimate for the time since the latest charge.
 
-// ChargeRuns charges active runs for the times in the latest heartbeats of their nodes, and renews no lease. Heartbeats
-// aren't in the log, so without this command a run whose host is lost would pay only until its last renewal.
+// ChargeRuns charges active runs for the times in their nodes' latest heartbeats, without renewing any leases.
+// Heartbeats aren't in the log, so without this command a run on a lost node would only pay up to its last renewal.
 type ChargeRuns struct {
 	Runs []model.RunLifetime `cbor:"1,keyasint"`
 }
@@ -31,9 +31,9 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 	return nil
 }
 
-// limitStartup stops a run without a process if its start-up has used up the paid time, or is too long for its max
-// duration. The start-up is the time from the placement to the start of the process. The node enforces no deadline during
-// this time, so the state must stop the run.
+// limitStartup stops a run that's still starting up if it has used up its paid time, or is taking too long for its max
+// duration. Startup is the time from placement until the process starts. The node doesn't enforce any deadline during
+// that time, so the state has to.
 func (t runRules) limitStartup(r *model.RunLifetime) {
 	run := runs.Get(t, "id", r.Run)
 	m := billing.Meters.Get(t, r.Run)
@@ -50,7 +50,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	}
 }
 
-// UnchargedRuns returns the runs of a heartbeat that are on its node, and have time that isn't charged yet.
+// UnchargedRuns returns the runs in a heartbeat that are placed on its node and have time that hasn't been charged yet.
 func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
 	for _, r := range beat.Runs {
 		m := billing.Meters.Get(v, r.Run)
@@ -65,8 +65,8 @@ func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
 	return all
 }
 
-// UnchargedCost returns what a run has cost since its latest charge, in micro-USD, and by how much the cost grows an hour.
-// Both are 0 unless the run is active.
+// UnchargedCost returns what a run has cost since its latest charge, and its current hourly rate, in micro-USD. Both
+// are 0 unless the run is active.
 func (v View) UnchargedCost(run string, now time.Time) (cost, rate int64) {
 	m := billing.Meters.Get(v, run)
 	if m == nil {
@@ -76,8 +76,8 @@ func (v View) UnchargedCost(run string, now time.Time) (cost, rate int64) {
 	return m.Cost(m.ChargedMS, lifetime), rate
 }
 
-// LiveCosts is like View.Costs, but all sums contain the time of the active runs until now. The charges are made in a
-// private copy of the state, so the ledger stays as it is. LiveCosts reads all active runs.
+// LiveCosts is like Costs, but its totals include the time that active runs have used up to now. It charges them in a
+// private copy of the state, so the ledger doesn't change. It reads every active run.
 func (v View) LiveCosts(now time.Time) Costs {
 	live := View{txn: v.txn.Fork(), db: v.db}
 	books := billing.Open(live, live.txn, v.effectiveTime(now), v.Index())
@@ -89,7 +89,7 @@ func (v View) LiveCosts(now time.Time) Costs {
 	return live.Costs(now)
 }
 
-// Meter returns the lease and the money of a run, or nil if it has no meter.
+// Meter returns a run's lease and charges, or nil if it has no meter.
 func (v View) Meter(run string) *model.RunMetering {
 	m := billing.Meters.Get(v.txn, run)
 	if m == nil {
@@ -108,13 +108,14 @@ func (v View) Meter(run string) *model.RunMetering {
 	}
 }
 
-// WithMeter returns a run for the API. An active run gets its cost until now, and the end of its lease if the node
-// stops the run then.
+// WithMeter returns a run as the API shows it. For an active run, it fills in the cost up to now, and the end of the
+// lease if the node would stop the run at that time.
 func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	m := billing.Meters.Get(v, run.ID)
 	if m == nil {
 		return run
 	}
+
 	n := *run
 	n.ChargedMS, _ = v.estimateLifetime(m, now)
 	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
@@ -124,8 +125,8 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	return &n
 }
 
-// estimateLifetime returns the time that a run would be charged for if its node reported now, in ms, and by how much
-// the cost grows, in micro-USD an hour. Runs are charged only once a minute.
+// estimateLifetime returns how many milliseconds a run would be charged for if its node reported now, and how fast its
+// cost is growing, in micro-USD per hour. An estimate is needed because runs are only charged once a minute.
 func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate int64) {
 	run := v.Run(m.Run)
 	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
@@ -137,6 +138,7 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 		return m.EstimateLifetime(from, d.FaultySince), 0
 	}
 
+	// A GPU that works now may have been broken until its last state change.
 	for _, a := range run.Devices {
 		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
 			from = d.Since

@@ -8,16 +8,15 @@ import (
 	"berth/state/billing"
 )
 
-// An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
-// for the limits, and ends at Run.ExpiresAt unless that program renews this lease. Only its steps, such as calls of a
-// language model, cost money.
+// An external run is work that a client runs outside the cluster, with no node, devices or agent. It counts toward the
+// limits, and ends at Run.ExpiresAt unless the client renews its lease. Only its steps, such as LLM calls, cost money.
 
-// StartExternal asks for an external run. An admitted run is running at once. A denied run
-// stays visible for a day, as failed with the denial's code as the reason.
+// StartExternal requests an external run. If it's admitted, it's running immediately. If it's denied, it stays visible
+// for a day as a failed run, with the denial's code as the reason.
 type StartExternal struct {
-	Run       string `cbor:"1,keyasint"` // id
+	Run       string `cbor:"1,keyasint"` // ID for the new run
 	Workspace string `cbor:"2,keyasint"`
-	User      string `cbor:"3,keyasint,omitempty"` // empty: the caller
+	User      string `cbor:"3,keyasint,omitempty"` // defaults to the caller
 }
 
 func (c *StartExternal) apply(t *entryTx) error {
@@ -53,11 +52,11 @@ func (c *StartExternal) apply(t *entryTx) error {
 		Since:     t.at,
 		ExpiresAt: t.at.Add(model.ExternalLease),
 	}
-
 	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	t.result.Object = run.ID
 	t.result.Run = run.ID
+
 	t.claimBooks(run)
 	denial := t.admit(admissionRequest{
 		workspace:     w,
@@ -69,8 +68,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 
 	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
 		t.countDenial(w.ID, denial.Code)
-		// The result isn't stored for retries of the request, so a retry is decided again.
-		t.skipOutcome = true
+		t.skipOutcome = true // so that a retry of the request gets a fresh decision
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
 		return nil
 	}
@@ -95,6 +93,7 @@ func (c *RenewExternal) apply(t *entryTx) error {
 
 	t.result.Object = run.ID
 	t.result.Run = run.ID
+
 	w := t.workspace(run.Workspace)
 	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
 		return denial
@@ -106,7 +105,7 @@ func (c *RenewExternal) apply(t *entryTx) error {
 	return nil
 }
 
-// EndExternal reports the end of an external run.
+// EndExternal reports that an external run has finished.
 type EndExternal struct {
 	Run   string      `cbor:"1,keyasint"`
 	Phase model.Phase `cbor:"2,keyasint"` // succeeded or failed
@@ -120,13 +119,14 @@ func (c *EndExternal) apply(t *entryTx) error {
 	if c.Phase != model.PhaseSucceeded && c.Phase != model.PhaseFailed {
 		return model.InvalidField("phase", "must be succeeded or failed (got %.40q)", c.Phase)
 	}
+
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 	t.runs.end(run, c.Phase, string(c.Phase), "reported by "+t.env.Principal)
 	return nil
 }
 
-// requireExternalRun returns an external run that the caller may change and that hasn't ended.
+// requireExternalRun returns an unfinished external run that the caller can change.
 func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	run, err := t.findExternalRun(id)
 	if err != nil {
@@ -138,11 +138,11 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	return run, nil
 }
 
-// findExternalRun returns an external run that the caller may change. A run of another workspace gives the same error
+// findExternalRun returns an external run that the caller can change. A run in another workspace gets the same error
 // as an unknown run.
 func (t *entryTx) findExternalRun(id string) (*model.Run, error) {
+	// Unlike requireMember, roleOf accepts a deleted workspace, whose runs must still be able to finish.
 	run := runs.Get(t, "id", id)
-	// A deleted workspace counts too: its runs must be able to end.
 	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
 		return nil, model.Errorf(model.CodeNotFound, "external run %.40q not found", id)
 	}
@@ -156,12 +156,12 @@ func alreadyFinishedError(run *model.Run) error {
 	return model.Errorf(model.CodeConflict, "external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
 }
 
-// An external run is a process outside of the cluster, and berth can't verify that this process exists. So the external
-// runs of an ordinary workspace member get at most half of what other runs leave of a workspace's limit, and all external
-// runs together at most half of what other runs leave of the cluster's limit. billing.Claim has the same rule for money.
-
-// claimOf says whether this rule applies to the caller. Owners and admins are exempt for the limits of their workspace,
-// and cluster admins for all limits.
+// claimOf returns which limits the caller can use only half of for an external run.
+//
+// berth can't verify that an external run exists. So an ordinary member's external runs get at most half of what other
+// runs leave of a workspace's limit, and all external runs together get at most half of what other runs leave of the
+// cluster's limit. billing.Claim applies the same rule to money. Workspace owners and admins are exempt for their
+// workspace's limits, and cluster admins for all limits.
 func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	role := roleOf(t, t.env.Caller, run.Workspace)
 	return billing.Claim{
@@ -172,10 +172,11 @@ func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	}
 }
 
-// checkExternalRuns refuses one more external run if the caller would take more than half.
+// checkExternalRuns rejects another external run if the caller would then hold more than the half that claimOf allows.
 func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.Error {
 	claim := t.claimOf(run)
 	month := model.Month(t.at)
+
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
 		own := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External
 		left := *limit - runCountOf(t, w.ID, RunsActive) - runCountOf(t, w.ID, RunsWaiting)
@@ -204,7 +205,7 @@ func halfError(code model.Code, who string, own, left int64, remedy string) *mod
 		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one", remedy)
 }
 
-// countExternalRun counts an external run of a member for the month.
+// countExternalRun adds an ordinary member's external run to their monthly count.
 func (t *entryTx) countExternalRun(run *model.Run) {
 	if t.claimOf(run).HalfOfWorkspace {
 		months.Put(t, &month{

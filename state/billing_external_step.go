@@ -10,11 +10,11 @@ import (
 	"berth/state/billing"
 )
 
-// An external run is a program outside of the cluster that uses berth's budgets. A step is an action of this program that
-// costs money, such as a call of a language model. The program asks before the step, and reports the cost afterwards.
+// An external run is work outside the cluster that uses berth's budgets. A step is a part of that work that costs
+// money, such as an LLM call. The client asks for permission before each step, and reports its cost afterward.
 
-// StartStep asks for permission for a step of an external run. The estimated cost is reserved
-// until EndStep, or for model.StepReservation.
+// StartStep asks for permission to run a step of an external run. The estimated cost is reserved until EndStep, but for
+// no longer than model.StepReservation.
 type StartStep struct {
 	Run      string `cbor:"1,keyasint"`
 	ID       string `cbor:"2,keyasint"`
@@ -35,13 +35,14 @@ func (c *StartStep) apply(t *entryTx) error {
 	if denial := checkBlocked(t, w, run.User); denial != nil {
 		return denial
 	}
+
 	m := billing.Meters.Get(t, run.ID)
 	if err := checkNewID("step", c.ID, m.FindStep(c.ID)); err != nil {
 		return err
 	}
 
-	// Clients don't report the calls that they cancel. So that those can't block a long run for good, a new step
-	// replaces an abandoned one.
+	// Clients don't report the calls that they cancel. A new step replaces an abandoned one, so that those can't block
+	// a long run for good.
 	if len(m.Steps) >= model.MaxOpenSteps {
 		abandoned := m.AbandonedStep(t.at)
 		if abandoned == nil {
@@ -51,9 +52,10 @@ func (c *StartStep) apply(t *entryTx) error {
 		t.books().EndStep(run.ID, abandoned, model.StepUsage{})
 	}
 
-	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota
-	// must not refuse. So the quota is checked now, through t.grown.
+	// EndStep may add a cost record, and must not be rejected by the quota on the size of a user's rows. So that quota
+	// is checked now instead, through t.grown.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
+
 	t.result.Object = c.ID
 	t.result.Run = run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
@@ -71,8 +73,8 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 	t.put(&n)
 }
 
-// closeMeter closes the meter of a run that ended at endedAt, after a lifetime in ms. It updates the cost in n, which
-// the caller must store.
+// closeMeter closes the meter of a run that ended at endedAt after lifetime milliseconds. It updates the cost in n,
+// which the caller must store.
 //
 // Parallel calls can outlive their external run, so a meter with open steps stays until they're all reported, but at
 // most for model.StepReservation. EndStep and Tick call closeMeter again.
@@ -104,7 +106,7 @@ func (t runRules) settleSteps(run *model.Run) {
 type EndStep struct {
 	Run              string `cbor:"1,keyasint"`
 	ID               string `cbor:"2,keyasint"`
-	Cost             *int64 `cbor:"3,keyasint,omitempty"` // micro-USD; nil: the price of the tokens
+	Cost             *int64 `cbor:"3,keyasint,omitempty"` // in micro-USD, or nil to compute it from the tokens
 	PromptTokens     int64  `cbor:"4,keyasint,omitempty"`
 	CompletionTokens int64  `cbor:"5,keyasint,omitempty"`
 }
@@ -127,6 +129,7 @@ func (c *EndStep) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "step %.40q not found in external run %s, or already reported", c.ID, run.ID).
 			Advise("A step's cost can only be reported once")
 	}
+
 	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}
 	if c.Cost != nil {
 		used.Cost = *c.Cost
@@ -136,6 +139,7 @@ func (c *EndStep) apply(t *entryTx) error {
 	if err := t.checkReportedCost(run, s, used.Cost); err != nil {
 		return err
 	}
+
 	t.result.Object = c.ID
 	t.result.Run = run.ID
 	t.result.Cost = used.Cost
@@ -147,10 +151,11 @@ func (c *EndStep) apply(t *entryTx) error {
 	return nil
 }
 
-// checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of the rest of a shared
-// budget. berth can't verify reported costs, so both limits apply to ordinary members. For owners and admins of the
-// workspace, only the limit on the cluster's budgets applies, and for cluster admins none. After a refusal, the cost of
-// the step can be reported again.
+// checkReportedCost rejects a cost that's far above the estimate, or that takes more than half of what's left in a
+// shared budget. The step's cost can then be reported again.
+//
+// berth can't verify reported costs, so both limits apply to ordinary members. Workspace owners and admins are only
+// limited by the cluster's budgets, and cluster admins aren't limited at all.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
 	most := t.claimBooks(run).MaxCost(s)
 	if t.claimOf(run).HalfOfWorkspace {

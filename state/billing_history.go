@@ -8,18 +8,20 @@ import (
 	"berth/state/memdb"
 )
 
-// FoldHistory deletes ended runs with their ledger entries, and old audit records. The leader
-// exports both before it proposes the command. The daily sums of usage stay. The daily counts of denials (starts that a
-// limit has prevented) are merged into totals.
-// To "fold" means to delete the details and to keep their sums.
+// FoldHistory deletes old details but keeps their totals, which is what "folding" means here. It deletes finished runs
+// with their ledger entries, and old audit records. The leader exports both before it proposes the command. Daily usage
+// totals are kept, and the daily counts of denials (starts that a limit prevented) are merged into overall totals.
 type FoldHistory struct {
-	Before int64    `cbor:"1,keyasint"` // µs since 1970: runs that ended later stay
+	// Before is the cutoff for Runs, in Unix microseconds. Runs that finished later are kept.
+	Before int64    `cbor:"1,keyasint"`
 	Runs   []string `cbor:"2,keyasint"`
-	Audits uint64   `cbor:"3,keyasint,omitempty"` // number of the last audit record to delete
-	Excess []string `cbor:"4,keyasint,omitempty"` // newer runs, deleted early because their owner's history is too large
+	// Audits is the number of the last audit record to delete.
+	Audits uint64 `cbor:"3,keyasint,omitempty"`
+	// Excess lists newer runs that are deleted early because their owner's history is too large.
+	Excess []string `cbor:"4,keyasint,omitempty"`
 }
 
-// minHistory is for how long an ended run is stored at least.
+// minHistory is the shortest time that a finished run is kept.
 const minHistory = 24 * time.Hour
 
 func (c *FoldHistory) apply(t *entryTx) error {
@@ -32,20 +34,21 @@ func (c *FoldHistory) apply(t *entryTx) error {
 	return nil
 }
 
-// isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the log, no step can still be reported, and the run has no time of expiry, at which a Tick would delete it.
+// isFoldable reports whether FoldHistory can delete a run. The run must have finished, its node must have released the
+// devices and deleted the log, and no step can still be reported. A run with an expiry time is left for Tick to delete.
 func isFoldable(r *model.Run) bool {
 	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() && r.StepsExpireAt.IsZero() &&
 		(r.Log == "" || r.Log == model.LogDeleted)
 }
 
-// foldDenials adds up the counts of denials before a day. The sum for each workspace and code
-// is in the row of day 0.
+// foldDenials merges the daily denial counts from before the given day. The total for each workspace and code is stored
+// under day 0.
 func (t *entryTx) foldDenials(before model.Day) {
 	for old := range denials.Scan(t, "id") {
 		if old.Day == 0 || old.Day >= before {
 			continue
 		}
+
 		sum := denialCount{Workspace: old.Workspace, Code: old.Code, Count: old.Count}
 		if all := denials.Get(t, "id", old.Workspace, uint64(0), string(old.Code)); all != nil {
 			sum.Count += all.Count
@@ -55,7 +58,7 @@ func (t *entryTx) foldDenials(before model.Day) {
 	}
 }
 
-// foldAll deletes the runs with these ids that ended before a time, in µs since 1970.
+// foldAll deletes those of the given runs that finished before a time in Unix microseconds.
 func (t runRules) foldAll(ids []string, before int64) {
 	for _, id := range ids {
 		r := runs.Get(t, "id", id)
@@ -68,8 +71,8 @@ func (t runRules) foldAll(ids []string, before int64) {
 	}
 }
 
-// FoldableRuns returns the ended runs that FoldHistory may delete, in the order of their ends.
-// The latest run of each instance isn't among them.
+// FoldableRuns returns the runs that FoldHistory can delete, in the order that they finished. It never includes an
+// instance's latest run.
 func (v View) FoldableRuns(before time.Time) iter.Seq[*model.Run] {
 	old := takeWhile(runs.Scan(v.txn, "ended"), func(r *model.Run) bool { return r.Times.Ended.Before(before) })
 	return memdb.Filter(old, func(r *model.Run) bool { return instanceOfLatest(v.txn, r) == nil })

@@ -8,12 +8,12 @@ import (
 	"berth/state/billing"
 )
 
-// RenewLeases answers a heartbeat of a node: it charges the node's runs for the time that they have run, and renews
-// their leases, as far as the budgets pay. A lease is the prepaid time that a run may live without contact to the
-// cluster. The runs are ordered by the end of their leases, and then by id: earlier runs get money first.
+// RenewLeases responds to a node's heartbeat. It charges the node's runs for the time that they've used, and renews
+// their leases as far as the budgets allow. A lease is the prepaid time that a run can continue without contacting the
+// cluster. Runs is ordered by lease end and then by ID, and earlier runs are funded first.
 type RenewLeases struct {
 	Node  string              `cbor:"1,keyasint"`
-	Stamp model.BootTimestamp `cbor:"2,keyasint"` // of the heartbeat
+	Stamp model.BootTimestamp `cbor:"2,keyasint"` // when the heartbeat was sent
 	Runs  []model.RunLifetime `cbor:"3,keyasint"`
 }
 
@@ -23,14 +23,16 @@ func (c *RenewLeases) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "stale heartbeat from boot %s: node %s has since rebooted", c.Stamp.BootID, c.Node)
 	}
 
+	// Renew the leases, and collect the runs that a budget could stop.
 	type renewal struct{ before, after *billing.Meter }
-	var limited []renewal // of the runs that a budget may end
+	var limited []renewal
 	t.books().RenewLeases(c.Node, c.Stamp, c.Runs, func(before, after *billing.Meter) {
 		if after.Rate > 0 && (before.Lease.IsDeadline || after.Lease.IsDeadline) {
 			limited = append(limited, renewal{before, after})
 		}
 	})
 
+	// Warn their owners, based on the updated totals.
 	t.flushBooks()
 	money := t.view().Costs(t.at)
 	for _, m := range limited {
@@ -39,15 +41,14 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// ExpireLeases ends runs on unreachable nodes after their leases have ended by the clock of
-// the leader.
+// ExpireLeases marks runs on unreachable nodes as lost, once their leases have expired by the leader's clock.
 type ExpireLeases struct {
-	Term uint64         `cbor:"1,keyasint"` // of the leader that proposes the command
+	Term uint64         `cbor:"1,keyasint"` // the proposing leader's Raft term
 	Runs []ExpiredLease `cbor:"2,keyasint"`
 }
 
-// ExpiredLease names a run and the Lease.GrantNumber that has expired. If the lease was renewed since, the number
-// differs and the run goes on.
+// ExpiredLease identifies a run and the Lease.GrantNumber that has expired. If the lease has been renewed since, the
+// number no longer matches and the run continues.
 type ExpiredLease struct {
 	Run   string `cbor:"1,keyasint"`
 	Grant uint64 `cbor:"2,keyasint"`
@@ -69,10 +70,10 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 	return nil
 }
 
-// ExpirableLease returns a run's lease if the leader may declare the run lost when it ends, and nil otherwise.
+// ExpirableLease returns a run's lease if the leader can declare the run lost when it expires, and nil otherwise.
 //
-// The node must have confirmed the deadline, or the run could still be alive. And a job may have finished in time, which
-// only its node knows. So the cluster waits for the node, unless the job is being stopped or is set to fail over.
+// The node must have confirmed the deadline, or the run could still be alive. A job may also have finished in time,
+// which only its node knows, so the cluster waits for the node unless the job is being stopped or is set to fail over.
 func (v View) ExpirableLease(run string) *model.Lease {
 	m := billing.Meters.Get(v, run)
 	if m == nil || m.Node == "" || !m.DeadlineConfirmed {
@@ -84,8 +85,8 @@ func (v View) ExpirableLease(run string) *model.Lease {
 	return &m.Lease
 }
 
-// OfflineDeadline returns when a node will stop an active or unsettled run without being told to: at the end of its lease or its max
-// duration. It returns the zero time if neither is certain.
+// OfflineDeadline returns when a node will stop an active or unsettled run without being told to, which is at the end
+// of its lease or its max duration. It returns the zero time if neither is certain.
 func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
 	if !run.IsEndPostponed {
 		end = run.LatestEnd()
@@ -97,8 +98,7 @@ func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
 	return end
 }
 
-// LeaseIndex returns the index of the entry that last changed the deadline of an active run,
-// and 0 for other runs.
+// LeaseIndex returns the index of the entry that last changed an active run's deadline, or 0 for other runs.
 func (v View) LeaseIndex(run string) uint64 {
 	if m := billing.Meters.Get(v.txn, run); m != nil {
 		return m.LeaseIndex
@@ -106,17 +106,20 @@ func (v View) LeaseIndex(run string) uint64 {
 	return 0
 }
 
-// LeaseGauges count the leases of active runs.
+// LeaseGauges summarizes the leases of active runs.
 type LeaseGauges struct {
-	Hard, Soft int // number of leases at whose end the node stops the run, and of all other leases
-	// Overdue counts the hard leases of which more than half the duration has passed. A lease is normally renewed after
-	// a quarter of its duration (docs/internals/rules), so these leases have missed a renewal.
-	Overdue     int
-	OverdueLeft time.Duration  // of the overdue lease that ends first
-	Warnings    map[string]int // on active runs, by reason
+	// Hard counts the leases whose expiry makes the node stop the run, and Soft counts all others.
+	Hard, Soft int
+	// Overdue counts the hard leases that are more than half over. A lease is normally renewed after a quarter of its
+	// duration (see docs/internals/rules), so these have missed a renewal.
+	Overdue int
+	// OverdueLeft is the time left on the overdue lease that expires first.
+	OverdueLeft time.Duration
+	// Warnings counts the warnings on active runs, keyed by reason.
+	Warnings map[string]int
 }
 
-// LeaseGauges returns the gauges of all leases, by the cluster's clock.
+// LeaseGauges summarizes all leases, by the cluster's clock.
 func (m Costs) LeaseGauges() (g LeaseGauges) {
 	g.Warnings = map[string]int{}
 	for meter := range billing.Meters.All(m) {

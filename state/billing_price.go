@@ -7,8 +7,7 @@ import (
 	"berth/state/billing"
 )
 
-// SetPrice sets the price of an hour of a resource. Runs that are placed already keep their
-// rate.
+// SetPrice sets the hourly price of a resource. Runs that are already placed keep their rate.
 type SetPrice model.Price
 
 func (c *SetPrice) apply(t *entryTx) error {
@@ -40,7 +39,7 @@ func (t *entryTx) priceLabel(p model.Price) string {
 type RemovePrice struct {
 	Resource string `cbor:"1,keyasint"`
 	GPUType  string `cbor:"2,keyasint,omitempty"`
-	Node     string `cbor:"3,keyasint,omitempty"` // id; empty: the price of all nodes
+	Node     string `cbor:"3,keyasint,omitempty"` // node ID, or empty for the price that applies to all nodes
 }
 
 func (c *RemovePrice) apply(t *entryTx) error {
@@ -61,18 +60,18 @@ func (c *RemovePrice) apply(t *entryTx) error {
 	return nil
 }
 
-// Prices returns the price book, ordered by resource, node and GPU type.
+// Prices returns all prices, ordered by resource, node and GPU type.
 func (v View) Prices() []model.Price { return valuesOf(billing.Prices.Scan(v, "id")) }
 
 // ModelPrices returns the prices of language models, ordered by name.
 func (v View) ModelPrices() []model.ModelPrice { return valuesOf(billing.ModelPrices.Scan(v, "id")) }
 
-// SetModelPrice sets the price of a language model for the calls of the model (steps) that end from now on. Programs
-// outside of the cluster report such calls, so that the budgets of their workspace limit them.
+// SetModelPrice sets a language model's price for the calls (steps) that finish from now on. Clients outside the
+// cluster report these calls, so that they count toward their workspace's budgets.
 type SetModelPrice struct {
 	Model  string `cbor:"1,keyasint"`
-	Input  int64  `cbor:"2,keyasint,omitempty"` // micro-USD per million tokens
-	Output int64  `cbor:"3,keyasint,omitempty"`
+	Input  int64  `cbor:"2,keyasint,omitempty"` // micro-USD per million prompt tokens
+	Output int64  `cbor:"3,keyasint,omitempty"` // micro-USD per million completion tokens
 }
 
 func (c *SetModelPrice) apply(t *entryTx) error {
@@ -101,6 +100,7 @@ func (c *RemoveModelPrice) apply(t *entryTx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "no price set for model %.40q", c.Model)
 	}
+
 	billing.ModelPrices.Delete(t, old)
 	t.addEvent(model.Event{
 		Type:    "price.removed",

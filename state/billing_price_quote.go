@@ -10,9 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
-// PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
-// and needs no note. limitGap returns a note if a price or a budget has no effect on the run, for example because the run
-// started before the price was set.
+// PriceOf returns what an active run costs, and how long the budgets will pay for it. It adds a note if a price or a
+// budget has no effect on the run, for example because the run started before the price was set. It returns nil if the
+// run isn't active, or if it's free and needs no note.
 func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	gap := m.limitGap(run)
 	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
@@ -23,8 +23,8 @@ func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	return p
 }
 
-// PriceAt returns what a run would cost at a suggested place, and for how long the budgets would
-// pay; nil: the run would cost nothing. A run without a workspace has no budgets.
+// PriceAt returns what a run would cost at a suggested placement, and how long the budgets would pay for it. It returns
+// nil if the run would be free. A run without a workspace has no budgets.
 func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
 	rate := quoteFor(m, &run.Resources, s).Rate
 	switch {
@@ -44,13 +44,14 @@ func (m Costs) priceOf(workspace string, rate int64, short []billing.Shortfall, 
 	return p
 }
 
-// quoteFor returns the price of a run where the scheduler would place the run.
+// quoteFor returns the price of a run at the placement that the scheduler suggests.
 func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quote) {
 	if s == nil || s.Node == "" {
 		return q
 	}
+
 	for _, a := range s.Devices {
-		if d := devices.Get(in, "id", a.UUID); d != nil { // the placement fails without the device
+		if d := devices.Get(in, "id", a.UUID); d != nil { // if the device is gone, the placement fails anyway
 			q.AddGPU(in, d, int64(a.Milli))
 		}
 	}
@@ -58,7 +59,7 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 	return q
 }
 
-// MaxRate returns the price of a run at the most expensive place that the run could get, in micro-USD an hour.
+// MaxRate returns the price of a run at its most expensive possible placement, in micro-USD per hour.
 func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64) {
 	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, workspace, r).Allows) {
 		host := billing.Quote{}
@@ -77,8 +78,7 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 	return rate
 }
 
-// NodePrice returns the sum of the hourly prices of some devices of a node, of all cores and of the whole
-// memory of the node, in micro-USD.
+// NodePrice returns the hourly price of the given devices plus all of a node's CPUs and memory, in micro-USD.
 func (m Costs) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 	quote := billing.Quote{}
 	for _, d := range devices {
@@ -88,7 +88,8 @@ func (m Costs) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 	return quote.Rate
 }
 
-// brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
+// brokenNote explains why an active run isn't being charged. It returns "" if all of its GPUs work, or if the run
+// accepts the fault.
 func (m Costs) brokenNote(run *model.Run) string {
 	if d := m.UnchargedGPU(run); d != nil {
 		return "not charged: " + describeFault(m, d)
@@ -96,7 +97,7 @@ func (m Costs) brokenNote(run *model.Run) string {
 	return ""
 }
 
-// UnchargedGPU returns the broken GPU because of which the time of an active run isn't charged; nil: the time is charged.
+// UnchargedGPU returns the broken GPU that keeps an active run from being charged, or nil if the run is charged.
 func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 	if paysForBrokenGPU(v, run) {
 		return nil
@@ -104,8 +105,8 @@ func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 	return brokenGPUOf(v, run)
 }
 
-// paysForBrokenGPU reports whether a run has a broken GPU, and is charged because it accepts the fault: its fault policy
-// is "observe", which lets runs use faulty GPUs.
+// paysForBrokenGPU reports whether a run is charged despite a broken GPU. That's the case if its fault policy is
+// "observe", which lets runs keep using faulty GPUs.
 func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
 	d := brokenGPUOf(in, run)
 	node := nodes.Get(in, "id", run.Node)

@@ -8,8 +8,8 @@ import (
 	"berth/state/billing"
 )
 
-// When the cluster ends a run on an unreachable node, it doesn't know how long the run lasted. The run stays unsettled
-// until the node answers NodeOrders.UnsettledRuns.
+// When the cluster ends a run on an unreachable node, it doesn't know how long the run really lasted. The run stays
+// "unsettled" until the node reports that, in response to NodeOrders.UnsettledRuns.
 
 // applyLifetime charges a run for the final run time that its node reported.
 func (t runRules) applyLifetime(node string, r model.RunLifetime) {
@@ -17,6 +17,7 @@ func (t runRules) applyLifetime(node string, r model.RunLifetime) {
 		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 		t.books().Charge(r.Run, lifetime, unused)
 	}
+
 	t.settle(node, r)
 	if run := runs.Get(t, "id", r.Run); run != nil && run.Node == node && run.Kind == model.KindJob {
 		t.carryRestarts(run, r.Restarts)

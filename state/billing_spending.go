@@ -7,8 +7,8 @@ import (
 	"berth/state/billing"
 )
 
-// WithSpending returns a workspace as the API shows it: with the money that counts for the spending limit, and with the
-// use of the GPUs that are guaranteed to the workspace.
+// WithSpending returns a workspace as the API shows it, including its progress toward the spending limit and its use of
+// guaranteed GPUs.
 func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 	n := *w
 	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
@@ -24,9 +24,10 @@ func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 	return &n
 }
 
-// Spending returns the costs of some workspaces with their forecast, as a user sees them. queue has the waiting runs of
-// all workspaces.
+// Spending returns the costs and the forecast for the given workspaces, as user sees them. queue must list the queued
+// runs of all workspaces.
 func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
+	// Active runs cost money from now on.
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
 		if run := m.Run(meter.Run); run.Rate > 0 && m.UnchargedGPU(run) == nil {
@@ -37,6 +38,7 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 		}
 	}
 
+	// Queued runs cost money from their expected start.
 	for _, e := range queue {
 		if run := m.Run(e.Run); run != nil && !e.StartsAt.IsZero() {
 			quote := quoteFor(m, &run.Resources, &Suggestion{Node: e.Node, Devices: e.Devices})
@@ -46,7 +48,8 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 	return m.Forecast(expenses).Spending(workspaces, user)
 }
 
-// expenseOf returns what a run will cost from a time on, until its earliest known end. A run without a process starts at that time.
+// expenseOf returns what a run will cost between from and its earliest known end. A run that hasn't started yet is
+// assumed to start at from.
 func (m Costs) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
 	e := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}
 	n := *run

@@ -13,11 +13,11 @@ import (
 	"berth/state/billing"
 )
 
-// A run lives on a lease: time whose price is reserved in the budgets. If a budget can't pay for the renewal, the run ends
-// with its lease. A shortfall (billing.Shortfall) is the forecast of such an end. Amounts are in micro-USD.
+// A run needs a lease, which is run time whose cost is reserved in the budgets. If a budget can't pay for a renewal,
+// the run stops when its lease expires. A shortfall (billing.Shortfall) predicts such a stop. Amounts are in micro-USD.
 
-// BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
-// The time is a forecast until the renewal of the lease is denied.
+// BudgetWarning returns when a budget will stop an active run and what the caller can do about it, or nil if the
+// budgets are sufficient. The time is only a forecast until a lease renewal has been denied.
 func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	short := m.ShortfallsOf(run.ID)
 	denial := run.Warnings.Of(model.ReasonAnyBudget)
@@ -34,7 +34,6 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 		Text:   message.Plain(short[0].Title + " is projected to run out"),
 		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by),
 	}
-
 	if denial != nil {
 		w.EndsAt = denial.EndsAt
 		w.Message = short[0].Title + " is running out"
@@ -44,8 +43,8 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	return w
 }
 
-// adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
-// first, and rate is the price of the run per hour.
+// adviseRaise returns a command line that raises the budgets that would stop a run, and whom to ask if the caller can't
+// run it. shortfalls lists those budgets, earliest first, and rate is the run's hourly price.
 func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
 	var ofJob, ofWorkspace, ofCluster string
@@ -89,7 +88,7 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}
 }
 
-// nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".
+// nameManagers names a few of a workspace's owners and admins, such as "anna or bob".
 func (m Costs) nameManagers(workspace string) string {
 	var names []string
 	for member := range m.Members(workspace) {
@@ -100,8 +99,9 @@ func (m Costs) nameManagers(workspace string) string {
 	return strings.Join(names, " or ")
 }
 
-// warnOfBudgets warns the owner of a run that a budget ends the run. The first warning comes model.BudgetWarningTime
-// before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
+// warnOfBudgets warns a run's owner that a budget will stop the run. before and after are the run's meter around a
+// lease renewal. The first warning comes model.BudgetWarningTime before the predicted stop. The second comes when a
+// renewal is denied, and gives the exact time.
 func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 	switch after.DenialCode {
 	case before.DenialCode: // still denied, or still paid
@@ -138,10 +138,10 @@ func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 	}
 }
 
-// callerOf returns the user of a run as a caller with the role that the user has as a member of the workspace.
+// callerOf returns a run's user as a Caller, who has the rights of their workspace membership.
 func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
 
-// moveWarning changes the end that the warning of a budget announces. Without such a warning, moveWarning does nothing.
+// moveWarning postpones the stop time in a run's budget warning to end. It does nothing if there is no such warning.
 func (t runRules) moveWarning(run string, end time.Time) {
 	old := runs.Get(t, "id", run)
 	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {

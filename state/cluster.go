@@ -10,28 +10,27 @@ import (
 	"berth/state/memdb"
 )
 
-// clusters has one row: the settings of the whole cluster.
+// clusters holds a single row, with the cluster-wide settings.
 var clusters = memdb.NewTable("cluster", func(*model.Cluster) []byte { return memdb.Key("cluster") })
 
 func (t *entryTx) cluster() *model.Cluster { return clusters.Get(t, "id", "cluster") }
 
-// epoch returns the index of this entry with the incarnation, a number that rises with each restore or recovery of the
-// cluster.
+// epoch returns this entry's index together with the cluster's incarnation, a counter that increases with each restore
+// or recovery.
 func (t *entryTx) epoch() gpu.Epoch {
 	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
 }
 
-// InitCluster is the first entry of a cluster. It creates the cluster, its default workspace
-// and the built-in templates. In an existing cluster the command changes nothing, so every
-// start may propose it.
+// InitCluster is a cluster's first entry. It creates the cluster, its default workspace and the built-in templates. It
+// does nothing if the cluster already exists, so a server can propose it every time it starts.
 type InitCluster struct {
 	ID        string           `cbor:"1,keyasint"`
 	Name      string           `cbor:"2,keyasint"`
-	Workspace string           `cbor:"3,keyasint"` // id of the default workspace
+	Workspace string           `cbor:"3,keyasint"` // ID for the default workspace
 	Templates []model.Template `cbor:"4,keyasint,omitempty"`
 
 	AutoAccept model.AutoAccept `cbor:"5,keyasint,omitempty"`
-	Version    uint64           `cbor:"480,keyasint,omitempty"` // first cluster version; 0: 1
+	Version    uint64           `cbor:"480,keyasint,omitempty"` // initial cluster version, which defaults to 1
 }
 
 func (c *InitCluster) apply(t *entryTx) error {
@@ -57,10 +56,10 @@ func (c *InitCluster) apply(t *entryTx) error {
 	if err := def.apply(t); err != nil {
 		return err
 	}
-
 	w := *t.workspace(c.Workspace)
 	w.IsDefault = true
 	workspaces.Put(t, &w)
+
 	for i := range c.Templates {
 		t.putTemplate(&c.Templates[i], true)
 	}
@@ -69,12 +68,12 @@ func (c *InitCluster) apply(t *entryTx) error {
 	return nil
 }
 
-// UpdateCluster changes settings of the cluster. A nil field stays as it is.
+// UpdateCluster changes the cluster's settings. Nil fields are left unchanged.
 type UpdateCluster struct {
 	Name       *string               `cbor:"1,keyasint,omitempty"`
 	KillSwitch *bool                 `cbor:"2,keyasint,omitempty"`
 	Creation   *model.CreationPolicy `cbor:"7,keyasint,omitempty"`
-	Limits     model.LimitChanges    `cbor:"8,keyasint,omitzero"` // of all workspaces together
+	Limits     model.LimitChanges    `cbor:"8,keyasint,omitzero"` // for all workspaces combined
 	Defaults   model.DefaultsChange  `cbor:"9,keyasint,omitzero"`
 	AutoAccept *model.AutoAccept     `cbor:"20,keyasint,omitempty"`
 
@@ -85,7 +84,7 @@ type UpdateCluster struct {
 	OfflineLimitSeconds *int64 `cbor:"850,keyasint,omitempty"`
 
 	BackupIntervalSeconds *int64        `cbor:"650,keyasint,omitempty"`
-	Bucket                *model.Bucket `cbor:"651,keyasint,omitempty"` // with an empty URL: no bucket
+	Bucket                *model.Bucket `cbor:"651,keyasint,omitempty"` // an empty URL removes the bucket
 	TrustsWorkerDisks     *bool         `cbor:"652,keyasint,omitempty"`
 	IsKeySaved            *bool         `cbor:"710,keyasint,omitempty"`
 }
@@ -111,7 +110,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	t.result.Object = n.ID
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
 
-	// With AutoAcceptAlways, new hardware of workers no longer waits for a cluster admin to accept it.
+	// With AutoAcceptAlways, new hardware on workers no longer has to wait for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
 			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept")
@@ -131,6 +130,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	return nil
 }
 
+// merge validates the command's general settings and limits, and applies them to n.
 func (c *UpdateCluster) merge(n *model.Cluster) error {
 	if c.Name != nil {
 		if err := model.ValidateLabel("name", *c.Name, model.MaxSlug); err != nil {
@@ -186,6 +186,7 @@ func (c *UpdateCluster) changeOfflineLimit(n *model.Cluster) error {
 		int64(model.DefaultLeaseDuration/time.Second), int64(model.MaxOfflineLimit/time.Second))
 }
 
+// checkClusterLimit rejects a limit that can't apply to the cluster as a whole.
 func checkClusterLimit(l *model.Limit, n *int64) error {
 	if !l.IsForCluster {
 		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "can't be set cluster-wide").

@@ -10,17 +10,17 @@ import (
 	"berth/state/billing"
 )
 
-// ResetClock sets the time of the state back to the clock of the leader. The state's time never
-// goes back otherwise: after a leader with a wrong clock it would stand still until that future
-// time.
+// ResetClock sets the state's time back to the leader's clock. The state's time never goes backward otherwise, so after
+// a leader whose clock was ahead, it would stand still until real time caught up.
 //
-// After the reset, timeouts and restart delays end no later than if they began now. Only scheduled deletions may happen
-// too late. Money that was charged to future days stays there, and reserved money moves to the days on which the runs
-// will use it. Leases are on the nodes' own clocks and don't change.
+// After the reset, timeouts and restart delays end no later than if they had started now. Only scheduled deletions may
+// happen late. Money that was charged to future days stays there, and reserved money moves to the days when the runs
+// will use it. Leases use the nodes' own clocks, so they don't change.
 type ResetClock struct{}
 
 func (c *ResetClock) apply(t *entryTx) error {
-	now := time.UnixMicro(t.env.At).UTC() // the leader's clock; t.at is the state's time, which t.position stores
+	// t.env.At is the leader's clock. t.at is the state's time, which is stored in t.position.
+	now := time.UnixMicro(t.env.At).UTC()
 	ahead := t.at.Sub(now)
 	if ahead <= 0 {
 		return nil // the state's time isn't ahead
@@ -29,12 +29,12 @@ func (c *ResetClock) apply(t *entryTx) error {
 	t.at = now
 	t.position.At = t.env.At
 	t.position.ClockResets++
+
 	for r := range runs.Scan(t, "id") {
 		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero() {
 			t.runs.redate(r, ahead)
 		}
 	}
-
 	t.devices.redate()
 	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)
@@ -50,10 +50,11 @@ func (c *ResetClock) apply(t *entryTx) error {
 	return nil
 }
 
-// redate changes the times of a run that are in the future. Past events move back by the error
-// of the clock. Waiting times are shortened to what they would be from now on.
+// redate fixes a run's timestamps after the clock was set back by ahead.
 func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	n := *old
+
+	// Past events that now appear to be in the future move back by the clock's error.
 	times := &n.Times
 	for _, moment := range []*time.Time{
 		&n.Since, &n.OverdueSince, &n.OvertookAt, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
@@ -102,8 +103,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 }
 
-// redateOutcomes deletes the outcomes (stored results of requests) that had expired before the clock was set back, and
-// shortens the others to the usual retention.
+// redateOutcomes deletes the outcomes (stored request results) that had already expired at was, the time before the
+// reset. It shortens the others to the usual retention period.
 func (t *entryTx) redateOutcomes(was time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()
 	for old := range outcomes.Scan(t, "id") {
@@ -118,7 +119,7 @@ func (t *entryTx) redateOutcomes(was time.Time) {
 	}
 }
 
-// redate moves the times of all devices that are in the future back to the state's time, after the clock was set back.
+// redate moves any device timestamps that are in the future back to the state's time, after the clock was set back.
 func (t deviceRules) redate() {
 	for old := range devices.Scan(t, "id") {
 		d := *old
@@ -129,6 +130,6 @@ func (t deviceRules) redate() {
 	}
 }
 
-// ClockResets returns how often the state's time was set back. A leader must compute again what
-// it has derived from the time before.
+// ClockResets returns how many times the state's time has been set back. When it changes, the leader must recompute
+// anything that it derived from the old time.
 func (v View) ClockResets() uint64 { return positionOf(v.txn).ClockResets }

@@ -8,14 +8,15 @@ import (
 	"berth/model"
 )
 
-// The incarnation of a cluster is a number that rises with each restore or recovery, so that nodes recognise older data.
+// A cluster's incarnation is a counter that increases with each restore or recovery, so that nodes can recognize
+// outdated data.
 
-// incarnationGap is how far the incarnation is raised when later incarnations may have existed
-// that the state doesn't know. Nodes that have seen them refuse lower numbers.
+// incarnationGap is how much the incarnation is raised if there may have been later incarnations that the state doesn't
+// know about. Nodes that have seen those reject lower numbers.
 const incarnationGap = 1000
 
-// nextIncarnation returns the incarnation after a restore. If the snapshot is of another
-// cluster, that cluster may have had later incarnations.
+// nextIncarnation returns the incarnation to use after a restore. If the snapshot is from another cluster, that cluster
+// may have had later incarnations.
 func nextIncarnation(current, saved *model.Cluster) uint64 {
 	if current.ID != saved.ID {
 		return max(current.Incarnation, saved.Incarnation) + incarnationGap
@@ -23,16 +24,19 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 	return max(current.Incarnation, saved.Incarnation) + 1
 }
 
-// beginIncarnation makes the state wait for new reports of all nodes, since entries that the nodes know may be missing
-// here. Nothing is placed on a node before its report. All leases (the times until which runs may go on) are granted
-// again, as after a reboot: a later entry, now lost, may have extended a lease, and the old end would stop the run too
-// early. A lease counts as expired only after the node has confirmed the new end.
+// beginIncarnation starts a new incarnation. The nodes may have seen entries that are missing from this state, so
+// nothing is placed on a node until it reports again.
+//
+// All leases (the times until which runs can continue) are granted again, as after a reboot. A lost entry may have
+// extended a lease, and the old deadline would stop the run too early. A lease can only expire once the node has
+// confirmed the new deadline.
 func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation = number
 	c.IncarnationSince = t.at
 	c.ModifyIndex = t.index
 	clusters.Put(t, &c)
+
 	for old := range nodes.Scan(t, "id") {
 		n := *old
 		t.markUnreported(&n)
@@ -43,8 +47,8 @@ func (t restorer) beginIncarnation(number uint64) {
 	t.retention.repeatWarnings()
 	t.forgetMoves()
 
-	// Remove the deadline by which the members of a placed gang must be ready: the gang may have started in a lost
-	// entry. If it hasn't, the next report sets a new deadline.
+	// Clear the deadline for a placed gang's ranks to become ready, because the gang may have started in a lost entry.
+	// If it hasn't, the next report sets a new deadline.
 	for old := range runs.Scan(t, "connected") {
 		n := *old
 		n.GangDeadline = time.Time{}
@@ -53,10 +57,10 @@ func (t restorer) beginIncarnation(number uint64) {
 	}
 }
 
-// reasonRestored is the reason of a node that hasn't reported in the present incarnation.
+// reasonRestored is the reason for a node that hasn't reported in the current incarnation.
 const reasonRestored = "restored"
 
-// markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
+// markUnreported keeps new runs off a node until its agent reports again. The caller must store the node.
 func (t restorer) markUnreported(n *model.Node) {
 	n.Ready = false
 	n.Reason = reasonRestored
@@ -65,17 +69,18 @@ func (t restorer) markUnreported(n *model.Node) {
 	n.Text = message.New("no heartbeat since the cluster was restored")
 }
 
-// RaiseIncarnation is the first entry after a recovery from the data of one server
-// (Store.Recover).
+// RaiseIncarnation is the first entry after a recovery from a single server's data (see Store.Recover).
 type RaiseIncarnation struct {
-	RaftGroup model.RaftGroup `cbor:"1,keyasint,omitzero"` // which begins with the recovery
+	RaftGroup model.RaftGroup `cbor:"1,keyasint,omitzero"` // the new group that the recovery starts
 }
 
 func (c *RaiseIncarnation) apply(t *entryTx) error {
 	// Delete the uploaded snapshot parts of an unfinished restore.
 	parts.DeleteAll(t, "id")
+
 	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
 	t.beginReadingStores()
+
 	n := *t.cluster()
 	n.RaftGroup = c.RaftGroup
 	clusters.Put(t, &n)
@@ -83,7 +88,7 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	return nil
 }
 
-// Recover applies an entry that isn't in a log. A new log begins with the resulting state.
+// Recover applies an entry that isn't in any log. The resulting state is the starting point for a new log.
 func (s *Store) Recover(entry []byte) (Result, error) {
 	p := meta.Get(s.db.Load().Read(), "id", metaKey)
 	if p == nil {

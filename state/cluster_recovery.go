@@ -7,16 +7,16 @@ import (
 	"berth/model"
 )
 
-// A recovery restores a snapshot on one node after all servers are lost (cluster/recovery). The other nodes get some time
-// to connect, and then count as lost.
+// A recovery restores a snapshot on one node after all servers have been lost (see cluster/recovery). The other nodes
+// get some time to connect, and then count as lost.
 
-// BeginRecovery follows RestoreSnapshot, and makes a node the only server.
+// BeginRecovery is applied after RestoreSnapshot, and makes Node the only server.
 type BeginRecovery struct {
 	Node     string         `cbor:"1,keyasint"`
 	Recovery model.Recovery `cbor:"2,keyasint"`
-	// Bucket has the address and the login with which the snapshot was read; nil: it was in a directory.
+	// Bucket holds the address and credentials that were used to read the snapshot, or nil if it was in a directory.
 	Bucket *model.Bucket `cbor:"3,keyasint,omitempty"`
-	// MovedStore is the Backup.Target whose directory is on this node now; nil: none.
+	// MovedStore is the Backup.Target whose directory has been moved to this node, or nil if there is none.
 	MovedStore *string `cbor:"4,keyasint,omitempty"`
 }
 
@@ -33,7 +33,7 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	n := *t.cluster()
 	n.Recovery.WaitSeconds = c.Recovery.WaitSeconds
 	n.Recovery.TrustsBackups = c.Recovery.TrustsBackups
-	n.IsKeySaved = true // the operator has just brought the key
+	n.IsKeySaved = true // the operator has just supplied the key
 	if c.Bucket != nil {
 		n.Bucket, n.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	}
@@ -42,7 +42,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	return nil
 }
 
-// makeOnlyServer turns the other servers into workers: nobody dials them, and berthd rejoin brings one back with its volumes.
+// makeOnlyServer makes a node the only server, and turns the other servers into workers. That way nobody dials them,
+// and "berthd rejoin" can bring one back with its volumes.
 func (t nodeRules) makeOnlyServer(id string) {
 	for old := range nodes.Scan(t, "id") {
 		n := *old
@@ -71,6 +72,7 @@ func (t nodeRules) makeOnlyServer(id string) {
 	}
 }
 
+// moveStore records that all backups in one target are now in another.
 func (t *entryTx) moveStore(from, to string) {
 	for c := range backups.Scan(t, "id") {
 		if n := *c; n.Target == from {
@@ -80,7 +82,8 @@ func (t *entryTx) moveStore(from, to string) {
 	}
 }
 
-// ReplaceNamesake follows BeginRecovery. It removes the old node with the name of the new server, which took its place.
+// ReplaceNamesake is applied after BeginRecovery. If the new server has the same name as an old node, it removes that
+// node, since the server has taken its place.
 type ReplaceNamesake struct {
 	Node string `cbor:"1,keyasint"`
 	Name string `cbor:"2,keyasint"`
@@ -96,7 +99,7 @@ func (c *ReplaceNamesake) apply(t *entryTx) error {
 	return nil
 }
 
-// EndRecovery declares the nodes lost that haven't connected since the recovery.
+// EndRecovery marks the nodes that haven't connected since the recovery as lost.
 type EndRecovery struct{}
 
 func (*EndRecovery) apply(t *entryTx) error {
@@ -112,7 +115,7 @@ func (*EndRecovery) apply(t *entryTx) error {
 	return nil
 }
 
-// AwaitedNodes returns the ids of the nodes that EndRecovery would declare lost.
+// AwaitedNodes returns the IDs of the nodes that EndRecovery would mark as lost.
 func (v View) AwaitedNodes() (ids []string) {
 	for n := range v.Nodes() {
 		if !n.Reachable && n.Reason == reasonRestored {

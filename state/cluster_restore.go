@@ -16,23 +16,23 @@ import (
 	"berth/state/memdb"
 )
 
-// In the code of a restore, present is the state that is being replaced, and saved is the snapshot. After replaceState,
-// t reads and writes the restored state.
+// A snapshot is restored through the log. LoadSnapshot entries carry its bytes in parts, and change nothing else. Then
+// a single RestoreSnapshot entry replaces the state, so either all servers switch at the same index or none does.
+//
+// Raft's own restore isn't used, because it has the leader install the snapshot without a log entry. If that leader
+// failed before another server had the snapshot, its state would diverge for good.
+//
+// In the restore code, present is the state that's being replaced, and saved is the snapshot. After replaceState, t
+// reads and writes the restored state.
 
-// A snapshot is restored by log entries. LoadSnapshot entries bring its bytes in parts and change nothing else. Then
-// one RestoreSnapshot entry replaces the state. So all servers do it at the same index, or none does. Raft's own
-// restore isn't used, because there the leader installs the snapshot without a log entry: if that leader fails before
-// another server has the snapshot, the leader's state differs for good.
-
-// parts has the parts of a snapshot that will be restored.
+// parts holds the parts of a snapshot that's about to be restored.
 var parts = memdb.NewTable("parts", func(p *LoadSnapshot) []byte { return memdb.Key(p.Number) })
 
-// LoadSnapshot stores a part of a snapshot. Part 0 deletes the parts of other restores. A
-// command without data deletes the parts of its restore, or all parts if it has no restore id.
-// The same part may be sent twice.
+// LoadSnapshot stores one part of a snapshot. It's safe to send the same part twice. Part 0 deletes the parts of any
+// other restore. A command without data deletes the parts of its own restore, or all parts if Restore is empty.
 type LoadSnapshot struct {
-	Restore string `cbor:"1,keyasint"` // id of the restore
-	Number  uint64 `cbor:"2,keyasint"` // from 0
+	Restore string `cbor:"1,keyasint"` // identifies the restore that the part belongs to
+	Number  uint64 `cbor:"2,keyasint"` // starts at 0
 	Data    []byte `cbor:"3,keyasint"`
 }
 
@@ -56,16 +56,16 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 	return nil
 }
 
-// HasSnapshotParts reports whether the state has parts of a snapshot that isn't restored yet.
+// HasSnapshotParts reports whether the state holds parts of a snapshot that hasn't been restored yet.
 func (v View) HasSnapshotParts() bool { return memdb.First(parts.Scan(v.txn, "id")) != nil }
 
-// RestoreSnapshot replaces the state by the loaded snapshot and raises the incarnation, the number by which nodes
-// recognise data from before a restore. Writes since the snapshot are lost. Containers that the snapshot doesn't know
-// are quarantined: they keep running until an operator decides.
+// RestoreSnapshot replaces the state with the loaded snapshot. It also raises the incarnation, which is how nodes
+// recognize data from before a restore. Writes since the snapshot are lost. Containers that aren't in the snapshot are
+// quarantined: they keep running until an operator decides what to do with them.
 type RestoreSnapshot struct {
 	Restore string `cbor:"1,keyasint"`
 	Parts   uint64 `cbor:"2,keyasint"`
-	SHA256  []byte `cbor:"3,keyasint"` // of all parts together
+	SHA256  []byte `cbor:"3,keyasint"` // checksum of the whole snapshot
 }
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
@@ -90,11 +90,12 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "incomplete snapshot upload; nothing was restored").Advise("Try again")
 	}
 
+	// Load the snapshot into a new database.
 	db := newDatabase()
 	txn := db.Begin()
 	if err := schema.ReadSnapshot(io.MultiReader(content...), snapshotTx{txn}); err != nil {
-		// The server that proposed the entry has read the same bytes without an error. So this server must have an older
-		// version of berthd.
+		// The server that proposed the entry read the same bytes without an error, so this server must be running an
+		// older version of berthd.
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
 		return t.fatal
 	}
@@ -108,6 +109,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	t.replaced = present
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
+
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
 		"cluster restored by %s from a snapshot taken at %s (index %d)", t.env.Principal, words.ExactTime(saved.At()), saved.Index()))
 
@@ -115,7 +117,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	return nil
 }
 
-// CheckRestorable returns why a saved cluster can't replace the present state.
+// CheckRestorable returns an error if a snapshot of the saved cluster can't replace the current state.
 func (v View) CheckRestorable(saved *model.Cluster) error {
 	current := v.Cluster()
 	switch {
@@ -132,14 +134,13 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 	return nil
 }
 
-// isPristine reports whether nothing was created in the cluster yet.
+// isPristine reports whether nothing has been created in the cluster yet, apart from the default workspace.
 func (v View) isPristine() bool {
 	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil &&
 		memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
 }
 
-// replaceState continues the entry in the restored database. The index of the entry becomes
-// higher than those of both states, so that events, epochs and versions stay in order.
+// replaceState switches the rest of this entry over to the restored database.
 func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	saved := meta.Get(txn, "id", metaKey)
 	replaced := t.cluster()
@@ -147,6 +148,8 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.Txn = txn
 	t.replacement = db
 	t.openBooks = nil
+
+	// Move the entry's index and time past those of both states, so that events, epochs and versions stay in order.
 	if saved.Index >= t.index {
 		t.position.LogOffset += saved.Index + 1 - t.index
 		t.index = saved.Index + 1
@@ -156,15 +159,19 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.position.At = max(t.position.At, saved.At)
 	t.position.OutcomeCursor = ""
 	t.at = time.UnixMicro(t.position.At).UTC()
+
+	// The servers stay the same, so the cluster keeps its version and Raft group.
 	n := *t.cluster()
 	next := nextIncarnation(replaced, &n)
 	n.Version, n.RaftGroup = max(n.Version, replaced.Version), replaced.RaftGroup // the servers stay the same
 	n.HoldsVersion = replaced.HoldsVersion                                        // a downgrade of berthd must stay possible
 
-	// Gangs that were placed after the snapshot may still use their VXLAN ids, so the counter must not go back.
+	// Gangs that were placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
 	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
+
+	// Keep the server addresses, or every node would switch to the snapshot's old ones.
 	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
-		n.ServerAddresses = replaced.ServerAddresses // otherwise all hosts would switch to the snapshot's old addresses
+		n.ServerAddresses = replaced.ServerAddresses
 	}
 
 	clusters.Put(t, &n)
@@ -175,55 +182,61 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	parts.DeleteAll(t, "id")
 }
 
-// reconcile copies facts about the hosts from the current state into the restored state: ended runs,
-// existing containers and images, and ended boots. The snapshot is older than these facts.
+// reconcile carries over from the replaced state whatever a restore can't or must not undo, such as finished runs,
+// existing containers and images, node reboots and revoked credentials.
 func (t restorer) reconcile(present View) {
 	t.keepSafeSettings(present)
+
+	// Catch up with what has happened on the nodes.
 	t.restorePlaces(present)
 	t.attachNewVolumes(present)
 	t.endRunsEndedIn(present)
 	t.nodes.restore(present)
 	t.devices.restoreDrains(present)
-	t.endRunsEndedIn(present) // again, since nodes.restore may have created next runs
+	t.endRunsEndedIn(present) // again, since nodes.restore may have created new runs
+
+	// Access that was revoked since the snapshot stays revoked.
 	t.repeatRemovals(present)
 	for k := range present.Keys() {
-		keys.Put(t, k) // a key that was revoked since the snapshot stays revoked
+		keys.Put(t, k)
 	}
-
 	for u := range knownUsers.Scan(present, "id") {
 		knownUsers.Put(t, u)
 	}
-
 	for l := range signOuts.Scan(present, "id") {
 		signOuts.Put(t, l)
 	}
-
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
+
+	// The volumes and images on the nodes' disks aren't rolled back, so their rows have to match.
 	t.restoreVolumeOwners(present)
 	t.restoreNewVolumes(present)
 	for name := range imageNames.Scan(present.txn, "id") {
 		if name.Workspace == "" || workspaces.Get(t, "id", name.Workspace) != nil {
-			imageNames.Put(t, name) // the images on the hosts have these names
+			imageNames.Put(t, name)
 		}
 	}
 
 	t.restoreAudits(present)
+
+	// Quarantine the containers that aren't in the snapshot.
 	for old := range nodes.Scan(t, "id") {
 		if present.Node(old.ID) == nil {
 			continue
 		}
+
 		n := *old
 		n.Orphans = OrphansAfterRestore(present, t.view(), n.ID)
-		n.DrainDeadlinePassed = false // the next tick also stops runs that the restore brought back
+		n.DrainDeadlinePassed = false // so that the next tick also stops runs that the restore brought back
 		nodes.Put(t, &n)
 		t.devices.setBlocked(n.ID, n.Orphans)
 		t.orphans.pruneReapOrders(&n)
 	}
 }
 
-// restoreVolumeOwners detaches the volumes that have another owner in the present state than in the
-// snapshot: their disks have the data of the present owner now. The instances get new volumes.
+// restoreVolumeOwners detaches and keeps the volumes that have changed owners since the snapshot, because their disks
+// now contain the new owner's data. Their instances get new volumes.
 func (t restorer) restoreVolumeOwners(present View) {
 	for old := range volumes.Scan(t, "id") {
 		current := present.Volume(old.ID)
@@ -232,6 +245,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		}
 
 		t.volumes.removeFromInstance(old)
+
 		n := *current
 		n.Detached = true
 		n.Purging = false
@@ -240,13 +254,15 @@ func (t restorer) restoreVolumeOwners(present View) {
 		n.Incoming = nil
 		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
 		t.volumes.put(&n)
-		t.addEventOf("volume.detached", &n, "restored",
-			"volume "+n.Name+" changed owner to "+n.Owner+" after the restored snapshot was taken; it will be kept until deleted")
+
+		t.addEventOf("volume.detached", &n, "restored", "volume "+n.Name+" changed owner to "+n.Owner+
+			" after the restored snapshot was taken; it will be kept until deleted")
 	}
 }
 
-// endRunsEndedIn ends all runs that have ended in the present state. It repeats that, because
-// the end of a run may create the next run of the instance, which may have ended as well.
+// endRunsEndedIn ends the restored runs that had already finished in the replaced state, and those that were placed
+// after the snapshot. It repeats until nothing changes, because ending a run may create the instance's next run, which
+// may have finished too.
 func (t restorer) endRunsEndedIn(present View) {
 	for t.endRunsEndedInOnce(present) {
 	}
@@ -308,8 +324,8 @@ func (t restorer) announceLostWork(present View) {
 
 const eventRolledBack = "instance.rolled_back"
 
-// OrphansAfterRestore returns the containers of a node that would be in quarantine after a
-// restore, because no run of the saved state belongs to them.
+// OrphansAfterRestore returns the containers on a node that a restore would quarantine, because they don't belong to
+// any run in the saved state.
 func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) {
 	known := func(run string, epoch gpu.Epoch) bool {
 		r := saved.Run(run)
