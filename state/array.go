@@ -45,10 +45,12 @@ func (t arrayRules) updateAll() {
 	grown := len(t.grown)
 	for len(t.staleArrays) > 0 {
 		id := t.staleArrays[0]
-		if inst := instances.Get(t, "id", id); inst != nil && inst.Desired == model.DesiredDeleted {
-			t.deleteTasks(inst)
-		} else if inst != nil {
-			t.update(inst)
+		if inst := instances.Get(t, "id", id); inst != nil {
+			if inst.Desired == model.DesiredDeleted {
+				t.deleteTasks(inst)
+			} else {
+				t.update(inst)
+			}
 		}
 
 		// Look the array up again, because deleteTasks may have removed it.
@@ -140,18 +142,22 @@ func taskKey(i *model.Instance) []byte {
 }
 
 // taskCounts counts an array's stored tasks.
-type taskCounts struct{ active, pending, fresh int }
+type taskCounts struct {
+	active  int
+	pending int
+	fresh   int // pending tasks that count toward ArrayWindow
+}
 
 func (u *arrayUpdate) countTasks() (n taskCounts) {
-	for m := range storedTasks(u, u.inst.ID) {
-		run := u.latestRun(m)
+	for task := range storedTasks(u, u.inst.ID) {
+		run := u.latestRun(task)
 		if run.Phase != model.PhasePending {
 			n.active++
 			continue
 		}
 
 		n.pending++
-		if FirstRank(u, m).Volume == "" && run.NotBefore.IsZero() {
+		if FirstRank(u, task).Volume == "" && run.NotBefore.IsZero() {
 			n.fresh++
 		}
 	}
@@ -164,11 +170,14 @@ const reasonMaxParallel = "max_parallel"
 // withdrawSurplusTasks takes the last tasks out of the queue if more are stored than can run at once, which happens
 // when that limit is lowered. Active tasks keep running.
 func (u *arrayUpdate) withdrawSurplusTasks() {
-	live := slices.DeleteFunc(slices.Collect(storedTasks(u, u.inst.ID)), func(m *model.Instance) bool { return u.latestRun(m).Phase.IsTerminal() })
+	live := slices.Collect(storedTasks(u, u.inst.ID))
+	live = slices.DeleteFunc(live, func(task *model.Instance) bool { return u.latestRun(task).Phase.IsTerminal() })
+
 	surplus := len(live) - u.layout.MaxActive
-	for _, m := range slices.Backward(live) {
-		if surplus > 0 && u.latestRun(m).Phase == model.PhasePending {
-			u.instances.stop(m, reasonMaxParallel, "requeued: the array is limited to "+words.Count(u.layout.MaxActive, "task")+" at a time")
+	for _, task := range slices.Backward(live) {
+		if surplus > 0 && u.latestRun(task).Phase == model.PhasePending {
+			limit := words.Count(u.layout.MaxActive, "task")
+			u.instances.stop(task, reasonMaxParallel, "requeued: the array is limited to "+limit+" at a time")
 			surplus--
 		}
 	}
@@ -178,55 +187,72 @@ func (u *arrayUpdate) withdrawSurplusTasks() {
 // by the same entry that ends the previous run, so a finished run is its task's final result. The run is kept for its
 // logs, results and ledger entries.
 func (u *arrayUpdate) removeEndedTasks() {
-	for m := range storedTasks(u, u.inst.ID) {
-		run := u.latestRun(m)
+	for task := range storedTasks(u, u.inst.ID) {
+		run := u.latestRun(task)
 		if !run.Phase.IsTerminal() {
 			continue
 		}
 
-		if ms := max(1, run.ChargedMS); run.Phase == model.PhaseSucceeded {
-			u.ShortestMS = min(cmp.Or(u.ShortestMS, ms), ms)
+		succeeded := run.Phase == model.PhaseSucceeded
+		if succeeded {
+			ms := max(1, run.ChargedMS)
+			if u.ShortestMS == 0 || ms < u.ShortestMS {
+				u.ShortestMS = ms
+			}
 			u.LongestMS = max(u.LongestMS, ms)
 		}
 
-		position, _ := u.layout.Position(m.ID)
+		position, _ := u.layout.Position(task.ID)
 		switch {
-		case run.Phase == model.PhaseSucceeded:
+		case succeeded:
 			u.States[position] = model.TaskSucceeded
 		case run.Reason == reasonMaxParallel:
 			u.States[position] = model.TaskWaiting
-		case run.Phase == model.PhaseStopped && m.Desired == model.DesiredStopped:
-			u.cancelTask(position, run.Reason, m.StoppedBy)
+		case run.Phase == model.PhaseStopped && task.Desired == model.DesiredStopped:
+			u.cancelTask(position, run.Reason, task.StoppedBy)
 		case run.Phase == model.PhaseStopped: // e.g. by a drain or a budget
 			u.cancelTask(position, run.Reason, "")
 		default:
 			u.States[position] = model.TaskFailed
-			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
+			exitCode := 0
+			if run.ExitCode != nil {
+				exitCode = *run.ExitCode
+			}
+			u.ExitCode = max(u.ExitCode, exitCode)
 		}
 
-		u.outOfMoney = u.outOfMoney || run.Reason == string(model.CodeJobBudget)
-		for _, rank := range gangRanks(u, m) {
-			u.volumes.keepForTask(u.inst, rank, run.Phase == model.PhaseSucceeded)
+		if run.Reason == string(model.CodeJobBudget) {
+			u.outOfMoney = true
+		}
+
+		for _, rank := range gangRanks(u, task) {
+			u.volumes.keepForTask(u.inst, rank, succeeded)
 			instances.Delete(u, rank)
 
 			// The array already stores the environment and the upload, so the run doesn't need its own copy.
 			ended := *u.latestRun(rank)
-			ended.Spec.Env, ended.Spec.Upload = nil, nil // the array has both
+			ended.Spec.Env = nil
+			ended.Spec.Upload = nil
 			u.runs.put(&ended)
 		}
-		instances.Delete(u, m)
+		instances.Delete(u, task)
 	}
 }
 
 // checkBudget stops an array whose budget can't pay for another task.
 func (u *arrayUpdate) checkBudget() {
-	isTask := func(r *model.Run) bool { return r.Array == u.inst.ID }
-	if u.inst.Budget == nil || u.StopReason != "" || u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
+	if u.inst.Budget == nil || u.StopReason != "" {
 		return
 	}
 
-	for m := range storedTasks(u, u.inst.ID) {
-		if run := u.latestRun(m); run.Reason == string(model.CodeJobBudget) {
+	// While a task is active or restarting, reserved money may still be returned to the budget.
+	isTask := func(r *model.Run) bool { return r.Array == u.inst.ID }
+	if u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
+		return
+	}
+
+	for task := range storedTasks(u, u.inst.ID) {
+		if run := u.latestRun(task); run.Reason == string(model.CodeJobBudget) {
 			if u.runs.isOutOfBudget(run) {
 				u.stopForBudget()
 			}
@@ -236,23 +262,28 @@ func (u *arrayUpdate) checkBudget() {
 }
 
 func (u *arrayUpdate) stopForBudget() {
-	u.StopReason, u.StopMessage = string(model.CodeJobBudget), u.instances.describeExhaustedBudget(u.inst)
+	u.StopReason = string(model.CodeJobBudget)
+	u.StopMessage = u.instances.describeExhaustedBudget(u.inst)
 }
 
 // addTasks queues waiting tasks until the window is full. Limits, budgets and kill switches are checked at placement,
 // as for any other job.
 func (u *arrayUpdate) addTasks() {
 	n := u.countTasks()
-	room := min(ArrayWindow-n.fresh, maxPendingTasks-n.pending, u.layout.MaxActive-n.pending-n.active)
-	for ; room > 0 && u.StopReason == "" && u.WaitReason == ""; room-- {
+	free := min(ArrayWindow-n.fresh, maxPendingTasks-n.pending, u.layout.MaxActive-n.pending-n.active)
+	for range free {
+		if u.StopReason != "" || u.WaitReason != "" {
+			return
+		}
 		position := bytes.IndexByte(u.States, model.TaskWaiting)
 		if position < 0 {
 			return
 		}
 
 		if err := u.addTask(position, ""); err != nil {
-			u.StopReason, u.StopMessage = model.ReasonTaskRefused,
-				fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s", model.ErrorOf(err).Message, u.inst.Name)
+			u.StopReason = model.ReasonTaskRefused
+			u.StopMessage = fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s",
+				model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}
 }
@@ -267,7 +298,11 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
 	task.Spec = u.inst.TaskSpec(u.layout.Values(position))
 	task.CreatedAt = u.at
-	if err := cmp.Or(u.instances.checkSecrets(task), checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns})); err != nil {
+
+	if err := u.instances.checkSecrets(task); err != nil {
+		return err
+	}
+	if err := checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns}); err != nil {
 		return err
 	}
 
@@ -293,11 +328,11 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 // addEarlierRuns fills in the fields of an unstored task that come from its past runs, and returns the task's ranks.
 func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Instance) {
 	ranks = newRanks(task)
-	for _, m := range ranks {
-		for run := range runs.Scan(in, "task", m.ID) {
-			m.Run = run.ID
-			m.Attempts = run.Attempt
-			m.PastCost = m.PastCost + run.Cost
+	for _, rank := range ranks {
+		for run := range runs.Scan(in, "task", rank.ID) {
+			rank.Run = run.ID
+			rank.Attempts = run.Attempt
+			rank.PastCost += run.Cost
 		}
 	}
 
@@ -310,18 +345,22 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 // stopTasks cancels waiting and queued tasks. Active tasks are stopped only if the array itself was stopped.
 func (u *arrayUpdate) stopTasks() {
 	u.States = bytes.ReplaceAll(u.States, []byte{model.TaskWaiting}, []byte{model.TaskCancelled})
-	for m := range storedTasks(u, u.inst.ID) {
-		if m.Desired == model.DesiredRunning && (u.inst.Desired != model.DesiredRunning || u.latestRun(m).Phase == model.PhasePending) {
-			u.instances.stop(m, u.StopReason, "array ended: "+u.StopMessage)
+
+	for task := range storedTasks(u, u.inst.ID) {
+		if task.Desired != model.DesiredRunning {
+			continue
+		}
+		if u.inst.Desired != model.DesiredRunning || u.latestRun(task).Phase == model.PhasePending {
+			u.instances.stop(task, u.StopReason, "array ended: "+u.StopMessage)
 		}
 	}
 }
 
 // deleteTasks deletes the tasks of a deleted array. The array's own row is removed once the last task is gone.
 func (t arrayRules) deleteTasks(inst *model.Instance) {
-	for m := range storedTasks(t, inst.ID) {
-		if m.Desired != model.DesiredDeleted {
-			t.instances.delete(m, "deleted along with its array")
+	for task := range storedTasks(t, inst.ID) {
+		if task.Desired != model.DesiredDeleted {
+			t.instances.delete(task, "deleted along with its array")
 		}
 	}
 	t.instances.afterRunEnded(inst.ID)

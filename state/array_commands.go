@@ -16,8 +16,8 @@ import (
 // stale, all of its tasks run again.
 func (t arrayRules) start(inst *model.Instance) error {
 	a := inst.JobArray
-	hasSucceeded := a.Counts.Succeeded == a.Counts.Total
-	if hasSucceeded && !inst.HasStaleInputs() {
+	allSucceeded := a.Counts.Succeeded == a.Counts.Total
+	if allSucceeded && !inst.HasStaleInputs() {
 		return model.Errorf(model.CodeConflict, "all tasks in array %s already succeeded", inst.Name).
 			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
@@ -26,7 +26,7 @@ func (t arrayRules) start(inst *model.Instance) error {
 	u.ExitCode = 0
 	u.Interruption = ""
 	for position, s := range u.States {
-		if hasSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
+		if allSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
 			u.States[position] = model.TaskWaiting
 		}
 	}
@@ -44,7 +44,8 @@ func (u *arrayUpdate) resume() error {
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
 
-	u.inst = u.dependencies.renew(u.inst, slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored))
+	keepsTasks := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
+	u.inst = u.dependencies.renew(u.inst, keepsTasks)
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
 	}
@@ -56,11 +57,11 @@ func (u *arrayUpdate) resume() error {
 	u.StopMessage = ""
 	u.Count(u.Counts.Running)
 	u.instances.put(u.inst)
-	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{
-		workspace: u.inst.Workspace,
-		user:      u.User,
-		kind:      spaceRuns,
-	}))
+
+	if err := u.instances.checkStartable(u.inst); err != nil {
+		return err
+	}
+	return checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns})
 }
 
 // findUnstored returns the array of an unstored task and the task's position in it. The array is nil if id doesn't
@@ -75,7 +76,9 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	if array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
 		return nil, 0
 	}
-	if position, ok = array.JobArray.Layout().Position(id); !ok || array.JobArray.States[position] == model.TaskStored {
+
+	position, ok = array.JobArray.Layout().Position(id)
+	if !ok || array.JobArray.States[position] == model.TaskStored {
 		return nil, 0
 	}
 	return array, position
@@ -115,15 +118,18 @@ func (u *arrayUpdate) cancelTask(position int, reason, by string) {
 
 // restart restarts an array's active tasks, and starts its failed and canceled ones. Successful tasks don't run again.
 func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
-	if err := (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t.entryTx); err != nil {
+	start := &StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}
+	if err := start.start(t.entryTx); err != nil {
 		return err
 	}
 
 	for _, task := range storedParts(t, inst) {
-		if t.latestRun(task).Phase.IsActive() {
-			if err := (&RestartInstance{ID: task.ID, Run: t.derivedID(), ImageDigest: c.ImageDigest}).apply(t.entryTx); err != nil {
-				return err
-			}
+		if !t.latestRun(task).Phase.IsActive() {
+			continue
+		}
+		restart := &RestartInstance{ID: task.ID, Run: t.derivedID(), ImageDigest: c.ImageDigest}
+		if err := restart.apply(t.entryTx); err != nil {
+			return err
 		}
 	}
 
@@ -135,10 +141,17 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 // stopAllOf keeps the arrays that a removed user owns or started from starting more tasks. Active tasks keep running.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace) {
-		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
-			n := *inst
-			n.JobArray = a.WithStop(reasonUserRemoved, user+" was removed from the workspace, so no more tasks will start", "")
-			t.instances.put(&n)
+		a := inst.JobArray
+		if a == nil || a.HasEnded() || a.StopReason != "" {
+			continue
 		}
+		if inst.Owner != user && a.User != user {
+			continue
+		}
+
+		why := user + " was removed from the workspace, so no more tasks will start"
+		n := *inst
+		n.JobArray = a.WithStop(reasonUserRemoved, why, "")
+		t.instances.put(&n)
 	}
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -21,60 +20,68 @@ func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 		return instances.Get(in, "id", id)
 	}
 
-	m := array.Task(array.JobArray.Layout(), position)
-	if m.ID != id {
-		m = memdb.First(memdb.Filter(slices.Values(newRanks(m)), func(rank *model.Instance) bool { return rank.ID == id }))
+	state := array.JobArray.States[position]
+	task := array.Task(array.JobArray.Layout(), position)
+	if task.ID == id {
+		return describeUnstored(in, array, task, state)
 	}
-	if m == nil {
-		return nil
+
+	for _, rank := range newRanks(task) {
+		if rank.ID == id {
+			return describeUnstored(in, array, rank, state)
+		}
 	}
-	return describeUnstored(in, array, m, array.JobArray.States[position])
+	return nil
 }
 
 // describeUnstored fills in the status of a task that has no row, or of one of its ranks, and returns it.
-func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.TaskState) *model.Instance {
-	addEarlierRuns(in, m)
-	run := runs.Get(in, "id", m.Run)
+func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.TaskState) *model.Instance {
+	addEarlierRuns(in, task)
+
+	run := runs.Get(in, "id", task.Run)
+	outcome := &deletedRun
 	if run != nil {
-		m.Resources = run.Resources
-		m.Since = run.Since
+		outcome = run
+		task.Resources = run.Resources
+		task.Since = run.Since
 	}
 
-	if v := awaitingVolume(in, m); v != nil {
-		m.Volume = v.ID
+	if v := awaitingVolume(in, task); v != nil {
+		task.Volume = v.ID
 	}
 
 	switch {
 	case state == model.TaskWaiting:
-		m.Status = model.StatusPending
-		m.Reason = "waiting_in_array"
-		m.Message = "waiting for earlier tasks"
-		m.Run = ""
-		if most := array.JobArray.MaxParallel(); most > 0 {
-			m.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER", most, array.Name)
+		task.Status = model.StatusPending
+		task.Reason = "waiting_in_array"
+		task.Message = "waiting for earlier tasks"
+		task.Run = ""
+		if limit := array.JobArray.MaxParallel(); limit > 0 {
+			task.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER",
+				limit, array.Name)
 		}
 	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
-		m.Desired = model.DesiredStopped
-		m.Status = model.StatusStopped
-		m.Reason = model.ReasonStopRequested
-		m.Message = "canceled"
+		task.Desired = model.DesiredStopped
+		task.Status = model.StatusStopped
+		task.Reason = model.ReasonStopRequested
+		task.Message = "canceled"
 	case state == model.TaskCancelled:
-		m.Desired = model.DesiredStopped
-		m.Status = model.StatusStopped
-		m.Reason = run.Reason
-		m.Message = run.Message
-	case m.Group != "" && run != nil:
-		m.Status, m.Reason, m.Message = deriveStatus(m, run)
+		task.Desired = model.DesiredStopped
+		task.Status = model.StatusStopped
+		task.Reason = run.Reason
+		task.Message = run.Message
+	case task.Group != "" && run != nil: // a rank has its own outcome
+		task.Status, task.Reason, task.Message = deriveStatus(task, run)
 	case state == model.TaskSucceeded:
-		m.Status = model.StatusStopped
-		m.Reason = model.ReasonExited
-		m.Message = cmp.Or(run, &deletedRun).Message
+		task.Status = model.StatusStopped
+		task.Reason = model.ReasonExited
+		task.Message = outcome.Message
 	default:
-		m.Status = model.StatusFailed
-		m.Reason = cmp.Or(run, &deletedRun).Reason
-		m.Message = cmp.Or(run, &deletedRun).Message
+		task.Status = model.StatusFailed
+		task.Reason = outcome.Reason
+		task.Message = outcome.Message
 	}
-	return m
+	return task
 }
 
 // deletedRun stands in for a task's run that's gone, because it expired or the array was transferred to another user.
@@ -88,7 +95,8 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 	if job.IsGang() {
 		return func(yield func(*model.Instance) bool) {
 			for rank := range job.Size {
-				if m := InstanceOrTask(in, model.RankRef(job.ID, rank)); m == nil || !yield(m) {
+				part := InstanceOrTask(in, model.RankRef(job.ID, rank))
+				if part == nil || !yield(part) {
 					return
 				}
 			}
@@ -96,13 +104,13 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 	}
 
 	return func(yield func(*model.Instance) bool) {
-		l := job.JobArray.Layout()
-		for position := range l.Size {
-			m := instances.Get(in, "id", model.TaskRef(job.ID, l.Number(position)))
-			if m == nil {
-				m = describeUnstored(in, job, job.Task(l, position), job.JobArray.States[position])
+		layout := job.JobArray.Layout()
+		for position := range layout.Size {
+			task := instances.Get(in, "id", model.TaskRef(job.ID, layout.Number(position)))
+			if task == nil {
+				task = describeUnstored(in, job, job.Task(layout, position), job.JobArray.States[position])
 			}
-			if !yield(m) {
+			if !yield(task) {
 				return
 			}
 		}
@@ -142,7 +150,8 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
 	}
 
-	seconds := model.CapTime(array.Spec.MaxDuration, workspaces.Get(in, "id", array.Workspace).Limits.MaxDuration)
+	limits := &workspaces.Get(in, "id", array.Workspace).Limits
+	seconds := model.CapTime(array.Spec.MaxDuration, limits.MaxDuration)
 	return &model.ArrayPrice{
 		TaskRate:  rate,
 		HourOfAll: costOfAll(time.Hour),

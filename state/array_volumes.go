@@ -13,8 +13,8 @@ import (
 // deleting the task's changes to the image's files.
 
 // keepForTask detaches a finished task's volume and tells its node to trim it.
-func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
-	v := volumes.Get(t, "id", m.Volume)
+func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
+	v := volumes.Get(t, "id", task.Volume)
 	if v == nil {
 		return
 	}
@@ -33,7 +33,8 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 		n.TrimIndex = t.index
 	}
 
-	if hasSucceeded && array.StoragePolicy == "delete" {
+	// The "delete" storage policy asks for a successful task to keep only its results.
+	if succeeded && array.StoragePolicy == "delete" {
 		n.AwaitsMember = false
 		n.Policy = "delete"
 	}
@@ -41,30 +42,39 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 }
 
 // awaitingVolume returns the volume that a task will get when it next starts, or nil if it will get a new one.
-func awaitingVolume(in memdb.Reader, m *model.Instance) *model.Volume {
-	return memdb.First(memdb.Filter(volumes.Scan(in, "job", m.Array, m.ID), func(v *model.Volume) bool { return v.AwaitsMember && !v.Purging }))
+func awaitingVolume(in memdb.Reader, task *model.Instance) *model.Volume {
+	for v := range volumes.Scan(in, "job", task.Array, task.ID) {
+		if v.AwaitsMember && !v.Purging {
+			return v
+		}
+	}
+	return nil
 }
 
 // returnToTask reattaches the volume from a task's earlier attempts. The caller must store task and run.
-func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
-	v := awaitingVolume(t, m)
+func (t volumeRules) returnToTask(task *model.Instance, run *model.Run) {
+	v := awaitingVolume(t, task)
 	if v == nil {
 		return
 	}
 
 	n := *v
-	n.Name = m.Name
+	n.Name = task.Name
 	n.Detached = false
 	n.TrimIndex = 0
 	n.AwaitsMember = false
 	t.put(&n)
-	m.Volume = v.ID
+	task.Volume = v.ID
 
 	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So the
 	// upload is removed from both specs, and only remembered in Code.
-	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
-	if memdb.Count(runs.Scan(t, "task", m.ID), hasUnpacked) > 0 {
-		m.Code, m.Spec.Upload, run.Spec.Upload = m.Spec.Upload, nil, nil
+	hasUnpacked := func(r *model.Run) bool {
+		return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil)
+	}
+	if memdb.Count(runs.Scan(t, "task", task.ID), hasUnpacked) > 0 {
+		task.Code = task.Spec.Upload
+		task.Spec.Upload = nil
+		run.Spec.Upload = nil
 	}
 }
 
@@ -74,9 +84,13 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	layout := array.JobArray.Layout()
 	for v := range volumes.Scan(t, "job", array.ID) {
 		position, _ := layout.Position(v.Instance)
-		m := instances.Get(t, "id", v.Instance)
-		waiting := array.JobArray.States[position] == model.TaskWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
-		if waiting && (id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")) && (v.AwaitsMember || !v.Detached) {
+		task := instances.Get(t, "id", v.Instance)
+		waiting := array.JobArray.States[position] == model.TaskWaiting ||
+			(task != nil && t.latestRun(task).Phase == model.PhasePending)
+		selected := id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")
+		current := v.AwaitsMember || !v.Detached
+
+		if waiting && selected && current {
 			t.removeFromInstance(v)
 			t.keepWithJob(v)
 		}

@@ -50,12 +50,17 @@ func (c *EnterInstance) apply(t *entryTx) error {
 // EnteredObject returns the object that the audit log records an access under. For a volume, that's its instance if
 // both have the same owner. For an array task, it's the array. id is empty if the object doesn't exist.
 func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
+	instanceID := objectID
 	if volume := v.Volume(objectID); volume != nil {
-		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance
+		id = volume.ID
+		o = volume.Ownership()
+		instanceID = volume.Instance
 	}
-	if inst := InstanceOrTask(v, objectID); inst != nil && (id == "" || inst.Owner == o.Owner) {
-		inst = JobOf(v, inst)
-		return inst.ID, inst.Ownership()
+
+	inst := InstanceOrTask(v, instanceID)
+	if inst != nil && (id == "" || inst.Owner == o.Owner) {
+		job := JobOf(v, inst)
+		return job.ID, job.Ownership()
 	}
 	return id, o
 }

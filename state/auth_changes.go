@@ -16,7 +16,8 @@ func mayNarrowAccess(cmd Command, by model.Role) bool {
 	case *AdmitNode, *PromoteNode, *DemoteNode: // these use up a join token, or change who gets the key
 		return true
 	case *CreateInstance, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance, *WakeService,
-		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer, *CreateKey, *CreateToken, *PutTemplate,
+		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer,
+		*CreateKey, *CreateToken, *PutTemplate,
 		*CordonNode, *AcceptNode, *MoveVolume, *BackUpVolume, *RestoreVolume:
 		return false
 	}

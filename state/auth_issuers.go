@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"berth/model"
@@ -21,7 +20,9 @@ func (t keyRules) peopleBehindCaller() (people []string) {
 	if isServiceUser(t, t.env.Principal) {
 		return people
 	}
-	return append(slices.DeleteFunc(people, func(name string) bool { return name == t.env.Principal }), t.env.Principal)
+
+	people = slices.DeleteFunc(people, func(name string) bool { return name == t.env.Principal })
+	return append(people, t.env.Principal)
 }
 
 // hasIssued reports whether removing u revokes a credential in workspace whose IssuedBy list is people.
@@ -38,12 +39,20 @@ func (u *removedUser) hasIssued(workspace string, people []string) bool {
 
 // endIssuedBy revokes the access that a removed user may still have under other users' names.
 func (r *removal) endIssuedBy(u *removedUser) {
-	for k := range memdb.Filter(keys.Scan(r, "id"), func(k *model.Key) bool { return u.hasIssued(k.Workspace, k.IssuedBy) }) {
-		switch w := r.workspace(k.Workspace); {
-		case u.Scope != scopeCluster && !isServiceUser(r, k.User): // the key of a colleague
+	for k := range keys.Scan(r, "id") {
+		if !u.hasIssued(k.Workspace, k.IssuedBy) {
+			continue
+		}
+
+		w := r.workspace(k.Workspace)
+		switch {
+		case u.Scope != scopeCluster && !isServiceUser(r, k.User):
+			// A colleague's key stays valid when the user only leaves the workspace.
 		case k.ID == r.env.Key:
-			r.notes = append(r.notes, u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
-		case k.Service && w != nil: // the user could have submitted work with the key
+			r.notes = append(r.notes,
+				u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
+		case k.Service && w != nil:
+			// The user could have submitted work with the key, so the key's own user is removed too.
 			r.record(k.User, w.ID)
 			r.leaveWorkspace(w, k.User)
 			r.revokeKey(k.ID)
@@ -53,11 +62,18 @@ func (r *removal) endIssuedBy(u *removedUser) {
 	}
 
 	for a := range authorizedKeys.Scan(r, "id") {
-		r.count("SSH key", r.keys.removeSSHKeysOf(a, func(k model.SSHKey) bool { return u.hasIssued(a.Workspace, k.IssuedBy) }))
+		sshKeys := r.keys.removeSSHKeysOf(a, func(k model.SSHKey) bool { return u.hasIssued(a.Workspace, k.IssuedBy) })
+		r.count("SSH key", sshKeys)
 	}
 
-	r.count("join token", r.nodes.revokeTokens(func(j *model.JoinToken) bool { return u.hasIssued("", j.IssuedBy) }))
-	r.count("notification target", r.removeTargets(func(n *model.NotificationTarget) bool { return u.hasIssued(n.Workspace, n.IssuedBy) }))
+	joinTokens := r.nodes.revokeTokens(func(j *model.JoinToken) bool { return u.hasIssued("", j.IssuedBy) })
+	r.count("join token", joinTokens)
+
+	removedTargets := r.removeTargets(func(n *model.NotificationTarget) bool {
+		return u.hasIssued(n.Workspace, n.IssuedBy)
+	})
+	r.count("notification target", removedTargets)
+
 	r.closeInstances(u)
 }
 
@@ -65,11 +81,13 @@ func (r *removal) endIssuedBy(u *removedUser) {
 // they may have made public.
 func (r *removal) closeInstances(u *removedUser) {
 	for old := range instances.Scan(r, "issuer") {
-		if n := *old; u.hasIssued(n.Workspace, n.SSHKeyRestrictions.IssuedBy) && !n.SSHKeyRestrictions.HasExpired(r.at) {
-			n.SSHKeyRestrictions.ExpiresAt = r.at
-			r.instances.put(&n)
-			r.count("SSH key", 1)
+		if !u.hasIssued(old.Workspace, old.SSHKeyRestrictions.IssuedBy) || old.SSHKeyRestrictions.HasExpired(r.at) {
+			continue
 		}
+		n := *old
+		n.SSHKeyRestrictions.ExpiresAt = r.at
+		r.instances.put(&n)
+		r.count("SSH key", 1)
 	}
 
 	for inst := range memdb.ScanMentioning(instances, r, []string{string(model.WebPublic)}, "id") {
@@ -79,7 +97,16 @@ func (r *removal) closeInstances(u *removedUser) {
 
 // closeWebApp makes an instance's web app private again if a removed user may have made it public.
 func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
-	if inst.Spec.WebAccess != model.WebPublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).WebAccessChangedBy) {
+	if inst.Spec.WebAccess != model.WebPublic {
+		return
+	}
+
+	// Tasks inherit the setting from their array.
+	changedBy := inst.WebAccessChangedBy
+	if array := instances.Get(r, "id", inst.Array); array != nil {
+		changedBy = array.WebAccessChangedBy
+	}
+	if !u.hasIssued(inst.Workspace, changedBy) {
 		return
 	}
 

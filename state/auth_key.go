@@ -66,24 +66,32 @@ func (c *CreateKey) apply(t *entryTx) error {
 
 	// A drain key is for a tool that drains GPUs. Each drain belongs to the user who requested it, and the tool must
 	// not own the drains of the person who set it up, so by default it gets its own user too.
-	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
+	if c.Service || (c.Kind == model.KeyDrain && c.User == "") {
 		n.User = serviceUser(c.ID)
 	}
 
-	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && n.User == t.env.Principal && t.env.isClusterAdmin()
+	adminsOwnKey := n.User == t.env.Principal && t.env.isClusterAdmin()
+	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey
 	if c.Service && !t.env.isClusterAdmin() {
 		n.Sponsor = t.env.Principal
 	}
 
-	var err error
-	if n.AllowedIPs, err = model.NormalizeNetworks("allowed_ips", c.AllowedIPs); err != nil {
+	allowedIPs, err := model.NormalizeNetworks("allowed_ips", c.AllowedIPs)
+	if err != nil {
 		return err
 	}
-
+	n.AllowedIPs = allowedIPs
 	if c.TTLSeconds > 0 {
 		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
 	}
-	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Restrictions), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
+
+	if err := t.keys.checkGrant(n); err != nil {
+		return err
+	}
+	if err := t.keys.confine("the API key", &n.Restrictions); err != nil {
+		return err
+	}
+	if err := checkNewID("API key", c.ID, keys.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
 
@@ -91,7 +99,8 @@ func (c *CreateKey) apply(t *entryTx) error {
 	keys.Put(t, n)
 	t.registerUser(n.User)
 	if n.Service {
-		if err := (&SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}).apply(t); err != nil {
+		join := &SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}
+		if err := join.apply(t); err != nil {
 			return err
 		}
 	}
@@ -102,21 +111,24 @@ func (c *CreateKey) apply(t *entryTx) error {
 }
 
 func (c *CreateKey) validate() error {
-	const longest = 10 * 365 * 24 * 60 * 60 // seconds
+	const maxTTLSeconds = 10 * 365 * 24 * 60 * 60
+	kinds := []model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyDrain, model.KeyWorkspace}
+	canCallServices := !c.ReadOnly && !c.ReadContents && (c.Kind == model.KeyWorkspace || c.Kind == model.KeyUser)
+
 	switch {
-	case !slices.Contains([]model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyDrain, model.KeyWorkspace}, c.Kind):
+	case !slices.Contains(kinds, c.Kind):
 		return model.InvalidField("kind", "must be admin, workspace, user, metrics or drain (got %.40q)", c.Kind)
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required")
 	case len(c.Name) > model.MaxText:
 		return model.InvalidField("name", "is too long (max %d bytes)", model.MaxText)
-	case c.TTLSeconds < 0 || c.TTLSeconds > longest:
-		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, longest))
+	case c.TTLSeconds < 0 || c.TTLSeconds > maxTTLSeconds:
+		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, maxTTLSeconds))
 	case c.Kind != model.KeyWorkspace && c.Workspace != "":
 		return model.InvalidField("workspace", "can't be set for %s keys", c.Kind)
 	case c.Service && (c.Kind != model.KeyWorkspace || c.User != ""):
 		return model.InvalidField("service", "service keys must be workspace keys and can't specify a user")
-	case c.ServicesOnly && (c.ReadOnly || c.ReadContents || c.Kind != model.KeyWorkspace && c.Kind != model.KeyUser):
+	case c.ServicesOnly && !canCallServices:
 		return model.InvalidField("services_only", "can't be set for read-only, admin, metrics or drain keys")
 	case c.User != "":
 		return model.ValidateUser(c.User)
@@ -165,10 +177,15 @@ func (t keyRules) checkGrant(n *model.Key) error {
 		return nil
 	}
 
-	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service || t.env.isClusterAdmin() {
+	// The key is for another user.
+	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil {
 		return err
 	}
-	return t.deniedError("only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
+	if n.Service || t.env.isClusterAdmin() {
+		return nil
+	}
+	return t.deniedError(
+		"only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
 }
 
 // checkRank keeps a workspace admin from changing a key that belongs to a workspace owner.
@@ -200,7 +217,10 @@ func (c *RotateKey) apply(t *entryTx) error {
 	}
 
 	// The caller gets the new secret, so the rules for a new key apply.
-	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkRestrictions("API key "+old.ID, &old.Restrictions)); err != nil {
+	if err := t.keys.checkGrant(old); err != nil {
+		return err
+	}
+	if err := t.keys.checkRestrictions("API key "+old.ID, &old.Restrictions); err != nil {
 		return err
 	}
 	if c.Hash == "" {
@@ -208,13 +228,21 @@ func (c *RotateKey) apply(t *entryTx) error {
 	}
 
 	n := *old
-	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
-	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
+	n.Hash = c.Hash
+	n.IssuedBy = t.keys.peopleBehindCaller()
+	n.RotatedAt = t.at
+	n.ModifyIndex = t.index
+
+	// Record the caller's key as an issuer, so that revoking it also revokes this one.
+	callerKey := t.env.Key
+	if callerKey != "" && callerKey != n.ID && !slices.Contains(n.IssuedWith, callerKey) {
 		if len(n.IssuedWith) >= maxIssuers {
-			return model.Errorf(model.CodeConflict, "can't rotate API key %s: it has been rotated using too many different API keys (max %d)", n.ID, maxIssuers).
+			return model.Errorf(model.CodeConflict,
+				"can't rotate API key %s: it has been rotated using too many different API keys (max %d)",
+				n.ID, maxIssuers).
 				Advise("Revoke it and create a new one")
 		}
-		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
+		n.IssuedWith = append(slices.Clone(n.IssuedWith), callerKey)
 	}
 
 	keys.Put(t, &n)
@@ -227,7 +255,8 @@ func (c *RotateKey) apply(t *entryTx) error {
 }
 
 func (t keyRules) addKeyEvent(k *model.Key, what string) {
-	t.addEventOf("key."+what, k, "", fmt.Sprintf("API key %s (%s key for %s) %s by %s", k.ID, k.Kind, k.User, what, t.env.Principal))
+	text := fmt.Sprintf("API key %s (%s key for %s) %s by %s", k.ID, k.Kind, k.User, what, t.env.Principal)
+	t.addEventOf("key."+what, k, "", text)
 }
 
 // require returns a key that the caller can change: their own key, a key in a workspace that they administer, or any
@@ -240,8 +269,8 @@ func (t keyRules) require(id string) (*model.Key, error) {
 	}
 
 	inScope := t.env.Workspace == "" || k.Workspace == t.env.Workspace
-	isOwn := k.User == t.env.Principal && t.env.Role.IsMember() && inScope
-	if isOwn || t.env.isClusterAdmin() {
+	own := k.User == t.env.Principal && t.env.Role.IsMember() && inScope
+	if own || t.env.isClusterAdmin() {
 		return k, nil
 	}
 
@@ -256,15 +285,20 @@ func (t keyRules) require(id string) (*model.Key, error) {
 // prune deletes keys that expired or were revoked more than keyRetention ago. Keys that issued credentials that are
 // still valid are kept, because RevokeKey can only find those credentials through their issuers.
 func (t keyRules) prune() {
-	isIssuer := t.findIssuers()
+	issuers := t.findIssuers()
 	for k := range keys.Scan(t, "id") {
-		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) && !isIssuer[k.ID] {
-			t.removeServiceUser(k)
-			removedUsers.DeleteAll(t, "id", serviceUser(k.ID))
-			signOuts.DeleteAll(t, "id", serviceUser(k.ID))
-			cacheClears.DeleteAll(t, "id", k.Workspace, serviceUser(k.ID))
-			keys.Delete(t, k)
+		end := cmp.Or(k.RevokedAt, k.ExpiresAt)
+		pastRetention := !end.IsZero() && end.Add(keyRetention).Before(t.at)
+		if !pastRetention || issuers[k.ID] {
+			continue
 		}
+
+		user := serviceUser(k.ID)
+		t.removeServiceUser(k)
+		removedUsers.DeleteAll(t, "id", user)
+		signOuts.DeleteAll(t, "id", user)
+		cacheClears.DeleteAll(t, "id", k.Workspace, user)
+		keys.Delete(t, k)
 	}
 }
 
@@ -275,7 +309,11 @@ type NoteKeyUse struct {
 
 func (c *NoteKeyUse) apply(t *entryTx) error {
 	for k := range keys.Scan(t, "id") {
-		if at := time.UnixMicro(c.Used[k.ID]).UTC(); c.Used[k.ID] != 0 && at.After(k.LastUsedAt) {
+		micros := c.Used[k.ID]
+		if micros == 0 {
+			continue
+		}
+		if at := time.UnixMicro(micros).UTC(); at.After(k.LastUsedAt) {
 			n := *k
 			n.LastUsedAt = at
 			keys.Put(t, &n)
@@ -292,18 +330,24 @@ func (t keyRules) checkCaller(cmd Command) error {
 	}
 
 	k := keys.Get(t, "id", t.env.Key)
-	switch {
-	case k == nil:
+	if k == nil {
 		return model.Errorf(model.CodeUnauthorized, "API key %.40q not found", t.env.Key)
-	case k.Status(t.at) != "valid":
-		return model.Errorf(model.CodeUnauthorized, "API key %s is %s", k.ID, k.Status(t.at))
-	case k.User != t.env.Principal, k.Workspace != t.env.Workspace, (k.Kind == model.KeyAdmin) != (t.env.Role == model.RoleClusterAdmin),
-		(k.Kind == model.KeyDrain) != (t.env.Role == model.RoleDrainer):
+	}
+	if status := k.Status(t.at); status != "valid" {
+		return model.Errorf(model.CodeUnauthorized, "API key %s is %s", k.ID, status)
+	}
+
+	adminMatches := (k.Kind == model.KeyAdmin) == (t.env.Role == model.RoleClusterAdmin)
+	drainerMatches := (k.Kind == model.KeyDrain) == (t.env.Role == model.RoleDrainer)
+	if k.User != t.env.Principal || k.Workspace != t.env.Workspace || !adminMatches || !drainerMatches {
 		return model.Errorf(model.CodeUnauthorized, "API key %s isn't authorized for this request", k.ID)
-	// EnterInstance only writes the audit record of an access, so a read-only key needs it too.
-	case k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}):
+	}
+
+	// EnterInstance only records an access in the audit log, so read-only keys need it too.
+	if k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}) {
 		return model.Errorf(model.CodeDenied, "API key %s is read-only", k.ID)
-	case k.ServicesOnly && typeOf(cmd) != typeOf(&WakeService{}):
+	}
+	if k.ServicesOnly && typeOf(cmd) != typeOf(&WakeService{}) {
 		return model.Errorf(model.CodeDenied, "API key %s can only call services", k.ID)
 	}
 	return nil
@@ -317,5 +361,7 @@ func (v View) Keys() iter.Seq[*model.Key] { return keys.Scan(v.txn, "id") }
 
 // countValid returns how many valid API keys a user has.
 func (t keyRules) countValid(user string) int {
-	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool { return k.User == user && k.Status(t.at) == "valid" })
+	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool {
+		return k.User == user && k.Status(t.at) == "valid"
+	})
 }

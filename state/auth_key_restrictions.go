@@ -16,37 +16,41 @@ import (
 //
 // A later expiry is shortened, and a credential without AllowedIPs inherits the caller's. Both changes are reported in
 // Result.Notice. Addresses outside the caller's AllowedIPs are an error.
-func (t keyRules) confine(what string, b *model.Restrictions) error {
+func (t keyRules) confine(what string, r *model.Restrictions) error {
 	own := t.callerRestrictions()
 	if own.HasExpired(t.at) {
 		return model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("To log in again: `berth login`")
 	}
 
 	var limits []string
-	if b.Outlasts(own) {
-		b.ExpiresAt = own.ExpiresAt
+	if r.Outlasts(own) {
+		r.ExpiresAt = own.ExpiresAt
 		limits = append(limits, "until "+words.ExactTime(own.ExpiresAt))
 	}
-
-	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
-		b.AllowedIPs = own.AllowedIPs
+	if len(r.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
+		r.AllowedIPs = own.AllowedIPs
 		limits = append(limits, "from "+shortList(own.AllowedIPs))
 	}
 	if len(limits) > 0 {
-		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", matching the restrictions on " + t.callerCredential()
+		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") +
+			", matching the restrictions on " + t.callerCredential()
 	}
 
-	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
-	return t.checkRestrictions(what, b)
+	r.IssuedWith = own.IssuedWith
+	r.IssuedBy = t.peopleBehindCaller()
+	return t.checkRestrictions(what, r)
 }
 
 // checkRestrictions rejects a credential that's valid for longer, or from more addresses, than the caller's own.
-func (t keyRules) checkRestrictions(what string, b *model.Restrictions) error {
-	switch own := t.callerRestrictions(); {
-	case b.Outlasts(own):
-		return t.deniedError(what + " can't outlive " + t.callerCredential() + ", which expires on " + words.Time(own.ExpiresAt))
-	case !own.Covers(b.AllowedIPs):
-		return t.deniedError(what + " can't allow more IP addresses than your API key, which is restricted to " + shortList(own.AllowedIPs))
+func (t keyRules) checkRestrictions(what string, r *model.Restrictions) error {
+	own := t.callerRestrictions()
+	if r.Outlasts(own) {
+		return t.deniedError(what + " can't outlive " + t.callerCredential() +
+			", which expires on " + words.Time(own.ExpiresAt))
+	}
+	if !own.Covers(r.AllowedIPs) {
+		return t.deniedError(what + " can't allow more IP addresses than your API key, which is restricted to " +
+			shortList(own.AllowedIPs))
 	}
 	return nil
 }

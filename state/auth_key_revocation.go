@@ -50,16 +50,19 @@ func (c *RevokeKey) apply(t *entryTx) error {
 // endIssuedWith revokes the SSH keys, join tokens and notification targets that were issued with the given API keys,
 // and returns how many of each there were.
 func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
-	isIssuer := map[string]bool{}
+	issuerIDs := map[string]bool{}
 	for _, k := range issuers {
-		isIssuer[k.ID] = true
+		issuerIDs[k.ID] = true
 	}
 	isIssued := func(with []string) bool {
-		return slices.ContainsFunc(with, func(id string) bool { return isIssuer[id] })
+		return slices.ContainsFunc(with, func(id string) bool { return issuerIDs[id] })
 	}
-	return t.removeSSHKeys(isIssued) + t.instances.expireSSHKeys(issuers),
-		t.nodes.revokeTokens(func(j *model.JoinToken) bool { return isIssued(j.IssuedWith) }),
-		t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
+
+	sshKeys = t.removeSSHKeys(isIssued)
+	sshKeys += t.instances.expireSSHKeys(issuers)
+	joinTokens = t.nodes.revokeTokens(func(j *model.JoinToken) bool { return isIssued(j.IssuedWith) })
+	endedTargets = t.removeTargets(func(n *model.NotificationTarget) bool { return isIssued(n.IssuedWith) })
+	return sshKeys, joinTokens, endedTargets
 }
 
 // findRevocable returns first and the keys in its family that are revoked along with it. Two kinds of keys are spared,
@@ -78,21 +81,25 @@ func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
-		sentences = append(sentences, fmt.Sprintf("also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
+		sentences = append(sentences, fmt.Sprintf(
+			"also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
 			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
 	if sshKeys > 0 {
 		sentences = append(sentences, "SSH keys can be added back (berth ssh-key add FILE.pub)")
 	}
 	if endedTargets > 0 {
-		sentences = append(sentences, "Removed "+words.Count(endedTargets, "notification target")+" (to set up a new one: berth notify add)")
+		removed := words.Count(endedTargets, "notification target")
+		sentences = append(sentences, "Removed "+removed+" (to set up a new one: berth notify add)")
 	}
 
-	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
-	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
+	candidates := memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key })
+	descendants := first.Family(candidates)[1:]
+	stillValid := memdb.Count(slices.Values(descendants), func(k *model.Key) bool { return k.Status(t.at) == "valid" })
+	if stillValid > 0 {
 		sentences = append(sentences, fmt.Sprintf(
 			"API key %s was used to create %s that you don't have permission to revoke. If you suspect a leak, ask a cluster admin to run berth key revoke %[1]s",
-			first.ID, words.Count(n, "valid key")))
+			first.ID, words.Count(stillValid, "valid key")))
 	}
 	return strings.Join(sentences, ". ")
 }
@@ -118,23 +125,22 @@ func (t keyRules) findIssuers() map[string]bool {
 	for inst := range instances.Scan(t, "issuer") {
 		add(inst.DeletedAt.IsZero() && !inst.SSHKeyRestrictions.HasExpired(t.at), inst.SSHKeyRestrictions.IssuedWith)
 	}
-
-	for n := range targets.Scan(t, "id") {
-		add(!n.HasExpired(t.at), n.IssuedWith)
+	for target := range targets.Scan(t, "id") {
+		add(!target.HasExpired(t.at), target.IssuedWith)
+	}
+	for token := range tokens.Scan(t, "id") {
+		add(token.RevokedAt.IsZero() && token.ExpiresAt.After(t.at), token.IssuedWith)
 	}
 
-	for j := range tokens.Scan(t, "id") {
-		add(j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at), j.IssuedWith)
-	}
-
-	isIssuer := map[string]bool{}
+	// Follow each chain of issuers. ids grows as the loop runs.
+	issuers := map[string]bool{}
 	for i := 0; i < len(ids); i++ {
-		if k := keys.Get(t, "id", ids[i]); k != nil && !isIssuer[k.ID] {
-			isIssuer[k.ID] = true
+		if k := keys.Get(t, "id", ids[i]); k != nil && !issuers[k.ID] {
+			issuers[k.ID] = true
 			ids = append(ids, k.IssuedWith...)
 		}
 	}
-	return isIssuer
+	return issuers
 }
 
 func (t keyRules) revoke(old *model.Key) {
@@ -154,7 +160,8 @@ func (t keyRules) revoke(old *model.Key) {
 // removeServiceUser removes a service key's own user from its workspace. The user's runs continue, as they do when any
 // other key is revoked or expires.
 func (t keyRules) removeServiceUser(k *model.Key) {
-	if m := members.Get(t, "id", k.Workspace, k.User); k.Service && m != nil && m.Role != "" {
+	m := members.Get(t, "id", k.Workspace, k.User)
+	if k.Service && m != nil && m.Role != "" {
 		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)
 	}
 }

@@ -35,10 +35,11 @@ func (t *entryTx) requireAdmin() error {
 // own servers have RoleClusterAdmin in every workspace. Everyone else's role comes from their stored membership, not
 // from the log entry.
 func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
+	limitedToOtherWorkspace := by.Workspace != "" && by.Workspace != workspaceID
 	switch {
 	case by.isClusterAdmin():
 		return model.RoleClusterAdmin
-	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
+	case !by.Role.IsMember() || limitedToOtherWorkspace:
 		return ""
 	case by.Run != "":
 		// A run token acts as a plain member, even if its owner is an admin. RunCaller has already checked that the
@@ -46,14 +47,13 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 		return model.RoleMember
 	}
 
-	m := members.Get(in, "id", workspaceID, by.Principal)
-	if m == nil {
-		if key := keys.Get(in, "id", by.Key); key != nil && key.ActsAsMember {
-			return model.RoleMember
-		}
-		return ""
+	if m := members.Get(in, "id", workspaceID, by.Principal); m != nil {
+		return m.Role // empty if the row only records that a non-member is blocked
 	}
-	return m.Role // empty if the row only records that a non-member is blocked
+	if key := keys.Get(in, "id", by.Key); key != nil && key.ActsAsMember {
+		return model.RoleMember
+	}
+	return ""
 }
 
 // checkOwner returns an error unless the caller can change an object and read its contents. Members can access their
@@ -66,7 +66,10 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 
 	o := x.Ownership()
 	role := roleOf(in, by, o.Workspace)
-	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
+	if role.IsManager() {
+		return nil
+	}
+	if role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied,
@@ -77,9 +80,16 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 // isOfFormerUser reports whether x is a run whose user has since been removed. A run keeps its user's name for cost
 // records, and someone else may have that name now.
 func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
-	run, isRun := x.(*model.Run)
-	return isRun && (run.IsUserRemoved ||
-		run.Phase.IsTerminal() && WasRemovedSince(in, Caller{Principal: run.User, Workspace: run.Workspace}, run.Times.Created))
+	run, ok := x.(*model.Run)
+	if !ok {
+		return false
+	}
+	if run.IsUserRemoved {
+		return true
+	}
+
+	user := Caller{Principal: run.User, Workspace: run.Workspace}
+	return run.Phase.IsTerminal() && WasRemovedSince(in, user, run.Times.Created)
 }
 
 // RoleOf returns a caller's role in a workspace, or "" if the caller isn't a member. Cluster admins have
@@ -122,7 +132,9 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 	if err != nil {
 		return nil, err
 	}
-	if role := roleOf(t, t.env.Caller, id); role != model.RoleClusterAdmin && !slices.Contains(allowed, role) {
+
+	role := roleOf(t, t.env.Caller, id)
+	if role != model.RoleClusterAdmin && !slices.Contains(allowed, role) {
 		return nil, model.Errorf(model.CodeDenied, "%s (you are %s, role %s)", why, t.env.Principal, role)
 	}
 	return w, nil
@@ -132,8 +144,8 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 // runs and can preempt them.
 func (t *entryTx) checkPriority(priority int) error {
 	if priority > 0 && !t.env.isClusterAdmin() {
-		return model.ErrorOf(t.deniedError(fmt.Sprintf("priority %d requires cluster admin rights", priority))).
-			Advise("Omit the priority, or ask a cluster admin")
+		denial := t.deniedError(fmt.Sprintf("priority %d requires cluster admin rights", priority))
+		return model.ErrorOf(denial).Advise("Omit the priority, or ask a cluster admin")
 	}
 	return nil
 }

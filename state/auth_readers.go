@@ -14,16 +14,23 @@ import (
 // results on a volume.
 func (v View) CheckReader(by Caller, x model.Owned) error {
 	denial := checkOwner(v, by, x)
-	if denial == nil || by.Run != "" || roleOf(v, by, x.Ownership().Workspace) == "" {
+	if denial == nil {
+		return nil
+	}
+
+	// Results are never shared with run tokens or non-members.
+	if by.Run != "" || roleOf(v, by, x.Ownership().Workspace) == "" {
 		return denial
 	}
 
-	switch inst := instanceOfResults(v, x); {
-	case inst == nil:
+	inst := instanceOfResults(v, x)
+	if inst == nil {
 		return denial
-	case inst.ResultsAccess != model.ResultsMembers:
+	}
+	if inst.ResultsAccess != model.ResultsMembers {
 		return model.ErrorOf(denial).
-			Advise("To share the results with the workspace, ask %s to run `berth set %s --access results=members`", inst.Owner, inst.JobName())
+			Advise("To share the results with the workspace, ask %s to run `berth set %s --access results=members`",
+				inst.Owner, inst.JobName())
 	}
 	return nil
 }
@@ -32,10 +39,13 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	// A port that was removed from the instance stays open until the run restarts.
 	run := v.Run(inst.Run)
-	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0 // a closed port stays open until a restart
-	if (inst.MayLogLogins() || stillPublic) && checkOwner(v, by, inst) != nil {
-		return model.ErrorOf(checkOwner(v, by, inst)).
-			Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")
+	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0
+
+	if inst.MayLogLogins() || stillPublic {
+		if err := checkOwner(v, by, inst); err != nil {
+			return model.ErrorOf(err).
+				Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")
+		}
 	}
 	return v.CheckReader(by, inst)
 }

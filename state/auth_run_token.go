@@ -39,7 +39,9 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 		return Caller{}, ""
 	}
 
-	by.Run, by.Instance = id, inst.JobID()
+	by.Run = id
+	by.Instance = inst.JobID()
+
 	level = model.LesserAPI(run.Spec.API, inst.Spec.API)
 	if parent := v.Instance(inst.Parent); parent != nil {
 		level = model.LesserAPI(level, parent.Spec.API)
@@ -69,10 +71,13 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	}
 
 	by, level := t.view().RunCaller(t.env.Run)
-	if level == "" || by.Principal != t.env.Principal || by.Instance != t.env.Instance || by.Workspace != t.env.Workspace || by.Role != t.env.Role {
+	sameCaller := by.Principal == t.env.Principal && by.Instance == t.env.Instance &&
+		by.Workspace == t.env.Workspace && by.Role == t.env.Role
+	if level == "" || !sameCaller {
 		return model.Errorf(model.CodeUnauthorized, "this run's token is no longer valid")
 	}
-	if _, isWake := cmd.(*WakeService); isWake {
+
+	if _, ok := cmd.(*WakeService); ok {
 		return nil
 	}
 	if level == model.APIJobs {
@@ -95,7 +100,9 @@ func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 	case *model.Instance:
 		parent = x.Parent
 	case *model.Volume:
-		parent = cmp.Or(instanceOfResults(in, x), &noInstance).Parent
+		if inst := instanceOfResults(in, x); inst != nil {
+			parent = inst.Parent
+		}
 	case *model.ImageName:
 		parent = x.SavedBy
 	}
@@ -108,17 +115,27 @@ func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 
 // checkNewChild checks an instance that a run token is creating. It does nothing for other callers.
 func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
-	switch upload := child.Spec.Upload; {
-	case t.env.Run == "":
+	if t.env.Run == "" {
 		return nil
-	case child.Kind != model.KindJob:
+	}
+	if child.Kind != model.KindJob {
 		return model.InsideError("create anything but jobs")
-	case volume != "":
+	}
+	if volume != "" {
 		return model.InsideError("use a volume or backup")
-	case !slices.Contains([]model.ResultsAccess{model.ResultsOwner, t.workspace(child.Workspace).DefaultResultsAccess,
-		t.view().Instance(child.Parent).ResultsAccess}, child.ResultsAccess):
+	}
+
+	allowedAccess := []model.ResultsAccess{
+		model.ResultsOwner,
+		t.workspace(child.Workspace).DefaultResultsAccess,
+		t.view().Instance(child.Parent).ResultsAccess,
+	}
+	if !slices.Contains(allowedAccess, child.ResultsAccess) {
 		return beyondParentError(child, "shared results")
-	case upload != nil && !strings.HasPrefix(upload.ID, model.InsideUploaderID(upload.ID, child.Parent)):
+	}
+
+	upload := child.Spec.Upload
+	if upload != nil && !strings.HasPrefix(upload.ID, model.InsideUploaderID(upload.ID, child.Parent)) {
 		return model.InsideError("use files that were uploaded elsewhere")
 	}
 	return t.checkChild(child)
@@ -138,7 +155,10 @@ func (t *entryTx) checkChild(child *model.Instance) error {
 	if !t.view().mayUseImage(t.env.Caller, child.Spec.ImageDigest) {
 		return model.InsideError("use your private image " + child.Spec.Image)
 	}
-	return cmp.Or(checkWithinParent(child, &t.view().Run(t.env.Run).Spec), checkSiblings(t, child))
+	if err := checkWithinParent(child, &t.view().Run(t.env.Run).Spec); err != nil {
+		return err
+	}
+	return checkSiblings(t, child)
 }
 
 // checkChangedChild checks an update from old to n. A parent can read its children, so this keeps the owner from
@@ -151,28 +171,34 @@ func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	if parent == nil {
 		return nil
 	}
-	has := parent.Spec
-	has.Secrets = slices.Concat(has.Secrets, old.Spec.Secrets)
-	return cmp.Or(checkWithinParent(n, &has), checkSiblings(in, n))
+
+	// The child can keep the secrets that it already has.
+	allowed := parent.Spec
+	allowed.Secrets = slices.Concat(allowed.Secrets, old.Spec.Secrets)
+	if err := checkWithinParent(n, &allowed); err != nil {
+		return err
+	}
+	return checkSiblings(in, n)
 }
 
 // checkWithinParent rejects a child with secrets, shares or published ports that its parent doesn't have, or with its
 // own way for other people to get in.
 func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 	for _, s := range child.Spec.Secrets {
-		if !slices.ContainsFunc(parent.Secrets, func(has model.SecretRef) bool { return has.Name == s.Name }) {
+		if !slices.ContainsFunc(parent.Secrets, func(ref model.SecretRef) bool { return ref.Name == s.Name }) {
 			return beyondParentError(child, "secret "+s.Name)
 		}
 	}
 
 	for _, s := range child.Spec.Shares {
-		if !slices.ContainsFunc(parent.Shares, func(has model.ShareMount) bool { return has.Name == s.Name }) {
+		if !slices.ContainsFunc(parent.Shares, func(mount model.ShareMount) bool { return mount.Name == s.Name }) {
 			return beyondParentError(child, "share "+s.Name)
 		}
 	}
 
 	for _, p := range child.Spec.Ports {
-		if p.IsPublished() && !slices.ContainsFunc(parent.Ports, func(has model.Port) bool { return has.IsPublished() && has.Number == p.Number }) {
+		isSamePort := func(other model.Port) bool { return other.IsPublished() && other.Number == p.Number }
+		if p.IsPublished() && !slices.ContainsFunc(parent.Ports, isSamePort) {
 			return beyondParentError(child, "open port "+p.Number)
 		}
 	}
@@ -197,15 +223,25 @@ func checkSiblings(in memdb.Reader, child *model.Instance) error {
 }
 
 func beyondParentError(child *model.Instance, what string) error {
-	return model.Errorf(model.CodeDenied, "%s can't have %s: jobs are limited to the submitting instance's access", child.Name, what).
+	return model.Errorf(model.CodeDenied,
+		"%s can't have %s: jobs are limited to the submitting instance's access", child.Name, what).
 		Advise("Submit the job from outside, with your own login")
 }
 
 // mayUseImage reports whether a run token can run an image. The owner's private images contain files from other
 // instances, so they're off limits unless the token's instance is running the image or saved it.
 func (v View) mayUseImage(by Caller, digest string) bool {
-	return digest == v.Run(by.Run).Spec.ImageDigest || v.ImportScope(digest, oci.Scope{Workspace: by.Workspace, Owner: by.Principal}).Owner == "" ||
-		memdb.Count(imageNames.Scan(v, "digest", digest), func(n *model.ImageName) bool { return n.SavedBy == by.Instance }) > 0
+	if digest == v.Run(by.Run).Spec.ImageDigest {
+		return true
+	}
+
+	scope := v.ImportScope(digest, oci.Scope{Workspace: by.Workspace, Owner: by.Principal})
+	if scope.Owner == "" { // the image isn't private
+		return true
+	}
+
+	savedByCaller := func(n *model.ImageName) bool { return n.SavedBy == by.Instance }
+	return memdb.Count(imageNames.Scan(v, "digest", digest), savedByCaller) > 0
 }
 
 // CheckImageReplacement keeps a run token from replacing or removing an image that its instance didn't save.
@@ -217,13 +253,16 @@ func (v View) CheckImageReplacement(by Caller, stored string) error {
 
 	_, name := oci.CutScope(stored)
 	if old.SavedBy != by.Instance {
-		return model.Errorf(model.CodeDenied, "can't replace image %s: it wasn't saved from inside this instance", name).Advise("Choose another name")
+		return model.Errorf(model.CodeDenied,
+			"can't replace image %s: it wasn't saved from inside this instance", name).
+			Advise("Choose another name")
 	}
 
 	// All tasks of a sweep run the same code, and each would end up using the image that was saved last. Setup images
 	// are exempt: they're named after their job, and any task can evict them.
 	if old.Setup == nil && old.SavedInScope != v.NameScope(by.Run, "") {
-		return model.Errorf(model.CodeDenied, "can't replace image %s: another task or rank of this job saved it", name).
+		return model.Errorf(model.CodeDenied,
+			"can't replace image %s: another task or rank of this job saved it", name).
 			Advise("Choose a name that's unique to this task or rank")
 	}
 	return nil
@@ -262,7 +301,7 @@ func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 
 	// MIG slices count as GPUs on both sides.
 	gpus := int64(memdb.Count(devices.Scan(v, "id"), func(d *gpu.Device) bool { return !d.Missing }))
-	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*1000
+	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*gpu.MilliPerDevice
 }
 
 // resetIdleParent clears the idle state of a job's parent after the job is submitted or finishes. If the parent is
@@ -271,10 +310,18 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 	if child.Parent == "" {
 		return
 	}
+	parent := instances.Get(t, "id", child.Parent)
+	if parent == nil {
+		return
+	}
 
-	for _, run := range latestRunsOf(t, cmp.Or(instances.Get(t, "id", child.Parent), &noInstance)) {
-		switch n := *run; {
-		case !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
+	for _, run := range latestRunsOf(t, parent) {
+		if !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
+			continue
+		}
+
+		n := *run
+		switch {
 		case run.IsIdleInBusyGang || run.IsIdleService():
 			n.IsIdleInBusyGang = false
 			n.UnusedSince = time.Time{}

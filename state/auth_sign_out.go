@@ -37,7 +37,11 @@ type SignOut struct {
 func (c *SignOut) apply(t *entryTx) error {
 	var kept []string
 	if old := signOuts.Get(t, "id", c.User, c.Workspace); old != nil {
-		kept = old.Sessions[max(0, len(old.Sessions)+1-maxSignOuts):]
+		// Drop the oldest sessions to make space for this one.
+		kept = old.Sessions
+		if excess := len(kept) + 1 - maxSignOuts; excess > 0 {
+			kept = kept[excess:]
+		}
 	}
 
 	signOuts.Put(t, &signOutList{

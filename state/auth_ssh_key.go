@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"berth/model"
@@ -35,14 +34,18 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	}
 
 	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
-	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Restrictions)); err != nil {
+	if err := n.Validate(); err != nil {
+		return err
+	}
+	if err := t.keys.confine("the SSH key", &n.Restrictions); err != nil {
 		return err
 	}
 
 	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
 		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
-			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
+			replaced := k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
+			return k.HasExpired(t.at) || replaced
 		})
 	}
 
@@ -52,7 +55,8 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 			return model.Errorf(model.CodeExists, "SSH key %q already exists in workspace %s", n.Name, w.Slug).
 				Advise("Choose a different name, or delete the existing key first")
 		case old.PublicKey == n.PublicKey:
-			return model.Errorf(model.CodeExists, "this SSH key was already added to workspace %s as %q", w.Slug, old.Name)
+			return model.Errorf(model.CodeExists,
+				"this SSH key was already added to workspace %s as %q", w.Slug, old.Name)
 		}
 	}
 

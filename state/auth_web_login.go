@@ -12,12 +12,17 @@ import (
 // checkLogin rejects a newly public web app or a newly published port if the cluster requires a login. An instance that
 // already had such a setting can keep it, but it has no effect (see HasPublicWebApps and model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
+	if !t.cluster().RequiresLogin {
+		return nil
+	}
+
+	if n.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic {
+		return model.Errorf(model.CodeDenied, "public web apps are disabled on this cluster").
+			Advise("Use --access web=members instead")
+	}
+
 	isPublished := func(p model.Port) bool { return p.Publish }
-	switch {
-	case !t.cluster().RequiresLogin:
-	case n.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic:
-		return model.Errorf(model.CodeDenied, "public web apps are disabled on this cluster").Advise("Use --access web=members instead")
-	case slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished):
+	if slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished) {
 		return model.Errorf(model.CodeDenied, "public ports are disabled on this cluster").
 			Advise("Forward the port instead: `berth port-forward INSTANCE PORT`")
 	}
@@ -32,10 +37,13 @@ func (v View) HasPublicWebApps(inst *model.Instance) bool {
 // describePublishedPorts returns a notice that lists the instances whose active runs have published ports, or "" if
 // there are none.
 func (t runRules) describePublishedPorts() string {
+	isPublished := func(p model.Port) bool { return p.IsPublished() }
+
 	var names []string
 	for run := range runs.Scan(t, "node") {
-		open := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, func(p model.Port) bool { return p.IsPublished() })
-		if inst := instanceOfLatest(t, run); inst != nil && open && run.Phase.IsActive() {
+		open := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, isPublished)
+		inst := instanceOfLatest(t, run)
+		if inst != nil && open && run.Phase.IsActive() {
 			names = append(names, t.workspace(inst.Workspace).Slug+"/"+inst.Name)
 		}
 	}

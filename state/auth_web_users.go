@@ -12,12 +12,16 @@ import (
 // checkWebUsers rejects new web users who aren't members of the workspace. Arrays can't have web users at all.
 func (t instanceRules) checkWebUsers(w *model.Workspace, old, n *model.Instance) error {
 	if n.JobArray != nil && len(n.WebUsers) > 0 {
-		return model.InvalidField("web_users", "%s is an array, so its web apps can't be shared with individual users", n.Name)
+		return model.InvalidField("web_users",
+			"%s is an array, so its web apps can't be shared with individual users", n.Name)
 	}
 
 	for _, user := range n.WebUsers {
-		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.WebUsers, user) {
-			return model.InvalidField("web_users", "%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
+		m := members.Get(t, "id", w.ID, user)
+		member := m != nil && m.Role != ""
+		if !member && !slices.Contains(old.WebUsers, user) {
+			return model.InvalidField("web_users",
+				"%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
 		}
 	}
 	return nil
@@ -25,9 +29,12 @@ func (t instanceRules) checkWebUsers(w *model.Workspace, old, n *model.Instance)
 
 // removeWebUser removes a former member from the web users of every instance in a workspace, so that a later member
 // with the same name doesn't inherit the access. It returns how many instances it changed.
-func (t instanceRules) removeWebUser(workspace, user string) (count int) {
+func (t instanceRules) removeWebUser(workspace, user string) int {
+	candidates := memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace)
 	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.WebUsers, user) }
-	for _, old := range slices.Collect(memdb.Filter(memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace), isShared)) {
+	shared := slices.Collect(memdb.Filter(candidates, isShared))
+
+	for _, old := range shared {
 		n := *old
 		n.WebUsers = nil
 		for _, name := range old.WebUsers {
@@ -36,7 +43,6 @@ func (t instanceRules) removeWebUser(workspace, user string) (count int) {
 			}
 		}
 		t.put(&n)
-		count++
 	}
-	return count
+	return len(shared)
 }

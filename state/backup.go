@@ -18,17 +18,33 @@ var backups = &memdb.Table[model.Backup]{
 	Name: TopicBackups,
 	Indexes: []memdb.Index[model.Backup]{
 		{Name: "id", Key: func(b *model.Backup) []byte { return memdb.Key(b.ID) }},
-		// subject: the backups of each subject, oldest first
-		{Name: "subject", Key: func(b *model.Backup) []byte { return memdb.Key(b.Subject.ID, string(b.Subject.Kind), b.Number) }},
-		// unfinished: by phase, the backups on which a server has to work
-		{Name: "unfinished", Key: func(b *model.Backup) []byte {
-			return memdb.KeyIf(b.Phase != model.BackupComplete, string(b.Phase), b.Subject.ID, string(b.Subject.Kind), b.Target, b.ID)
+
+		// Each subject's backups, oldest first.
+		{Name: "subject", Key: func(b *model.Backup) []byte {
+			return memdb.Key(b.Subject.ID, string(b.Subject.Kind), b.Number)
 		}},
-		{Name: "disks", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID) }},
-		// image: by the image that a restored volume needs
-		{Name: "image", Key: func(b *model.Backup) []byte { return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID) }},
-		// withdrawn: by owner, the backups that stayed behind when their volume was transferred
-		{Name: "withdrawn", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID) }},
+
+		// The backups that a server still has to write or delete, by phase.
+		{Name: "unfinished", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(b.Phase != model.BackupComplete,
+				string(b.Phase), b.Subject.ID, string(b.Subject.Kind), b.Target, b.ID)
+		}},
+
+		// Volume backups, by target and owner.
+		{Name: "disks", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID)
+		}},
+
+		// Volume backups, by the image that the restored volume needs.
+		{Name: "image", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID)
+		}},
+
+		// The backups that stayed with the previous owner when their volume was transferred, by owner.
+		{Name: "withdrawn", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID)
+		}},
+
 		{Name: "checked", Key: checkKey},
 	},
 }
@@ -77,9 +93,15 @@ func (v View) OpenBackups() iter.Seq[*model.Backup] {
 // BackupsToDelete returns the backups that a server has to delete now. It returns at most one per subject and target,
 // because two concurrent deletions would each leave their shared chunks for the other to delete.
 func (v View) BackupsToDelete() []*model.Backup {
-	isAllowed := func(b *model.Backup) bool { return b.Target != "" || !v.IsBucketReadOnly() }
-	return slices.CompactFunc(slices.Collect(memdb.Filter(backups.Scan(v, "unfinished", string(model.BackupDeleting)), isAllowed)),
-		func(a, b *model.Backup) bool { return a.Subject == b.Subject && a.Target == b.Target })
+	var all []*model.Backup
+	for b := range backups.Scan(v, "unfinished", string(model.BackupDeleting)) {
+		if b.Target != "" || !v.IsBucketReadOnly() {
+			all = append(all, b)
+		}
+	}
+	return slices.CompactFunc(all, func(a, b *model.Backup) bool {
+		return a.Subject == b.Subject && a.Target == b.Target
+	})
 }
 
 // backupRowsOf returns a subject's backups in all phases, oldest first.
@@ -103,8 +125,11 @@ func newestBackup(in memdb.Reader, s model.Subject, matches func(*model.Backup) 
 // BackupToRead returns the best backup to read a subject's data from, or nil. It isn't meant for whole volumes. The
 // backup may be outdated. It may also be damaged or unreachable, if there's no better one.
 func BackupToRead(in memdb.Reader, s model.Subject) *model.Backup {
-	return cmp.Or(newestBackup(in, s, func(b *model.Backup) bool { return isIntact(b) && isStoreReachable(in, b.Target) }),
-		newestBackup(in, s, (*model.Backup).HasData))
+	isReadable := func(b *model.Backup) bool { return isIntact(b) && isStoreReachable(in, b.Target) }
+	if b := newestBackup(in, s, isReadable); b != nil {
+		return b
+	}
+	return newestBackup(in, s, (*model.Backup).HasData)
 }
 
 func isComplete(b *model.Backup) bool { return b.Phase == model.BackupComplete }
@@ -139,25 +164,33 @@ func (c *EndBackup) apply(t *entryTx) error {
 		return nil
 	}
 	source := FindSource(t, open.Subject, t.at)
-	why := c.Error
-	isNoRoom := c.IsNoRoom
-	if room := RoomFor(t, open, open.Target); why == "" && c.StoredMiB > room {
-		why = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(room))
-		isNoRoom = true
+
+	// A backup that was written successfully still fails if it turned out too large for its target.
+	failure := c.Error
+	targetFull := c.IsNoRoom
+	free := RoomFor(t, open, open.Target)
+	if failure == "" && c.StoredMiB > free {
+		failure = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(free))
+		targetFull = true
 	}
-	if source == nil || why != "" {
+
+	// Discard the backup if it failed, or if its subject is gone.
+	if source == nil || failure != "" {
 		fullNode := ""
-		if isNoRoom && !isSecondary(open) {
+		if targetFull && !isSecondary(open) {
 			fullNode = open.Target
 		}
 		t.deleteBackup(open)
-		t.noteBackupFailure(source, why, fullNode)
+		t.noteBackupFailure(source, failure, fullNode)
 		return nil
 	}
-	n := *open
-	if source.IsDisk() && newestBackup(t, n.Subject, isComplete) == nil {
+
+	// A volume's first backup calls for a snapshot, because the last one may not include the volume's instance.
+	if source.IsDisk() && newestBackup(t, open.Subject, isComplete) == nil {
 		t.position.UrgentIndex = t.index
 	}
+
+	n := *open
 	n.Phase = model.BackupComplete
 	n.Base = ""
 	n.From = ""
@@ -203,10 +236,13 @@ func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	if s == nil {
 		return
 	}
-	f := &backupFailure{s.Subject, *BackupFailure(t, s.Subject).Next(why, t.at), fullNode}
-	backupFailures.Put(t, f)
+
+	latest := BackupFailure(t, s.Subject).Next(why, t.at)
+	backupFailures.Put(t, &backupFailure{Subject: s.Subject, Latest: *latest, FullNode: fullNode})
+
 	if s.IsDisk() {
-		t.addEventOf("volume.backup_failed", volumes.Get(t, "id", s.ID), "", "volume backup failed for "+s.Name+": "+f.Latest.Message)
+		v := volumes.Get(t, "id", s.ID)
+		t.addEventOf("volume.backup_failed", v, "", "volume backup failed for "+s.Name+": "+latest.Message)
 	}
 }
 
@@ -226,15 +262,24 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	n.Problem = cmp.Or(c.Problem, "integrity check failed")
 	backups.Put(t, &n)
 	t.cancelOpenBackup(n.Subject) // it may share the damaged part
-	t.noteBackupFailure(FindSource(t, n.Subject, t.at), "the backup from "+words.Time(n.CreatedAt)+" is corrupt ("+n.Problem+")", "")
+
+	why := "the backup from " + words.Time(n.CreatedAt) + " is corrupt (" + n.Problem + ")"
+	t.noteBackupFailure(FindSource(t, n.Subject, t.at), why, "")
 	return nil
 }
 
 // isBackupNeeded reports whether an open backup, an instance or a volume move is going to read b.
 func isBackupNeeded(in memdb.Reader, b *model.Backup) bool {
 	open := openBackupOf(in, b.Subject)
-	return open != nil && (open.Base == b.ID || open.From == b.ID) || memdb.First(instances.Scan(in, "backup", b.ID)) != nil ||
-		memdb.Count(volumes.Scan(in, "incoming"), func(v *model.Volume) bool { return v.Incoming.Backup == b.ID }) > 0
+	if open != nil && (open.Base == b.ID || open.From == b.ID) {
+		return true
+	}
+	if memdb.First(instances.Scan(in, "backup", b.ID)) != nil {
+		return true
+	}
+
+	readsBackup := func(v *model.Volume) bool { return v.Incoming.Backup == b.ID }
+	return memdb.Count(volumes.Scan(in, "incoming"), readsBackup) > 0
 }
 
 // deleteBackup marks a backup so that a server deletes its data. An empty backup has none, so its row is deleted now.
@@ -273,9 +318,11 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 
 	// Chunks that a volume's newer backups share stay in the store, and now count toward the next backup.
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
-	if next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext)); next != nil && old.Subject.IsDisk() {
+	next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext))
+	if next != nil && old.Subject.IsDisk() {
+		sharedMiB := min(old.StoredMiB-c.FreedMiB, next.DataMiB-next.StoredMiB)
 		n := *next
-		n.StoredMiB += max(0, min(old.StoredMiB-c.FreedMiB, n.DataMiB-n.StoredMiB))
+		n.StoredMiB += max(0, sharedMiB)
 		backups.Put(t, &n)
 	}
 	return nil

@@ -26,7 +26,8 @@ type BackupRecord struct {
 // EncodeBackupRecord returns the encoded BackupRecord for an open backup.
 func (v View) EncodeBackupRecord(b *model.Backup) []byte {
 	record := BackupRecord{Backup: *b}
-	switch id := b.Subject.ID; b.Subject.Kind {
+	id := b.Subject.ID
+	switch b.Subject.Kind {
 	case model.SubjectVolume:
 		record.Volume = v.Volume(id)
 	case model.SubjectResults:
@@ -64,9 +65,10 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		return nil
 	}
 
-	// The state has known an older backup and has dropped its row, for example together with the backup's node.
-	isLeftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
-	if isReplaced(t, &b) && (isLeftover || !b.Subject.IsDisk()) {
+	// A backup from before the lost entries was once known, and its row was dropped on purpose, for example along with
+	// its node.
+	leftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
+	if isReplaced(t, &b) && (leftover || !b.Subject.IsDisk()) {
 		return nil
 	}
 
@@ -82,10 +84,12 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 	switch {
 	case source != nil && c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner):
 		// The volume was transferred after the snapshot, so the backup contains someone else's files.
-	case source != nil, isLogOfActiveRun(t, b.Subject):
+	case source != nil || isLogOfActiveRun(t, b.Subject):
 		t.insertBackup(&b)
-	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !isLeftover:
-		t.insertBackup(&b) // first, because a volume without a node is added only if it has a backup
+	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !leftover:
+		// The volume is newer than the snapshot. Insert the backup first, because a volume without a node is only added
+		// if it has a backup, and take it out again if the volume wasn't added after all.
+		t.insertBackup(&b)
 		t.volumes.adopt(c.Volume, b.Subject)
 		if volumes.Get(t, "id", c.Volume.ID) == nil {
 			backups.Delete(t, &b)
@@ -115,7 +119,8 @@ func isLogOfActiveRun(in memdb.Reader, s model.Subject) bool {
 // already exist, because stores are read in any order.
 func (t *entryTx) insertBackup(b *model.Backup) {
 	b.Number = t.index
-	for _, other := range slices.Backward(slices.Collect(backupRowsOf(t, b.Subject))) {
+	existing := slices.Collect(backupRowsOf(t, b.Subject))
+	for _, other := range slices.Backward(existing) {
 		if !other.CreatedAt.After(b.CreatedAt) {
 			break
 		}
@@ -134,7 +139,8 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 	if name.UpdatedAt.Before(t.cluster().Recovery.Since) {
 		return
 	}
-	if w := t.workspace(name.Workspace); name.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
+	w := t.workspace(name.Workspace)
+	if name.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
 		return
 	}
 
@@ -157,9 +163,9 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 // adoptRunOfTask queues the first run of a task that was still waiting in the snapshot, so that adoptEndOfRun can end
 // it. An array only has runs for its next few tasks.
 func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
-	isFirstOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1
+	firstRunOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1
 	known := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
-	if !isFirstOfTask || known || nodes.Get(t, "id", ended.Node) == nil {
+	if !firstRunOfTask || known || nodes.Get(t, "id", ended.Node) == nil {
 		return
 	}
 
@@ -258,7 +264,9 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 		t.addFound(found)
 		return
 	}
-	if t.putFound(found); volumes.Get(t, "id", v.ID) == nil {
+
+	t.putFound(found)
+	if volumes.Get(t, "id", v.ID) == nil {
 		return
 	}
 
@@ -267,18 +275,28 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	if inst.Volume != "" {
 		t.setAside(&inst)
 	}
-	_ = t.runs.abandonActive(t.returnFound(&inst, v.Node, v.ID)) // mayContinueOn has checked the run
+	switched := t.returnFound(&inst, v.Node, v.ID)
+	_ = t.runs.abandonActive(switched) // can't fail, because mayContinueOn has checked the run
 }
 
 // mayContinueOn reports whether an instance had switched to the newer volume v, and can switch to it again now. inst
 // may be nil.
 func mayContinueOn(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
-	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner || v.Detached || v.Job != "" || nodes.Get(in, "id", v.Node) == nil {
+	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner {
 		return false
 	}
-	present := volumes.Get(in, "id", inst.Volume)
+	if v.Detached || v.Job != "" || nodes.Get(in, "id", v.Node) == nil {
+		return false
+	}
+
+	current := volumes.Get(in, "id", inst.Volume)
+	if current != nil && !current.CreatedAt.Before(v.CreatedAt) {
+		return false
+	}
+
+	// An active run can only be abandoned if its node is unreachable.
 	run := runs.Get(in, "id", inst.Run)
-	return (present == nil || present.CreatedAt.Before(v.CreatedAt)) && (run == nil || !run.Phase.IsActive() || !nodes.Get(in, "id", run.Node).Reachable)
+	return run == nil || !run.Phase.IsActive() || !nodes.Get(in, "id", run.Node).Reachable
 }
 
 // DropBackups deletes the rows of complete backups that are no longer in their store.
@@ -318,7 +336,13 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 
 // withoutTarget returns a copy of targets without target, or nil if nothing is left.
 func withoutTarget(targets []string, target string) []string {
-	return append([]string(nil), slices.DeleteFunc(slices.Clone(targets), func(x string) bool { return x == target })...)
+	var rest []string
+	for _, other := range targets {
+		if other != target {
+			rest = append(rest, other)
+		}
+	}
+	return rest
 }
 
 // beginReadingStores marks the backup stores as unread after the latest state was lost. It also drops the claim on the

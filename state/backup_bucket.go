@@ -22,7 +22,8 @@ type LoseBucket struct {
 }
 
 func (c *LoseBucket) apply(t *entryTx) error {
-	if bucket := t.cluster().Bucket; bucket != nil && !bucket.IsReadOnly && bucket.Claim.ID == c.Claim {
+	bucket := t.cluster().Bucket
+	if bucket != nil && !bucket.IsReadOnly && bucket.Claim.ID == c.Claim {
 		t.dropBucketClaim()
 		t.addEventOf("cluster.updated", t.cluster(), "", "backups stopped: another cluster took over the bucket")
 	}

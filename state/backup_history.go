@@ -27,7 +27,7 @@ func newerBackups(in memdb.Reader, b *model.Backup, v *model.Volume) []*model.Ba
 		if x.Number <= b.Number || !x.IsUsable() {
 			return false
 		}
-		return x.Target == b.Target || isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target)
+		return x.Target == b.Target || (isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target))
 	}))
 }
 
@@ -85,29 +85,36 @@ func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
 // isFirstToMakeRoom reports whether b is the backup to delete to free up its owner's quota. That's the case if no
 // periodic extra is about to be deleted, and the owner has no larger volume with a backup to spare on the same target.
 func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
-	mib := map[string]int64{}
-	hasSpare := map[string]bool{}
-	var most int64
-	for x := range backups.Scan(in, "disks", b.Target, b.Owner) {
-		if x.Phase == model.BackupDeleting { // its space may be enough
+	storedMiB := map[string]int64{} // keyed by volume ID
+	hasSpare := map[string]bool{}   // keyed by volume ID
+	var largestMiB int64            // among the volumes with a backup to spare
+
+	for other := range backups.Scan(in, "disks", b.Target, b.Owner) {
+		// A deletion that's already under way may free enough space.
+		if other.Phase == model.BackupDeleting {
 			return false
 		}
 
-		id := x.Subject.ID
-		mib[id] += x.StoredMiB
-		if v := volumes.Get(in, "id", id); v != nil && x.IsUsable() && !isLastResort(in, x, now) {
-			newer := newerBackups(in, x, v)
-			extra := len(newer) > 0 && isSameDay(x, newer[0])
-			if extra && x.IsPeriodic && !IsOutOfReach(in, v) && !isBackupNeeded(in, x) {
+		id := other.Subject.ID
+		storedMiB[id] += other.StoredMiB
+
+		v := volumes.Get(in, "id", id)
+		if v != nil && other.IsUsable() && !isLastResort(in, other, now) {
+			newer := newerBackups(in, other, v)
+			extra := len(newer) > 0 && isSameDay(other, newer[0])
+			if extra && other.IsPeriodic && !IsOutOfReach(in, v) && !isBackupNeeded(in, other) {
 				return false
 			}
-			nextLastResort := !extra && now.Sub(x.CreatedAt) < backupDay
-			hasSpare[id] = hasSpare[id] || !nextLastResort
+
+			nextLastResort := !extra && now.Sub(other.CreatedAt) < backupDay
+			if !nextLastResort {
+				hasSpare[id] = true
+			}
 		}
 
 		if hasSpare[id] {
-			most = max(most, mib[id])
+			largestMiB = max(largestMiB, storedMiB[id])
 		}
 	}
-	return mib[b.Subject.ID] >= most
+	return storedMiB[b.Subject.ID] >= largestMiB
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -50,7 +49,8 @@ func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 	}
 
 	v := volumes.Get(in, "id", s.ID)
-	if inst := instances.Get(in, "id", v.Instance); inst != nil && inst.Group != "" && inst.Volume == v.ID {
+	inst := instances.Get(in, "id", v.Instance)
+	if inst != nil && inst.Group != "" && inst.Volume == v.ID {
 		return inst
 	}
 	return nil
@@ -59,21 +59,30 @@ func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 // findResumeSet returns the newest consistent set of backups, with one for each of the volumes, or nil if there is no
 // such set. Until a restored volume has a backup of its own, the backup that it was restored from counts.
 func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
-	candidates := make([][]*model.Backup, len(all)) // newest first
+	if len(all) == 0 {
+		return nil
+	}
+
+	// List each volume's usable backups, newest first.
+	candidates := make([][]*model.Backup, len(all))
 	for i, v := range all {
-		candidates[i] = slices.Collect(backupsOf(in, v.Subject()))
-		slices.Reverse(candidates[i])
-		candidates[i] = slices.DeleteFunc(append(candidates[i], backups.Get(in, "id", v.RestoredFrom)), func(b *model.Backup) bool {
+		own := slices.Collect(backupsOf(in, v.Subject()))
+		slices.Reverse(own)
+		own = append(own, backups.Get(in, "id", v.RestoredFrom))
+		candidates[i] = slices.DeleteFunc(own, func(b *model.Backup) bool {
 			return b == nil || !b.IsUsable() || !isStoreReachable(in, b.Target)
 		})
 	}
 
-	for _, first := range slices.Concat(candidates[:min(1, len(all))]...) {
+	// The backups in a set were started by the same entry, so they have the same creation time.
+	for _, first := range candidates[0] {
+		isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(first.CreatedAt) }
+
 		var set []*model.Backup
 		earliest := first.CapturedAt
 		latest := first.CapturedAt
 		for _, own := range candidates {
-			if i := slices.IndexFunc(own, func(b *model.Backup) bool { return b.CreatedAt.Equal(first.CreatedAt) }); i >= 0 {
+			if i := slices.IndexFunc(own, isInSet); i >= 0 {
 				set = append(set, own[i])
 				earliest = earliestKnown(earliest, own[i].CapturedAt)
 				latest = latestOf(latest, own[i].CapturedAt)
@@ -107,10 +116,15 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 			break
 		}
 
-		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt)) && p.now.Sub(last.CreatedAt) >= skewedSetRetry
+		// A set is due if any rank's backup is, or if the latest backups didn't form a usable set.
+		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt))
+		retrySkewed := skewed && p.now.Sub(last.CreatedAt) >= skewedSetRetry
+		plan.due = plan.due || retrySkewed || isDueBy(backupDueAt(p.in, s), p.now)
+
+		// It can start only if every rank's backup can.
 		next, _ := p.planBackup(s, nil)
-		plan.due = plan.due || skewed || isDueBy(backupDueAt(p.in, s), p.now)
-		plan.canBegin = plan.canBegin && next != nil && openBackupOf(p.in, s.Subject) == nil && !p.now.Before(BackupFailure(p.in, s.Subject).RetryAt())
+		plan.canBegin = plan.canBegin && next != nil && openBackupOf(p.in, s.Subject) == nil &&
+			!p.isBackingOff(s.Subject)
 	}
 
 	p.gangs[rank.Group] = plan
@@ -119,15 +133,31 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 
 // isJobBackupExpired is isBackupExpired for a job's volume on a reachable node.
 func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool {
-	switch {
-	case isOutOfRoom(in, b.Target), HasChangedSince(v, b) && hasSucceededOn(in, v) && BackupToRead(in, ResultsOf(v.ID)) != nil:
+	// A job can be run again, so its backups give way when an instance's volume needs the space.
+	if isOutOfRoom(in, b.Target) {
 		return true
-	case b == LastBackup(in, v.ID) || LastBackup(in, v.ID) == nil:
+	}
+
+	// Once the job has succeeded and its results are backed up, there's nothing left to resume.
+	if HasChangedSince(v, b) && hasSucceededOn(in, v) && BackupToRead(in, ResultsOf(v.ID)) != nil {
+		return true
+	}
+
+	// Never delete the latest usable backup, or a damaged one that has no replacement yet.
+	last := LastBackup(in, v.ID)
+	if last == nil || b == last {
 		return false
-	case v.Detached: // the job may have resumed from it
+	}
+
+	// The job may have left this volume behind and resumed from b, so keep it. That doesn't apply to a volume that's
+	// only waiting for its array task to start again.
+	if v.Detached {
 		return v.AwaitsMember
 	}
-	return !slices.Contains(findResumeSet(in, volumesOfGang(in, instances.Get(in, "id", v.Instance))), b)
+
+	// An older backup is only worth keeping if it's part of the set that the gang would resume from.
+	gangVolumes := volumesOfGang(in, instances.Get(in, "id", v.Instance))
+	return !slices.Contains(findResumeSet(in, gangVolumes), b)
 }
 
 // hasSucceededOn reports whether the last run on a volume succeeded.
@@ -138,7 +168,10 @@ func hasSucceededOn(in memdb.Reader, v *model.Volume) bool {
 
 // lastRunOnVolume returns the latest run that used a volume, or nil.
 func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
-	return cmp.Or(memdb.First(runs.ScanBackward(in, "volume", id)), runs.Get(in, "id", id))
+	if run := memdb.First(runs.ScanBackward(in, "volume", id)); run != nil {
+		return run
+	}
+	return runs.Get(in, "id", id) // a volume has the same ID as its first run
 }
 
 // isOutOfRoom reports whether a target recently rejected an instance's volume for lack of space. While that's the case,
@@ -151,14 +184,15 @@ func isOutOfRoom(in memdb.Reader, target string) bool {
 // resumeSetOf returns the backups that a pending restart and the rest of its gang must resume from, because the run
 // can't take its volume along. It returns nil if the run keeps its volume, or if there is no set and it starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
-	if whyVolumeIsLeft(in, run) == "" && (run.Group == "" || !awaitsLostNode(in, run)) {
+	needsOtherNode := whyVolumeIsLeft(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
+	if !needsOtherNode {
 		return nil
 	}
 
 	// Moving the volume is better than going back to a backup, as long as that's possible.
 	v := instanceVolume(in, run)
-	hasFailedToMove := v.MoveFailure != nil && v.MoveFailure.Count >= movesBeforeFailover
-	if !IsOutOfReach(in, v) && !hasFailedToMove && !isHeldByStuckRun(in, v) {
+	failedToMove := v.MoveFailure != nil && v.MoveFailure.Count >= movesBeforeFailover
+	if !IsOutOfReach(in, v) && !failedToMove && !isHeldByStuckRun(in, v) {
 		return nil
 	}
 	return findSetOfIdleGang(in, instances.Get(in, "id", run.Instance))
@@ -168,10 +202,13 @@ func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 // volumes is being moved or is used by an active run.
 func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	all := volumesOfGang(in, inst)
-	if slices.ContainsFunc(all, func(v *model.Volume) bool {
-		return v.Incoming != nil || cmp.Or(runUsingVolume(in, v), &model.Run{}).Phase.IsActive()
-	}) {
-		return nil
+	for _, v := range all {
+		if v.Incoming != nil {
+			return nil
+		}
+		if run := runUsingVolume(in, v); run != nil && run.Phase.IsActive() {
+			return nil
+		}
 	}
 	return findResumeSet(in, all)
 }

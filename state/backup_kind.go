@@ -25,11 +25,10 @@ type subjectKind interface {
 	// or nil.
 	dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time
 
-	// The lists may repeat an id, and may leave out subjects that already have a backup.
-
-	// all returns the ids of the subjects. It doesn't decode the rows of those that isWanted rejects.
+	// all returns the IDs of the subjects. It avoids decoding the rows of those that isWanted rejects.
 	all(in memdb.Reader, isWanted func(id string) bool) iter.Seq[string]
-	// changed returns the ids of the subjects that may have become due since an earlier view.
+
+	// changed returns the IDs of the subjects that may have become due since an earlier view.
 	changed(v, since View) iter.Seq[string]
 
 	// overdue returns the IDs of the subjects whose backup may be late, without scanning every completed job.
@@ -84,12 +83,14 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 	s.Subject = subject
 	s.lost = s.lost || node == nil
 	s.away = s.lost || !node.Reachable
-	switch {
-	case s.whyUnreadable != "":
-	case s.lost:
-		s.whyUnreadable = "the data is no longer on any node"
-	case s.away:
-		s.whyUnreadable = "node " + node.Name + " is unreachable"
+
+	if s.whyUnreadable == "" {
+		switch {
+		case s.lost:
+			s.whyUnreadable = "the data is no longer on any node"
+		case s.away:
+			s.whyUnreadable = "node " + node.Name + " is unreachable"
+		}
 	}
 	return s
 }
@@ -107,7 +108,13 @@ func (s *Source) String() string {
 
 // dueOnce implements dueAt for originals that never change, and so need only one backup.
 func dueOnce(in memdb.Reader, s *Source, last *model.Backup) time.Time {
-	if last != nil || backupSettings(in).Interval() == 0 && !isDrained(in, s.Node) {
+	if last != nil {
+		return time.Time{}
+	}
+
+	// A drain triggers a backup even if automatic backups are off. Unlike a volume, such an original has no other way
+	// to leave its node.
+	if backupSettings(in).Interval() == 0 && !isDrained(in, s.Node) {
 		return time.Time{}
 	}
 	return s.changedAt
@@ -120,35 +127,49 @@ func isDrained(in memdb.Reader, nodeID string) bool {
 
 // listSubjects returns, without duplicates, the subjects that list returns for each kind, the subjects of the given
 // backups, and the subjects whose latest backup failed.
-func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string]) iter.Seq[model.Subject] {
+func listSubjects(
+	in memdb.Reader, given iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string],
+) iter.Seq[model.Subject] {
 	return func(yield func(model.Subject) bool) {
-		isListed := map[model.Subject]bool{}
-		done := false
-		add := func(s model.Subject) bool {
-			if !done && !isListed[s] {
-				isListed[s], done = true, !yield(s)
+		listed := map[model.Subject]bool{}
+		yieldOnce := func(s model.Subject) bool {
+			if listed[s] {
+				return true
 			}
-			return !done
+			listed[s] = true
+			return yield(s)
 		}
 
 		for _, kind := range subjectKinds {
-			list(kind)(func(id string) bool { return add(model.Subject{Kind: kind.name(), ID: id}) })
+			for id := range list(kind) {
+				if !yieldOnce(model.Subject{Kind: kind.name(), ID: id}) {
+					return
+				}
+			}
 		}
-
-		some(func(b *model.Backup) bool { return add(b.Subject) })
-		backupFailures.Scan(in, "id")(func(f *backupFailure) bool { return add(f.Subject) })
-	}
-}
-
-// mapToIDs maps rows to ids, and skips the rows whose id is empty.
-func mapToIDs[T any](rows iter.Seq[*T], id func(*T) string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for row := range rows {
-			if id := id(row); id != "" && !yield(id) {
+		for b := range given {
+			if !yieldOnce(b.Subject) {
+				return
+			}
+		}
+		for failure := range backupFailures.Scan(in, "id") {
+			if !yieldOnce(failure.Subject) {
 				return
 			}
 		}
 	}
 }
 
+// mapToIDs maps rows to their IDs, skipping rows whose ID is empty.
+func mapToIDs[T any](rows iter.Seq[*T], idOf func(*T) string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for row := range rows {
+			if id := idOf(row); id != "" && !yield(id) {
+				return
+			}
+		}
+	}
+}
+
+// anyID is the filter for subjectKind.all that accepts every subject.
 func anyID(string) bool { return true }

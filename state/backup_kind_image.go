@@ -45,8 +45,12 @@ func updateBlobLinks(txn *memdb.Txn, before, after *model.ImageName) {
 }
 
 func linksOfImage(name *model.ImageName) (links []*blobLink) {
-	for _, blob := range cmp.Or(name, &model.ImageName{}).Blobs {
-		links = append(links, &blobLink{BlobOf(name, blob.Digest).ID, name.Reference, blob})
+	if name == nil {
+		return nil
+	}
+	for _, blob := range name.Blobs {
+		subject := BlobOf(name, blob.Digest)
+		links = append(links, &blobLink{Subject: subject.ID, Reference: name.Reference, ImageBlob: blob})
 	}
 	return links
 }
@@ -68,20 +72,36 @@ func BlobHolders(in memdb.Reader, blob model.Subject) (holders []BlobHolder) {
 		for node := range nodes.Scan(in, "id") {
 			for _, image := range node.Images {
 				if image.Digest == name.Digest && oci.WorkspaceOf(image.Reference) == name.Workspace {
-					holders = append(holders, BlobHolder{node, oci.Blob{Image: name.Digest, Digest: link.Digest}, link.Bytes, !image.Pulled})
+					holders = append(holders, BlobHolder{
+						Node:       node,
+						Blob:       oci.Blob{Image: name.Digest, Digest: link.Digest},
+						Bytes:      link.Bytes,
+						isOriginal: !image.Pulled,
+					})
 				}
 			}
 		}
 	}
 
-	rank := func(h BlobHolder) int {
-		return slices.Index([]bool{h.isOriginal && h.Node.Reachable, h.isOriginal, h.Node.Reachable, true}, true)
-	}
-
-	slices.SortStableFunc(holders, func(a, b BlobHolder) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(holders, func(a, b BlobHolder) int { return a.rank() - b.rank() })
 	return holders
 }
 
+// rank orders holders from best (0) to worst.
+func (h BlobHolder) rank() int {
+	switch {
+	case h.isOriginal && h.Node.Reachable:
+		return 0
+	case h.isOriginal:
+		return 1
+	case h.Node.Reachable:
+		return 2
+	default:
+		return 3
+	}
+}
+
+// blobKind is the subjectKind for the blobs of saved and imported images.
 type blobKind struct{}
 
 func (blobKind) name() model.SubjectKind { return model.SubjectBlob }
@@ -104,7 +124,8 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 		changedAt: name.UpdatedAt,
 	}
 
-	if holders := BlobHolders(in, BlobOf(name, link.Digest)); len(holders) > 0 && holders[0].isOriginal {
+	holders := BlobHolders(in, BlobOf(name, link.Digest))
+	if len(holders) > 0 && holders[0].isOriginal {
 		s.Node = holders[0].Node.ID
 	}
 	return s
@@ -115,7 +136,8 @@ func (blobKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time 
 }
 
 func (blobKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string] {
-	return mapToIDs(memdb.Filter(blobLinks.Scan(in, "id"), func(l *blobLink) bool { return isWanted(l.Subject) }), linkedBlob)
+	wanted := memdb.Filter(blobLinks.Scan(in, "id"), func(l *blobLink) bool { return isWanted(l.Subject) })
+	return mapToIDs(wanted, linkedBlob)
 }
 
 func (blobKind) changed(v, since View) iter.Seq[string] {
@@ -124,22 +146,28 @@ func (blobKind) changed(v, since View) iter.Seq[string] {
 
 func (k blobKind) overdue(in memdb.Reader) iter.Seq[string] {
 	return k.all(in, func(id string) bool {
-		b := BackupToRead(in, model.Subject{Kind: model.SubjectBlob, ID: id})
-		return b == nil || !isIntact(b) || !isStoreReachable(in, b.Target)
+		return !hasReadableBlobBackup(in, model.Subject{Kind: model.SubjectBlob, ID: id})
 	})
 }
 
 func linkedBlob(l *blobLink) string { return l.Subject }
 
-// IsImageBackedUp reports whether a node can get an image although no node has it.
-func IsImageBackedUp(in memdb.Reader, name *model.ImageName) bool {
-	return len(name.Blobs) > 0 && !slices.ContainsFunc(name.Blobs, func(blob model.ImageBlob) bool {
-		b := BackupToRead(in, BlobOf(name, blob.Digest))
-		return b == nil || !isIntact(b) || !isStoreReachable(in, b.Target)
-	})
+func hasReadableBlobBackup(in memdb.Reader, blob model.Subject) bool {
+	b := BackupToRead(in, blob)
+	return b != nil && isIntact(b) && isStoreReachable(in, b.Target)
 }
 
-// FindBackedUpImage returns a name that owner may use for an image with a complete backup, or nil.
+// IsImageBackedUp reports whether an image can be fetched from backups, even if no node has it.
+func IsImageBackedUp(in memdb.Reader, name *model.ImageName) bool {
+	for _, blob := range name.Blobs {
+		if !hasReadableBlobBackup(in, BlobOf(name, blob.Digest)) {
+			return false
+		}
+	}
+	return len(name.Blobs) > 0
+}
+
+// FindBackedUpImage returns a fully backed-up image with the given digest that owner can use, or nil.
 func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName {
 	return memdb.First(memdb.Filter(imageNames.Scan(v, "digest", digest), func(name *model.ImageName) bool {
 		return isImageFor(name, owner.Workspace, owner.Owner) && IsImageBackedUp(v, name)
@@ -148,21 +176,26 @@ func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName
 
 // ImagesOnlyInBackups returns the images that are fully backed up, but aren't on any reachable node.
 func (v View) ImagesOnlyInBackups() iter.Seq[*model.ImageName] {
-	keyOf := func(reference, digest string) [2]string {
-		if oci.WorkspaceOf(reference) == "" { // a node may have an image of the cluster under a short name
-			reference = ""
+	type imageKey struct{ reference, digest string }
+	keyOf := func(reference, digest string) imageKey {
+		// A node may store a cluster-wide image under a short name, so those are matched by digest alone.
+		if oci.WorkspaceOf(reference) == "" {
+			return imageKey{digest: digest}
 		}
-		return [2]string{reference, digest}
+		return imageKey{reference, digest}
 	}
 
-	isOnNode := map[[2]string]bool{}
-	for node := range memdb.Filter(v.Nodes(), func(n *model.Node) bool { return n.Reachable }) {
+	onNode := map[imageKey]bool{}
+	for node := range v.Nodes() {
+		if !node.Reachable {
+			continue
+		}
 		for _, image := range node.Images {
-			isOnNode[keyOf(image.Reference, image.Digest)] = true
+			onNode[keyOf(image.Reference, image.Digest)] = true
 		}
 	}
 
 	return memdb.Filter(imageNames.Scan(v, "id"), func(name *model.ImageName) bool {
-		return !isOnNode[keyOf(name.Reference, name.Digest)] && IsImageBackedUp(v, name)
+		return !onNode[keyOf(name.Reference, name.Digest)] && IsImageBackedUp(v, name)
 	})
 }

@@ -28,14 +28,16 @@ func (logKind) name() model.SubjectKind { return model.SubjectLog }
 
 func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	run := runs.Get(in, "id", id)
-	if run == nil || run.Log != model.LogKept && !hasAdoptedLog(in, run) {
+	if run == nil {
+		return nil
+	}
+	if run.Log != model.LogKept && !hasAdoptedLog(in, run) {
 		return nil
 	}
 
 	// Nobody can ask for a deleted job's log, so it no longer needs a backup.
 	job := instances.Get(in, "id", cmp.Or(run.Array, run.Instance))
-	node := nodes.Get(in, "id", run.Node)
-	if job == nil { // no request can name the log of a deleted job
+	if job == nil {
 		return nil
 	}
 
@@ -50,6 +52,8 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	if run.Array != "" {
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}
+
+	node := nodes.Get(in, "id", run.Node)
 	if node != nil && node.Reachable && mayStillWrite(run, node, now) {
 		s.whyUnreadable = "the container may still be running"
 	}
@@ -82,9 +86,10 @@ func (logKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string]
 }
 
 func (logKind) changed(v, since View) iter.Seq[string] {
-	return mapToIDs(memdb.Filter(memdb.WrittenSince(runs, v, since), func(run *model.Run) bool {
+	relevant := memdb.Filter(memdb.WrittenSince(runs, v, since), func(run *model.Run) bool {
 		return isLogHeld(run) || memdb.First(backupsOf(v, LogOf(run.ID))) != nil
-	}), runID)
+	})
+	return mapToIDs(relevant, runID)
 }
 
 // overdue returns nothing. If a log's backup is late, then so is the backup of its job's results, or it has failed.

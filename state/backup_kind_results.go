@@ -21,20 +21,36 @@ func (resultsKind) name() model.SubjectKind { return model.SubjectResults }
 
 func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	v := volumes.Get(in, "id", id)
-	if v == nil || v.IsErased() || isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
+	if v == nil || v.IsErased() {
 		return nil
 	}
+
+	// A volume that an instance has taken over is backed up as a whole. The backup of its results is only kept until
+	// there's a newer backup of the whole volume.
+	if isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
+		return nil
+	}
+
 	s := sourceOfVolume(in, v)
-	s.SizeMiB, s.slots = v.SizeMiB, 1+v.PromisedMiB()/mibPerSlot
-	if s.whyUnreadable = cmp.Or(s.whyUnreadable, whyVolumeIsBusy(in, v)); s.IsReadable() && v.TrimIndex != 0 {
+	s.SizeMiB = v.SizeMiB
+	s.slots = 1 + v.PromisedMiB()/mibPerSlot
+	if s.IsReadable() {
+		s.whyUnreadable = whyVolumeIsBusy(in, v)
+	}
+	if s.IsReadable() && v.TrimIndex != 0 {
 		s.whyUnreadable = "the node is freeing up space on the volume"
 	}
 	return s
 }
 
 func (resultsKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
+	upToDate := last != nil && !last.IsOutdated
+	if upToDate || backupSettings(in).Interval() == 0 {
+		return time.Time{}
+	}
+
 	v := volumes.Get(in, "id", s.ID)
-	if last != nil && !last.IsOutdated || backupSettings(in).Interval() == 0 || !v.OnDisk || isInteractive(in, v) || whyVolumeIsBusy(in, v) != "" {
+	if !v.OnDisk || isInteractive(in, v) || whyVolumeIsBusy(in, v) != "" {
 		return time.Time{}
 	}
 	return idleSince(v)
@@ -51,17 +67,24 @@ func (resultsKind) changed(v, since View) iter.Seq[string] {
 // overdue returns the volumes whose results have waited longest for a backup, up to MaxLateBackups.
 func (resultsKind) overdue(in memdb.Reader) iter.Seq[string] {
 	left := MaxLateBackups
-	oldest := takeWhile(unsavedResults.Scan(in, "id"), func(*unsaved) bool { left--; return left >= 0 })
+	oldest := takeWhile(unsavedResults.Scan(in, "id"), func(*unsaved) bool {
+		left--
+		return left >= 0
+	})
 	return mapToIDs(oldest, func(u *unsaved) string { return u.volume })
 }
 
-func withResults(in memdb.Reader, some iter.Seq[*model.Volume]) iter.Seq[string] {
-	return mapToIDs(memdb.Filter(some, func(v *model.Volume) bool { return hasResults(in, v) }), volumeID)
+// withResults returns the IDs of the candidates for which hasResults is true.
+func withResults(in memdb.Reader, candidates iter.Seq[*model.Volume]) iter.Seq[string] {
+	return mapToIDs(memdb.Filter(candidates, func(v *model.Volume) bool { return hasResults(in, v) }), volumeID)
 }
 
 // hasResults reports whether the results on a volume should have a backup, or already have one.
 func hasResults(in memdb.Reader, v *model.Volume) bool {
-	return v.ShowsBackup == "" && IsVolumeOfJob(in, v) || memdb.First(backupsOf(in, ResultsOf(v.ID))) != nil
+	if v.ShowsBackup == "" && IsVolumeOfJob(in, v) {
+		return true
+	}
+	return memdb.First(backupsOf(in, ResultsOf(v.ID))) != nil
 }
 
 // IsVolumeOfJob reports whether a volume was created for a job, or belongs to a job now.
@@ -87,10 +110,16 @@ func hasOnlyBackupOfResults(in memdb.Reader, v *model.Volume) bool {
 
 // SavedResults returns the backup of a volume's results, or nil if there is none that the volume's owner can read.
 func (v View) SavedResults(volume *model.Volume) *model.Backup {
-	if b := BackupToRead(v, ResultsOf(volume.ID)); b != nil && !volume.IsErased() && (!b.IsWithdrawn || isLostOrFenced(v, volume) && !volume.Purging) {
-		return b
+	b := BackupToRead(v, ResultsOf(volume.ID))
+	if b == nil || volume.IsErased() {
+		return nil
 	}
-	return nil
+
+	// A backup from before a transfer is only offered to the new owner if the volume itself was lost.
+	if b.IsWithdrawn && (!isLostOrFenced(v, volume) || volume.Purging) {
+		return nil
+	}
+	return b
 }
 
 // OutdateBackups records that a user is copying files to a volume outside of a run, so both the volume and its results
@@ -137,7 +166,9 @@ func (t *entryTx) withdrawResults(v *model.Volume) {
 }
 
 // unsavedResults lists the idle job volumes whose results have no backup, not even an open one, oldest first.
-var unsavedResults = memdb.NewTable("unsaved", func(u *unsaved) []byte { return memdb.Key(uint64(max(0, u.since)), u.volume) }) // #nosec G115 -- not negative
+var unsavedResults = memdb.NewTable("unsaved", func(u *unsaved) []byte {
+	return memdb.Key(uint64(max(0, u.since)), u.volume) // #nosec G115 -- not negative
+})
 
 // unsaved is a row in unsavedResults.
 type unsaved struct {
@@ -145,7 +176,9 @@ type unsaved struct {
 	volume string
 }
 
-func unsavedOf(v *model.Volume) *unsaved { return &unsaved{idleSince(v).UnixMicro(), v.ID} }
+func unsavedOf(v *model.Volume) *unsaved {
+	return &unsaved{since: idleSince(v).UnixMicro(), volume: v.ID}
+}
 
 func idleSince(v *model.Volume) time.Time { return cmp.Or(v.IdleSince, v.UpdatedAt) }
 
@@ -155,7 +188,8 @@ func holdsFinalResults(v *model.Volume) bool {
 }
 
 func lacksBackupOfResults(in memdb.Reader, v *model.Volume) bool {
-	return holdsFinalResults(v) && memdb.Count(backupsOf(in, ResultsOf(v.ID)), func(b *model.Backup) bool { return !b.IsOutdated }) == 0
+	isCurrent := func(b *model.Backup) bool { return !b.IsOutdated }
+	return holdsFinalResults(v) && memdb.Count(backupsOf(in, ResultsOf(v.ID)), isCurrent) == 0
 }
 
 // updateUnsavedResults updates unsavedResults after a volume or a backup of its results is written. before is nil for a

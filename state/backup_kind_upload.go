@@ -42,10 +42,14 @@ var lossReasons = []string{model.ReasonNodeFenced, model.ReasonLeaseExpired, mod
 
 // neededUpload returns the archive that the servers must keep for an instance, or nil if there is none.
 func neededUpload(inst *model.Instance) *model.Upload {
-	switch {
-	case inst.Desired == model.DesiredDeleted:
+	if inst.Desired == model.DesiredDeleted {
 		return nil
-	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning || inst.Status == model.StatusFailed && slices.Contains(lossReasons, inst.Reason):
+	}
+
+	// A job may lose its volume, so it needs its archive until it finishes, and afterward if it failed for that reason.
+	unfinished := inst.Status == model.StatusPending || inst.Status == model.StatusRunning
+	lostWithNode := inst.Status == model.StatusFailed && slices.Contains(lossReasons, inst.Reason)
+	if unfinished || lostWithNode {
 		return cmp.Or(inst.Spec.Upload, jobUploadOf(inst))
 	}
 	return inst.Spec.Upload
@@ -73,8 +77,8 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 		upload := neededUpload(inst)
 		node := nodes.Get(in, "id", upload.Node)
 		mib := upload.Size >> 20
-		atHand := node != nil && node.Reachable && node.Role == model.NodeServer
-		if s == nil || atHand {
+		available := node != nil && node.Reachable && node.Role == model.NodeServer
+		if s == nil || available {
 			s = &Source{
 				Workspace: inst.Workspace,
 				Owner:     inst.Owner,
@@ -87,7 +91,7 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 			}
 		}
 
-		if atHand {
+		if available {
 			break
 		}
 	}
@@ -113,5 +117,8 @@ func (uploadKind) changed(v, since View) iter.Seq[string] {
 func (k uploadKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
 
 func neededUploadID(inst *model.Instance) string {
-	return cmp.Or(neededUpload(inst), &model.Upload{}).ID
+	if upload := neededUpload(inst); upload != nil {
+		return upload.ID
+	}
+	return ""
 }

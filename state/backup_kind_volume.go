@@ -49,10 +49,21 @@ func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
 }
 
 func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
-	switch v, interval := volumes.Get(in, "id", s.ID), backupSettings(in).Interval(); {
-	case interval == 0 || !getsBackups(v) || v.Job != "" && runUsingVolume(in, v) == nil || last != nil && !HasChangedSince(v, last):
+	v := volumes.Get(in, "id", s.ID)
+	interval := backupSettings(in).Interval()
+	if interval == 0 || !getsBackups(v) {
 		return time.Time{}
-	case last == nil && v.RestoredFrom != "": // the backup that it came from may be on its node now, or may expire
+	}
+	if v.Job != "" && runUsingVolume(in, v) == nil { // a job's volume is only backed up while the job runs
+		return time.Time{}
+	}
+	if last != nil && !HasChangedSince(v, last) {
+		return time.Time{}
+	}
+
+	switch {
+	case last == nil && v.RestoredFrom != "":
+		// Don't rely on the backup that it was restored from, which may be on the same node now, or may expire.
 		return v.CreatedAt
 	case v.IdleMiB != 0: // the volume isn't in use
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
@@ -60,13 +71,14 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
 	case v.Job != "":
 		return endOfBackup(last).Add(min(jobBackupInterval, interval))
-	default:
-		due := endOfBackup(last).Add(interval)
-		if node := nodes.Get(in, "id", last.Target); node != nil && !node.Reachable {
-			return latestOf(due, node.Since.Add(min(rebootTime, interval)))
-		}
-		return due
 	}
+
+	due := endOfBackup(last).Add(interval)
+	if node := nodes.Get(in, "id", last.Target); node != nil && !node.Reachable {
+		backAt := node.Since.Add(min(rebootTime, interval))
+		return latestOf(due, backAt)
+	}
+	return due
 }
 
 // endOfBackup returns when a complete backup finished. The interval counts from then, so that a slow link gets a break.
@@ -81,7 +93,10 @@ func (k volumeKind) changed(v, since View) iter.Seq[string] {
 	written := memdb.Filter(memdb.WrittenSince(volumes, v, since), func(x *model.Volume) bool {
 		return memdb.First(backupsOf(v, model.VolumeSubject(x.ID))) != nil
 	})
-	return slices.Values(slices.AppendSeq(slices.Collect(k.all(v, anyID)), mapToIDs(written, volumeID)))
+
+	ids := slices.Collect(k.all(v, anyID))
+	ids = slices.AppendSeq(ids, mapToIDs(written, volumeID))
+	return slices.Values(ids)
 }
 
 func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
@@ -105,26 +120,30 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 		return
 	}
 
-	switch last := LastBackup(v, volume.ID); {
+	last := LastBackup(v, volume.ID)
+	switch {
 	case last == nil:
 		counts.Missing++
 	case !HasChangedSince(volume, last):
 		counts.Current++
 	default:
-		if counts.Changed++; counts.Changed == 1 || last.CreatedAt.Before(counts.OldestAt) {
+		counts.Changed++
+		if counts.Changed == 1 || last.CreatedAt.Before(counts.OldestAt) {
 			counts.OldestAt = last.CreatedAt
 		}
 	}
 }
 
 // HasChangedSince reports whether a volume may have changed since one of its backups was made.
-func HasChangedSince(v *model.Volume, c *model.Backup) bool {
-	return v.IdleMiB == 0 || v.IdleSince.After(c.CreatedAt)
+func HasChangedSince(v *model.Volume, b *model.Backup) bool {
+	inUse := v.IdleMiB == 0
+	return inUse || v.IdleSince.After(b.CreatedAt)
 }
 
 // Backups returns the backups of a volume that its owner can see, in all phases, oldest first.
 func (v View) Backups(volume string) iter.Seq[*model.Backup] {
-	return memdb.Filter(backupRowsOf(v, model.VolumeSubject(volume)), func(c *model.Backup) bool { return !c.IsWithdrawn })
+	all := backupRowsOf(v, model.VolumeSubject(volume))
+	return memdb.Filter(all, func(b *model.Backup) bool { return !b.IsWithdrawn })
 }
 
 // LastBackup returns a volume's newest usable backup, or nil if there is none.
@@ -206,12 +225,14 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 		return err
 	}
 	if isBackupNeeded(t, old) {
-		return model.Errorf(model.CodeConflict, "backup %s is in use by a restore or another backup", old.ID).Advise("Try again later")
+		return model.Errorf(model.CodeConflict, "backup %s is in use by a restore or another backup", old.ID).
+			Advise("Try again later")
 	}
 
 	// A mistake or a stolen key must not be able to erase every backup.
 	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
-		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the one kept as a 24-hour restore point")
+		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name +
+			" or the one kept as a 24-hour restore point")
 	}
 
 	t.result.Object = old.ID
@@ -219,7 +240,8 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 
 	// If the volume was deleted, its row only stays for its backups. Write it again, in case that was the last one.
 	if v.KeepsBackups() {
-		t.volumes.put(new(*volumes.Get(t, "id", v.ID))) // it may have no backup left
+		stored := *volumes.Get(t, "id", v.ID)
+		t.volumes.put(&stored)
 	}
 
 	t.volumes.closeShown(v, func(b *model.Backup) bool { return b.ID == old.ID })
@@ -229,9 +251,10 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 // closeShown deletes the temporary volumes that ShowBackup created from removed backups, so that the files are really
 // gone.
 func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) bool) {
-	for x := range volumes.Scan(t, "lasting", v.Workspace) {
-		if b := backups.Get(t, "id", x.ShowsBackup); b != nil && isRemoved(b) && !x.Purging {
-			t.purge(x, "its source backup was deleted by "+t.env.Principal)
+	for shown := range volumes.Scan(t, "lasting", v.Workspace) {
+		b := backups.Get(t, "id", shown.ShowsBackup)
+		if b != nil && isRemoved(b) && !shown.Purging {
+			t.purge(shown, "its source backup was deleted by "+t.env.Principal)
 		}
 	}
 }
@@ -258,25 +281,31 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 
 func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 	node := nodes.Get(in, "id", v.Node)
-	return v.IsLost() || node != nil && !node.Reachable && !node.FencedAt.IsZero()
+	fenced := node != nil && !node.Reachable && !node.FencedAt.IsZero()
+	return v.IsLost() || fenced
 }
 
 // isBackupExpired reports whether the cluster should automatically delete a backup of a volume that still exists.
-func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
-	v := volumes.Get(in, "id", c.Subject.ID)
+func isBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
+	v := volumes.Get(in, "id", b.Subject.ID)
 	switch {
-	case !isComplete(c), IsOutOfReach(in, v) && !v.Purging:
+	case !isComplete(b):
 		return false
-	case c.IsWithdrawn:
-		return isWithdrawnBackupExpired(in, c, now)
-	case c.Problem != "" && RoomFor(in, c, c.Target) < c.DataMiB: // its replacement needs the room
+	case IsOutOfReach(in, v) && !v.Purging:
+		// The backups may be all that's left of the volume, so keep every one.
+		return false
+	case b.IsWithdrawn:
+		return isWithdrawnBackupExpired(in, b, now)
+	case b.Problem != "" && RoomFor(in, b, b.Target) < b.DataMiB:
+		// The backup is damaged, and its replacement needs the space.
 		return true
 	case v.Job != "":
-		return isJobBackupExpired(in, c, v)
-	case c.Origin.ServesModels && isOutOfRoom(in, c.Target): // the weights can be downloaded again
+		return isJobBackupExpired(in, b, v)
+	case b.Origin.ServesModels && isOutOfRoom(in, b.Target):
+		// Another instance needs the space, and model weights can be downloaded again.
 		return true
 	}
-	return isSuperseded(in, c, v, now)
+	return isSuperseded(in, b, v, now)
 }
 
 // IsOutOfReach reports whether a volume is lost, or on an unreachable node.

@@ -27,7 +27,8 @@ func isSecondary(b *model.Backup) bool {
 }
 
 func (u *backupUse) add(b *model.Backup, sign int64) {
-	if u.MiB += sign * b.StoredMiB; isSecondary(b) {
+	u.MiB += sign * b.StoredMiB
+	if isSecondary(b) {
 		u.SecondaryMiB += sign * b.StoredMiB
 	}
 }
@@ -43,7 +44,9 @@ func addBackupUse(txn *memdb.Txn, b *model.Backup, sign int64) {
 		use = *old
 	}
 	use.add(b, sign)
-	if backupUses.Put(txn, &use); use.MiB == 0 {
+
+	backupUses.Put(txn, &use)
+	if use.MiB == 0 {
 		backupUses.Delete(txn, &use)
 	}
 }
@@ -58,7 +61,9 @@ func freeBackupSpace(in memdb.Reader, target string) int64 {
 	// Backups can use the node's reserve and any storage that runs don't need, up to backupCapacity.
 	stored := StorageOn(in, target).BackupsMiB
 	reserveLeft := max(0, node.Facts.BackupReserveMiB()-stored)
-	return max(0, min(backupCapacity(node)-stored, max(0, spareStorage(in, node))+reserveLeft))
+	spare := max(0, spareStorage(in, node))
+	free := min(backupCapacity(node)-stored, spare+reserveLeft)
+	return max(0, free)
 }
 
 func backupCapacity(node *model.Node) int64 { return node.Facts.StorageMiB * backupPercent / 100 }
@@ -70,8 +75,8 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		if use.Owner == b.Owner {
 			own = *use
 		} else {
-			others.MiB = others.MiB + use.MiB
-			others.SecondaryMiB = others.SecondaryMiB + use.SecondaryMiB
+			others.MiB += use.MiB
+			others.SecondaryMiB += use.SecondaryMiB
 		}
 	}
 
@@ -84,20 +89,26 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 
 	// A user gets three quarters of what the others have left over, so there's always space for a colleague.
 	quota = (backupCapacity(node) - others.MiB) * 3 / 4
-	if secondary := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4; isSecondary(b) && secondary-own.SecondaryMiB < quota-own.MiB {
-		return secondary, own.SecondaryMiB
+
+	// Secondary backups also have to share half of the capacity, so that they can't crowd out the volumes of instances.
+	// Whichever quota has less left applies.
+	secondaryQuota := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4
+	if isSecondary(b) && secondaryQuota-own.SecondaryMiB < quota-own.MiB {
+		return secondaryQuota, own.SecondaryMiB
 	}
 	return quota, own.MiB
 }
 
 // RoomFor returns how many MiB a new backup can use on a target, given the free space and its owner's quota.
 func RoomFor(in memdb.Reader, b *model.Backup, target string) int64 {
-	room := freeBackupSpace(in, target)
-	if node := nodes.Get(in, "id", target); node != nil {
-		quota, used := quotaOf(in, b, node)
-		room = max(0, min(room, quota-used))
+	free := freeBackupSpace(in, target)
+	node := nodes.Get(in, "id", target)
+	if node == nil {
+		return free
 	}
-	return room
+
+	quota, used := quotaOf(in, b, node)
+	return max(0, min(free, quota-used))
 }
 
 // isQuotaNearlyFull reports whether a backup's owner has used 90% of their quota on its target.

@@ -20,7 +20,8 @@ type RestoreVolume struct {
 }
 
 func (c *RestoreVolume) apply(t *entryTx) error {
-	if task := InstanceOrTask(t, c.Instance); task != nil && task.Array != "" && t.isMemberOf(task.Workspace) {
+	task := InstanceOrTask(t, c.Instance)
+	if task != nil && task.Array != "" && t.isMemberOf(task.Workspace) {
 		return model.Errorf(model.CodeConflict, "can't restore %s: array tasks can't start from a backup", task.Name).
 			Advise("To download its files instead: `berth cp %s DIRECTORY`", task.Name+"@"+c.Backup+":")
 	}
@@ -39,13 +40,17 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 	}
 
 	from := backups.Get(t, "id", c.Backup)
-	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" restored from the backup taken at "+words.Time(from.CreatedAt)
+	t.result.Object = n.ID
+	t.result.Notice = "instance " + n.Name + " restored from the backup taken at " + words.Time(from.CreatedAt)
+
+	// Keep the old volume, because it may contain changes that aren't in the backup.
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		loss := " (later changes aren't included)"
 		if v.ID == from.Subject.ID && !HasChangedSince(v, from) {
 			loss = " (no changes since then)"
 		}
-		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
+		fate := t.volumes.setAside(&n)
+		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, fate)
 	}
 
 	// The backup's files belong with the image that it was made with. Starting another image would set them aside.
@@ -61,32 +66,39 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 
 // startFromBackup checks that an instance can use a backup, and sets inst.FromBackup. The caller must store inst.
 func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
-	c, v, err := t.requireCompleteBackup(id)
-	switch {
-	case err != nil:
+	b, v, err := t.requireCompleteBackup(id)
+	if err != nil {
 		return err
-	case v.Workspace != inst.Workspace || v.Owner != inst.Owner: // not even for admins: disks contain tokens
-		return model.Errorf(model.CodeDenied, "backups of %s can only be restored to %s's instances in the same workspace", v.Name, v.Owner)
+	}
+
+	switch {
+	case v.Workspace != inst.Workspace || v.Owner != inst.Owner:
+		// This applies even to admins, because volumes contain tokens.
+		return model.Errorf(model.CodeDenied,
+			"backups of %s can only be restored to %s's instances in the same workspace", v.Name, v.Owner)
 	case inst.Array != "" || inst.JobArray != nil:
 		return model.InvalidField("volume", "array tasks can't start from a backup")
 	case inst.Spec.VolumePath == "":
 		return noDataDirError(inst)
-	case inst.Resources.StorageMiB < c.SizeMiB:
-		return shrinkError(c.SizeMiB, inst.Resources.StorageMiB)
+	case inst.Resources.StorageMiB < b.SizeMiB:
+		return shrinkError(b.SizeMiB, inst.Resources.StorageMiB)
 	}
 
-	inst.FromBackup = c.ID
+	inst.FromBackup = b.ID
 	return nil
 }
 
 // requireCompleteBackup is like requireBackup, but also rejects a backup that's being written or deleted.
 func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Volume, error) {
-	c, v, err := t.requireBackup(id)
-	if err == nil && (!isComplete(c) || v.IsErased()) {
-		err = model.Errorf(model.CodeConflict, "backup %s is still in progress or is being deleted", c.ID).
+	b, v, err := t.requireBackup(id)
+	if err != nil {
+		return b, v, err
+	}
+	if !isComplete(b) || v.IsErased() {
+		return b, v, model.Errorf(model.CodeConflict, "backup %s is still in progress or is being deleted", b.ID).
 			Advise("To list other backups: `berth volume backups %s`", v.Name)
 	}
-	return c, v, err
+	return b, v, nil
 }
 
 // whyBackupIsUnusable returns why an instance's next run can't get its volume from Instance.FromBackup right now. Both
@@ -96,12 +108,13 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 		return "", ""
 	}
 
-	c := backups.Get(in, "id", inst.FromBackup)
-	if c == nil || !isComplete(c) {
-		return model.ReasonVolumeLost, fmt.Sprintf("the selected backup no longer exists. Pick another (berth volume backups %s) "+
-			"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
+	b := backups.Get(in, "id", inst.FromBackup)
+	if b == nil || !isComplete(b) {
+		return model.ReasonVolumeLost, fmt.Sprintf(
+			"the selected backup no longer exists. Pick another (berth volume backups %s) "+
+				"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
 	}
-	if target := nodes.Get(in, "id", c.Target); target != nil && !target.Reachable {
+	if target := nodes.Get(in, "id", b.Target); target != nil && !target.Reachable {
 		return reasonVolume, "waiting for backup node " + target.Name + ", which is unreachable"
 	}
 	return "", ""
@@ -109,14 +122,18 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 
 // AdviseRestore returns advice on how a volume's instance can continue without it, worded as the end of a sentence.
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
-	c := newestBackup(in, v.Subject(), func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
-	if c == nil && LastBackup(in, v.ID) == nil {
-		c = BackupToContinueFrom(in, v)
+	// A backup on the volume's own node doesn't help if that node is the problem.
+	b := newestBackup(in, v.Subject(), func(b *model.Backup) bool {
+		return b.IsUsable() && (b.Target != v.Node || v.IsLost())
+	})
+	if b == nil && LastBackup(in, v.ID) == nil {
+		b = BackupToContinueFrom(in, v)
 	}
-	if c == nil || v.Array != "" {
+
+	if b == nil || v.Array != "" {
 		return "start with an empty volume: berth start " + v.Name + " --fresh-volume"
 	}
-	return fmt.Sprintf("restore the backup from %s: berth volume restore %s --start", words.Time(c.CreatedAt), v.Name)
+	return fmt.Sprintf("restore the backup from %s: berth volume restore %s --start", words.Time(b.CreatedAt), v.Name)
 }
 
 // shownBackupLifetime is how long the volume that ShowBackup creates is kept.
@@ -134,9 +151,9 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return err
 	}
 
-	for x := range volumes.Scan(t, "lasting", v.Workspace) {
-		if x.ShowsBackup == from.ID && x.Owner == v.Owner && !x.Purging && !IsOutOfReach(t, x) {
-			t.result.Object = x.ID
+	for shown := range volumes.Scan(t, "lasting", v.Workspace) {
+		if shown.ShowsBackup == from.ID && shown.Owner == v.Owner && !shown.Purging && !IsOutOfReach(t, shown) {
+			t.result.Object = shown.ID
 			return nil
 		}
 	}
@@ -166,7 +183,8 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
 
-	n.Node, n.Incoming = node.ID, &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
+	n.Node = node.ID
+	n.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
 	t.volumes.beginMove(n)
 	t.result.Object = n.ID
 	return nil

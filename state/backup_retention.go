@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -19,19 +18,31 @@ import (
 func (t volumeRules) protectBackups(v *model.Volume) {
 	retention := t.workspace(v.Workspace).Retention.Duration()
 	v.BackupsKeptUntil = t.at.Add(min(model.BackupRetention, retention))
-	switch job := cmp.Or(instances.Get(t, "id", v.Job), instances.Get(t, "id", v.Instance)); {
+
+	job := instances.Get(t, "id", v.Job)
+	if job == nil {
+		job = instances.Get(t, "id", v.Instance)
+	}
+
+	switch {
 	case job != nil && !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job)):
 		// Deleting a finished job must not make its data last longer than it would have anyway.
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
-	case job == nil && v.Job != "": // the deletion of the job has applied its retention
-		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, cmp.Or(v.PurgeAt, v.BackupsKeptUntil))
+	case job == nil && v.Job != "" && !v.PurgeAt.IsZero():
+		// The job is gone, and its deletion already applied its retention period to PurgeAt.
+		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, v.PurgeAt)
 	}
 }
 
 // followDeletion is called before every write of a volume. It decides whether a deleted volume's backups are kept.
 func (t volumeRules) followDeletion(v *model.Volume) {
-	old := cmp.Or(volumes.Get(t, "id", v.ID), v)
-	if v.Policy == "delete" && old.Policy != "delete" && !v.Detached { // for a final deletion, which protects nothing itself
+	old := volumes.Get(t, "id", v.ID)
+	if old == nil {
+		old = v
+	}
+
+	// Switching to the "delete" policy leads to a deletion later, which won't protect the backups itself.
+	if v.Policy == "delete" && old.Policy != "delete" && !v.Detached {
 		t.protectBackups(v)
 	}
 	if !v.Purging {
@@ -55,14 +66,20 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 
 // describeKeptBackup explains how to get a deleted volume's files back. It returns "" if no backup is kept.
 func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
-	if !v.KeepsBackups() || LastBackup(in, v.ID) == nil && BackupToRead(in, ResultsOf(v.ID)) == nil {
+	if !v.KeepsBackups() {
 		return ""
 	}
+	last := LastBackup(in, v.ID)
+	if last == nil && BackupToRead(in, ResultsOf(v.ID)) == nil {
+		return ""
+	}
+
 	command := "berth up NAME --volume " + v.Name + "@latest"
-	if LastBackup(in, v.ID) == nil || v.Array != "" {
+	if last == nil || v.Array != "" {
 		command = "berth job results " + v.Name
 	}
-	return fmt.Sprintf("the last backup of %s is kept until %s. To restore it: %s", v.Name, words.Time(v.BackupsKeptUntil), command)
+	return fmt.Sprintf("the last backup of %s is kept until %s. To restore it: %s",
+		v.Name, words.Time(v.BackupsKeptUntil), command)
 }
 
 // withKeptBackup appends the result of describeKeptBackup to a message about a volume's deletion.
@@ -101,7 +118,8 @@ func (t volumeRules) dropBackups(v *model.Volume, why string) {
 func (t volumeRules) shortenProtection(w *model.Workspace) {
 	end := t.at.Add(max(w.Retention.Duration(), model.PurgeWarning))
 	for v := range volumes.Scan(t, "detached", w.ID) {
-		if n := *v; n.BackupsKeptUntil.After(end) {
+		if v.BackupsKeptUntil.After(end) {
+			n := *v
 			n.BackupsKeptUntil = end
 			t.put(&n)
 		}
@@ -112,6 +130,11 @@ func (t volumeRules) shortenProtection(w *model.Workspace) {
 // shows the volume as it was a day ago. The second helps if someone wipes the files and then requests new backups.
 func isLastResort(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	isDayOld := func(x *model.Backup) bool { return x.IsUsable() && now.Sub(x.CreatedAt) >= backupDay }
-	earlier := cmp.Or(newestBackup(in, b.Subject, isDayOld), memdb.First(memdb.Filter(backupsOf(in, b.Subject), (*model.Backup).IsUsable)))
+	earlier := newestBackup(in, b.Subject, isDayOld)
+	if earlier == nil {
+		// No backup is a day old yet, so the oldest one stands in.
+		usable := memdb.Filter(backupsOf(in, b.Subject), (*model.Backup).IsUsable)
+		earlier = memdb.First(usable)
+	}
 	return b == earlier || b == LastBackup(in, b.Subject.ID)
 }

@@ -26,14 +26,20 @@ type Risk struct {
 // AtRisk returns the subjects that depend on a node, or on the bucket if node is empty. It avoids reading completed
 // jobs that have good backups elsewhere.
 func AtRisk(in memdb.Reader, node string, now time.Time) iter.Seq[*Risk] {
-	isDoubtful := func(b *model.Backup) bool {
-		return !b.IsUsable() || b.IsOutdated || b.Target == node || !isStoreSafe(in, b.Target, node) || !isStoreReachable(in, b.Target)
-	}
-	subjects := listSubjects(in, memdb.Filter(backups.Scan(in, "id"), isDoubtful), func(k subjectKind) iter.Seq[string] {
+	// A subject can only be at risk if it has a doubtful backup, or no complete one.
+	doubtful := memdb.Filter(backups.Scan(in, "id"), func(b *model.Backup) bool {
+		if !b.IsUsable() || b.IsOutdated || b.Target == node {
+			return true
+		}
+		return !isStoreSafe(in, b.Target, node) || !isStoreReachable(in, b.Target)
+	})
+	withoutBackup := func(k subjectKind) iter.Seq[string] {
 		return k.all(in, func(id string) bool {
 			return newestBackup(in, model.Subject{Kind: k.name(), ID: id}, isComplete) == nil
 		})
-	})
+	}
+
+	subjects := listSubjects(in, doubtful, withoutBackup)
 	return findRisks(in, now, subjects, func(*Source) string { return node })
 }
 
@@ -46,7 +52,9 @@ func (v View) LateBackups(now time.Time) (late []*Risk) {
 	if !v.CanStoreBackups() {
 		return nil
 	}
-	subjects := listSubjects(v, slices.Values([]*model.Backup{}), func(k subjectKind) iter.Seq[string] { return k.overdue(v) })
+
+	noBackups := slices.Values([]*model.Backup{})
+	subjects := listSubjects(v, noBackups, func(k subjectKind) iter.Seq[string] { return k.overdue(v) })
 	for risk := range findRisks(v, now, subjects, func(s *Source) string { return s.Node }) {
 		if risk.IsLate && len(late) < MaxLateBackups {
 			late = append(late, risk)
@@ -70,14 +78,20 @@ func (v View) WhyBackupIsLate(volume *model.Volume, now time.Time) string {
 	return ""
 }
 
-func findRisks(in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject], nodeOf func(*Source) string) iter.Seq[*Risk] {
+// findRisks returns a Risk for each of the subjects that depends on the node that nodeOf returns for it.
+func findRisks(
+	in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject], nodeOf func(*Source) string,
+) iter.Seq[*Risk] {
 	return func(yield func(*Risk) bool) {
 		planner := newBackupPlanner(in, now)
 		for subject := range subjects {
-			if s := FindSource(in, subject, now); s != nil {
-				if risk := planner.assess(s, nodeOf(s)); risk != nil && !yield(risk) {
-					return
-				}
+			s := FindSource(in, subject, now)
+			if s == nil {
+				continue
+			}
+			risk := planner.assess(s, nodeOf(s))
+			if risk != nil && !yield(risk) {
+				return
 			}
 		}
 	}
@@ -100,13 +114,13 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 		return nil
 	}
 
-	if missing && failure != nil {
+	if missing && failing {
 		problem = failure.Message
 	}
 
 	// Find out whether that backup is on its way, or late.
 	due := p.isDue(s)
-	isAlmostReadable := due && !s.IsReadable() && !s.away
+	readableSoon := due && !s.IsReadable() && !s.away
 	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	overdue := due && !s.lost && pastDeadline
 	blocked := due && next == nil && p.lacksRoom(s)
@@ -115,7 +129,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 		Source:     s,
 		Problem:    problem,
 		IsOnlyCopy: hasOnlyCopy(node, s, backup),
-		IsPending:  failure == nil && (next != nil || isAlmostReadable),
+		IsPending:  !failing && (next != nil || readableSoon),
 		IsLate:     problem != "" && (overdue || failing || blocked),
 	}
 }
@@ -188,10 +202,16 @@ const maxDrainRisks = 1000
 // DescribeDrain returns how many backups are still needed to drain a node, and what can't leave the node and why.
 // Backups that have failed or are impossible don't count as pending, so the number eventually reaches 0.
 func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []string) {
-	for risk := range takeWhile(AtRisk(v, node, now), func(*Risk) bool { return pending+len(stuck) < maxDrainRisks }) {
+	for risk := range AtRisk(v, node, now) {
+		if pending+len(stuck) >= maxDrainRisks {
+			break
+		}
+
+		// The node's own volumes leave by being moved, so only its backups of other nodes' volumes can be stuck.
+		ownVolume := risk.IsDisk() && risk.Node == node
 		if risk.IsPending {
 			pending++
-		} else if risk.IsOnlyCopy && (!risk.IsDisk() || risk.Node != node) {
+		} else if risk.IsOnlyCopy && !ownVolume {
 			stuck = append(stuck, risk.String()+": "+cmp.Or(risk.Problem, "still in use"))
 		}
 	}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -30,7 +29,9 @@ type BackupScan struct {
 func (s *BackupScan) All(v View, now time.Time) []Command {
 	s.targets = describeTargets(v, now)
 	s.unsettled = nil
-	due := s.scan(v, now, listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) }))
+
+	subjects := listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) })
+	due := s.scan(v, now, subjects)
 	if len(v.lateBackupsToWarnOf(now)) > 0 {
 		due = append(due, &UpdateBackups{WarnsOwners: true})
 	}
@@ -40,7 +41,9 @@ func (s *BackupScan) All(v View, now time.Time) []Command {
 // Changed scans only the subjects that were unsettled in the previous scan, or have changed since. Call All first.
 func (s *BackupScan) Changed(v View, now time.Time) []Command {
 	since := s.scanned
-	return s.scan(v, now, listSubjects(v, memdb.WrittenSince(backups, v, since), func(k subjectKind) iter.Seq[string] { return k.changed(v, since) }))
+	written := memdb.WrittenSince(backups, v, since)
+	subjects := listSubjects(v, written, func(k subjectKind) iter.Seq[string] { return k.changed(v, since) })
+	return s.scan(v, now, subjects)
 }
 
 // HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the
@@ -52,15 +55,30 @@ func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
 // describeTargets returns a fingerprint of the nodes and the bucket. It changes whenever a change to them could make
 // settled subjects need new backups.
 func describeTargets(v View, now time.Time) string {
-	var b strings.Builder
+	// With several targets, every subject has one besides its own node, and it doesn't matter which.
 	targets := targetsByRoom(v)
 	if len(targets) > 1 {
 		targets = []string{"several"}
 	}
-	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
-	fmt.Fprintln(&b, cmp.Or(v.Cluster(), &model.Cluster{}).Recovery.UnreadStores) // a read drops the rows of lost backups
+
+	settings := backupSettings(v)
+	var bucketURL string
+	if settings.Bucket != nil {
+		bucketURL = settings.Bucket.URL
+	}
+
+	// Reading a store drops the rows of backups that are no longer in it.
+	var unreadStores []string
+	if cluster := v.Cluster(); cluster != nil {
+		unreadStores = cluster.Recovery.UnreadStores
+	}
+
+	var b strings.Builder
+	fmt.Fprintln(&b, settings.Interval(), bucketURL, targets)
+	fmt.Fprintln(&b, unreadStores)
 	for n := range v.Nodes() {
-		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(n, now))
+		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(),
+			isGivenUp(n, now))
 	}
 	return b.String()
 }
@@ -80,20 +98,26 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	dueAt := map[model.Subject]time.Time{}
 	for _, subject := range slices.AppendSeq(earlier, subjects) {
 		source := FindSource(v, subject, now)
-		if _, listed := dueAt[subject]; listed || planner.isSettled(subject, source) {
+		_, listed := dueAt[subject]
+		if listed || planner.isSettled(subject, source) {
 			continue
 		}
-		if s.unsettled, dueAt[subject] = append(s.unsettled, subject), now; source != nil {
+
+		s.unsettled = append(s.unsettled, subject)
+		dueAt[subject] = now
+		if source != nil {
 			dueAt[subject] = backupDueAt(v, source)
 		}
 	}
-
 	slices.SortStableFunc(s.unsettled, func(a, b model.Subject) int { return dueAt[a].Compare(dueAt[b]) })
+
+	// Pick the ones that UpdateBackups can do something about right now.
 	due := &UpdateBackups{}
 	for _, subject := range s.unsettled {
 		source := FindSource(v, subject, now)
 		next, obsolete := planner.plan(subject, source)
-		if next != nil || len(obsolete) > 0 || source == nil && BackupFailure(v, subject) != nil {
+		staleFailure := source == nil && BackupFailure(v, subject) != nil
+		if next != nil || len(obsolete) > 0 || staleFailure {
 			due.Subjects = append(due.Subjects, subject)
 		}
 		if len(due.Subjects) >= maxUpdatedSubjects {
@@ -114,14 +138,19 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 	if source == nil {
 		return count == 0 && BackupFailure(p.in, subject) == nil
 	}
-	if next, _ := p.findMissing(source); next != nil || openBackupOf(p.in, subject) != nil {
+
+	next, _ := p.findMissing(source)
+	if next != nil || openBackupOf(p.in, subject) != nil {
 		return false
 	}
 
 	// All of a volume's backups expire eventually, except for the last one.
 	if subject.IsDisk() {
+		if count == 0 {
+			return true
+		}
 		last := LastBackup(p.in, subject.ID)
-		return count == 0 || count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
+		return count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
 
 	// Keep watching an original without a backup that's only unreadable for the moment.

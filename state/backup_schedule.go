@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -91,7 +90,8 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
 		// An extra backup that a user requested takes no slots, so that it doesn't delay anyone.
-		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {
+		s := FindSource(in, b.Subject, now)
+		if s != nil && (b.From != "" || p.isDue(s)) {
 			p.slots[queueOf(s)] += max(1, s.slots)
 		}
 	}
@@ -103,7 +103,8 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model.Backup, obsolete []*model.Backup) {
 	// Backups go when their subject does, and a volume's backups also expire. Keep any that are about to be read.
 	for b := range backupsOf(p.in, subject) {
-		if (source == nil || subject.IsDisk() && isBackupExpired(p.in, b, p.now)) && !isBackupNeeded(p.in, b) {
+		expired := source == nil || (subject.IsDisk() && isBackupExpired(p.in, b, p.now))
+		if expired && !isBackupNeeded(p.in, b) {
 			obsolete = append(obsolete, b)
 		}
 	}
@@ -113,15 +114,21 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 
 	// A subject has at most one open backup.
 	next, _ = p.findMissing(source)
-	switch open, queue := openBackupOf(p.in, subject), queueOf(source); {
-	case open != nil && p.isPointless(open, next, source):
-		return nil, append(obsolete, open)
-	case open != nil || next == nil || !p.mayBegin(next, source):
+	if open := openBackupOf(p.in, subject); open != nil {
+		if p.isPointless(open, next, source) {
+			obsolete = append(obsolete, open)
+		}
 		return nil, obsolete
-	default:
-		p.slots[queue] += max(1, source.slots)
-		return next, slices.DeleteFunc(obsolete, func(b *model.Backup) bool { return b.ID == next.Base || b.ID == next.From })
 	}
+
+	if next == nil || !p.mayBegin(next, source) {
+		return nil, obsolete
+	}
+	p.slots[queueOf(source)] += max(1, source.slots)
+
+	// Keep the backups that the new one builds on or copies.
+	obsolete = slices.DeleteFunc(obsolete, func(b *model.Backup) bool { return b.ID == next.Base || b.ID == next.From })
+	return next, obsolete
 }
 
 // mayBegin reports whether a missing backup can start now. The ranks of a gang start together, even if their queues are
@@ -130,16 +137,30 @@ func (p *backupPlanner) mayBegin(next *model.Backup, s *Source) bool {
 	if rank := gangOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
 		return p.planGang(rank).canBegin
 	}
-	return !p.now.Before(BackupFailure(p.in, s.Subject).RetryAt()) && p.slots[queueOf(s)] < maxOpenSlots
+	return !p.isBackingOff(s.Subject) && p.slots[queueOf(s)] < maxOpenSlots
 }
 
-// isPointless reports whether an open backup isn't the missing one anymore. next may be nil. A backup that reads a disk
-// continues: a user may have asked for it, and it resumes after an outage. Other backups wait out a brief one.
+// isBackingOff reports whether it's too early to retry a subject's failed backup.
+func (p *backupPlanner) isBackingOff(s model.Subject) bool {
+	return p.now.Before(BackupFailure(p.in, s).RetryAt())
+}
+
+// isPointless reports whether an open backup should be canceled because it's no longer the one that the subject needs.
+// next is the one that it needs now, or nil.
 func (p *backupPlanner) isPointless(open, next *model.Backup, s *Source) bool {
-	if s.IsDisk() && open.From == "" || p.isInterrupted(open, s) {
+	// A backup that reads a volume always continues. A user may have requested it, and it resumes after an outage.
+	if s.IsDisk() && open.From == "" {
 		return false
 	}
-	return next == nil || next.From != open.From || !isStoreSafe(p.in, open.Target, s.Node) || !isStoreReachable(p.in, open.Target)
+	// Other backups wait out a brief outage.
+	if p.isInterrupted(open, s) {
+		return false
+	}
+
+	if next == nil || next.From != open.From {
+		return true
+	}
+	return !isStoreSafe(p.in, open.Target, s.Node) || !isStoreReachable(p.in, open.Target)
 }
 
 // isInterrupted reports whether the node that an open backup reads from or writes to has just become unreachable.
@@ -156,15 +177,23 @@ func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
 	from := p.findBackupToCopy(s)
 	due := p.isDue(s)
-	switch {
-	case from != nil && (!due || !s.IsReadable() || from == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, from).IsZero()):
+
+	// Prefer copying an existing backup, unless the original is readable and has newer data that's due.
+	if from != nil && (!due || !s.IsReadable() || p.isUpToDate(from, s)) {
 		return p.planBackup(s, from)
-	case due:
+	}
+	if due {
 		return p.planBackup(s, nil)
 	}
 	return nil, ""
 }
 
+// isUpToDate reports whether b is a subject's newest backup, and the original doesn't need another one after it.
+func (p *backupPlanner) isUpToDate(b *model.Backup, s *Source) bool {
+	return b == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, b).IsZero()
+}
+
+// isDue reports whether a subject's original needs a backup now. The ranks of a gang are all due together.
 func (p *backupPlanner) isDue(s *Source) bool {
 	if rank := gangOfVolume(p.in, s.Subject); rank != nil {
 		return p.planGang(rank).due
@@ -178,10 +207,13 @@ func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	kind := kindOf(s.Subject)
 	last := newestBackup(in, s.Subject, isComplete)
-	if first := kind.dueAt(in, s, nil); last == nil || first.IsZero() {
+	first := kind.dueAt(in, s, nil)
+	if last == nil || first.IsZero() {
 		return first
 	}
-	if !last.IsUsable() || last.HasData() && !isStoreSafe(in, last.Target, s.Node) {
+
+	// A backup that's unusable or in an unsafe place has to be replaced right away.
+	if !last.IsUsable() || (last.HasData() && !isStoreSafe(in, last.Target, s.Node)) {
 		return s.changedAt
 	}
 
@@ -195,7 +227,8 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 
 // givenUpAt returns when the backups on an unreachable target stop counting, or the zero time if it's reachable.
 func givenUpAt(in memdb.Reader, target string, s *Source) time.Time {
-	switch node := nodes.Get(in, "id", target); {
+	node := nodes.Get(in, "id", target)
+	switch {
 	case node == nil || node.Reachable:
 		return time.Time{}
 	case isDrained(in, s.Node): // the original is going away, so don't wait
@@ -229,7 +262,10 @@ func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
 // needsSecondBackup reports whether a second backup has to stand in for an original that's gone, so that losing one
 // more node loses no data. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
 func needsSecondBackup(in memdb.Reader, s *Source, now time.Time) bool {
-	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.lost || isGivenUp(nodes.Get(in, "id", s.Node), now))
+	if s.IsDisk() || backupSettings(in).Bucket != nil {
+		return false
+	}
+	return s.lost || isGivenUp(nodes.Get(in, "id", s.Node), now)
 }
 
 // isGivenUp reports whether the cluster has stopped waiting for an unreachable node.
@@ -249,7 +285,8 @@ func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 		}
 	}
 
-	if safe == 0 || safe == 1 && len(p.targets) > 1 && needsSecondBackup(p.in, s, p.now) {
+	needsSecond := safe == 1 && len(p.targets) > 1 && needsSecondBackup(p.in, s, p.now)
+	if safe == 0 || needsSecond {
 		return from
 	}
 	return nil
@@ -275,7 +312,9 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	if !next.IsWithdrawn { // the copy of a withdrawn backup stays with the previous owner too
 		next.Owner = s.Owner
 	}
-	if next.Target, why = p.chooseTarget(next, s); why != "" {
+
+	next.Target, why = p.chooseTarget(next, s)
+	if why != "" {
 		return nil, why
 	}
 
@@ -296,13 +335,22 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 
 // mayFit reports whether a backup is worth trying on a target.
 func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
-	switch {
-	case !b.Subject.IsDisk():
+	// Subjects other than volumes may be small, so they're always worth a try.
+	if !b.Subject.IsDisk() {
 		return true
-	case isSecondary(b):
-		return RoomFor(in, b, target) > 0 && !isOutOfRoom(in, target)
 	}
-	return RoomFor(in, b, target) > 0 || memdb.First(memdb.Filter(backups.Scan(in, "disks", target), isSecondary)) != nil
+
+	hasSpace := RoomFor(in, b, target) > 0
+	if isSecondary(b) {
+		return hasSpace && !isOutOfRoom(in, target)
+	}
+	if hasSpace {
+		return true
+	}
+
+	// An instance's volume can displace the backups of jobs and model services.
+	evictable := memdb.Filter(backups.Scan(in, "disks", target), isSecondary)
+	return memdb.First(evictable) != nil
 }
 
 // lacksRoom reports whether a subject has targets, but none with space for a backup of its original.
@@ -330,13 +378,16 @@ func (p *backupPlanner) lacksRoom(s *Source) bool {
 // chooseTarget returns the target for a new backup, or why there is none.
 func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
 	if isBucketReadOnly(p.in) {
-		return "", "another copy of this cluster owns " + backupSettings(p.in).Bucket.Describe() + ". To take it over: " + model.TakeOverCommand
+		bucket := backupSettings(p.in).Bucket.Describe()
+		return "", "another copy of this cluster owns " + bucket + ". To take it over: " + model.TakeOverCommand
 	}
 
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
-		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })
-		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
+		isInTarget := func(b *model.Backup) bool { return b.Target == target }
+		hasCopy := next.From != "" && slices.ContainsFunc(latest, isInTarget)
+		hasOriginal := target != "" && target == s.Node
+		return hasCopy || hasOriginal || !mayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {
 		return "", p.whyNoTarget(s)
@@ -349,8 +400,13 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		}
 	}
 
-	failures := cmp.Or(BackupFailure(p.in, s.Subject), &model.TransferFailure{}).Count
-	return targets[failures/2%len(targets)], "" // the next target after every two failures
+	// Move on to the next target after every two failures.
+	const triesPerTarget = 2
+	failure := BackupFailure(p.in, s.Subject)
+	if failure == nil {
+		return targets[0], ""
+	}
+	return targets[(failure.Count/triesPerTarget)%len(targets)], ""
 }
 
 // whyNoTarget explains why no node can store a backup of s.

@@ -59,6 +59,7 @@ func (v View) IsRestorable(b *model.Backup) bool {
 		return true
 	}
 
-	isBeforeClockReset := b.CreatedAt.After(v.At())
-	return isBeforeClockReset || b.CreatedAt.UnixMicro() <= positionOf(v.txn).SnapshotAt
+	// A backup from the future was made before the clock was reset.
+	beforeClockReset := b.CreatedAt.After(v.At())
+	return beforeClockReset || b.CreatedAt.UnixMicro() <= positionOf(v.txn).SnapshotAt
 }

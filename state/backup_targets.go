@@ -13,7 +13,11 @@ import (
 // backup node. A "target" is one of these stores: a node ID, or "" for the bucket.
 
 func backupSettings(in memdb.Reader) *model.BackupSettings {
-	return &cmp.Or(clusters.Get(in, "id", "cluster"), &model.Cluster{}).BackupSettings
+	cluster := clusters.Get(in, "id", "cluster")
+	if cluster == nil {
+		return &model.BackupSettings{}
+	}
+	return &cluster.BackupSettings
 }
 
 // CanStoreBackups reports whether the cluster has a bucket or a second node.
@@ -30,14 +34,17 @@ func targetsByRoom(in memdb.Reader) (targets []string) {
 		return []string{""}
 	}
 
-	room := map[string]int64{}
+	freeMiB := map[string]int64{}
 	for node := range nodes.Scan(in, "id") {
-		if fit.NodeStatus(node)&^fit.NodeWithoutRuns == 0 {
-			targets, room[node.ID] = append(targets, node.ID), freeBackupSpace(in, node.ID)
+		// A node that accepts no runs can still store backups, but any other problem rules it out.
+		problems := fit.NodeStatus(node) &^ fit.NodeWithoutRuns
+		if problems == 0 {
+			targets = append(targets, node.ID)
+			freeMiB[node.ID] = freeBackupSpace(in, node.ID)
 		}
 	}
 
-	slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(room[b], room[a]) })
+	slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(freeMiB[b], freeMiB[a]) })
 	return targets
 }
 
@@ -50,7 +57,13 @@ func isStoreReachable(in memdb.Reader, target string) bool {
 // isStoreSafe reports whether a target would survive the loss of the original's node, and is going to stay in use.
 func isStoreSafe(in memdb.Reader, target, nodeOfOriginal string) bool {
 	node := nodes.Get(in, "id", target)
-	return node == nil || backupSettings(in).Bucket == nil && target != nodeOfOriginal && !node.DrainsVolumes && node.FencedAt.IsZero()
+	if node == nil { // the target is the bucket
+		return true
+	}
+	if backupSettings(in).Bucket != nil { // backups on nodes have to move to the bucket
+		return false
+	}
+	return target != nodeOfOriginal && !node.DrainsVolumes && node.FencedAt.IsZero()
 }
 
 // forgetStore deletes the rows of all backups in a target, but leaves their data alone.
@@ -64,12 +77,20 @@ func (t *entryTx) forgetStore(target string) {
 
 // changeBackupSettings applies the command's backup-related fields to s.
 func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings) error {
-	s.TrustsWorkerDisks = *cmp.Or(c.TrustsWorkerDisks, &s.TrustsWorkerDisks)
-	s.IsKeySaved = *cmp.Or(c.IsKeySaved, &s.IsKeySaved)
+	if c.TrustsWorkerDisks != nil {
+		s.TrustsWorkerDisks = *c.TrustsWorkerDisks
+	}
+	if c.IsKeySaved != nil {
+		s.IsKeySaved = *c.IsKeySaved
+	}
+
 	if seconds := c.BackupIntervalSeconds; seconds != nil {
-		err := model.ValidateRange("backup_interval_seconds", *seconds, int64(model.MinBackupInterval.Seconds()), int64(model.BackupRetention.Seconds()))
-		if *seconds != 0 && err != nil {
-			return err
+		if *seconds != 0 { // 0 turns automatic backups off
+			shortest := int64(model.MinBackupInterval.Seconds())
+			longest := int64(model.BackupRetention.Seconds())
+			if err := model.ValidateRange("backup_interval_seconds", *seconds, shortest, longest); err != nil {
+				return err
+			}
 		}
 		s.IntervalSeconds = seconds
 	}
@@ -86,15 +107,19 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	}
 	if s.Bucket != nil && isOnNewDisk(s.Bucket, c.Bucket) {
 		if names := describeOnlyCopies(t, "", t.at); len(names) > 0 {
-			t.result.Notice = "the previous disk has the only copy of " + shortList(names) + ". If it still works, mount it and take it over again"
+			t.result.Notice = "the previous disk has the only copy of " + shortList(names) +
+				". If it still works, mount it and take it over again"
 		}
 	}
 
-	if s.Bucket = nil; c.Bucket.URL == "" {
+	// Switch to the new bucket, if there is one.
+	if c.Bucket.URL == "" {
+		s.Bucket = nil
 		return nil
 	}
+	s.Bucket = c.Bucket
+	s.LastClaim = c.Bucket.Claim.ID
 
-	s.Bucket, s.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	if c.Bucket.IsDirectory() {
 		return nil
 	}
@@ -115,17 +140,23 @@ func isOnNewDisk(old, next *model.Bucket) bool {
 // leaveBucket forgets the backups in the old bucket, but leaves their data there. If any of them is the only copy of
 // something, it refuses, unless only the bucket's server changes. The backups are then expected on the new server.
 func (t volumeRules) leaveBucket(oldURL, newURL string) error {
-	_, oldName, oldPrefix, _ := model.ParseBucketURL(oldURL)
-	_, newName, newPrefix, _ := model.ParseBucketURL(newURL)
-	switch names := describeOnlyCopies(t, "", t.at); {
-	case len(names) == 0:
+	onlyCopies := describeOnlyCopies(t, "", t.at)
+	if len(onlyCopies) == 0 {
 		t.forgetStore("")
 		t.result.Notice = "existing backups in " + oldURL + " are no longer used and won't be deleted automatically"
-	case oldName != "" && oldName == newName && oldPrefix == newPrefix:
-		t.result.Notice = "make sure the backups in " + oldURL + " exist at the new URL; they're the only copy of " + shortList(names)
-	default:
-		return model.Errorf(model.CodeConflict, "%s has the only copy of %s", backupSettings(t).Bucket.Describe(), shortList(names)).
-			Advise("Restore the volumes you need and delete the rest. To delete a volume and its last backup: `berth volume rm NAME --purge`")
+		return nil
 	}
-	return nil
+
+	// A directory or an empty URL doesn't parse. That leaves its name empty, so it never counts as the same bucket.
+	_, oldName, oldPrefix, _ := model.ParseBucketURL(oldURL)
+	_, newName, newPrefix, _ := model.ParseBucketURL(newURL)
+	if oldName != "" && oldName == newName && oldPrefix == newPrefix {
+		t.result.Notice = "make sure the backups in " + oldURL + " exist at the new URL; they're the only copy of " +
+			shortList(onlyCopies)
+		return nil
+	}
+
+	bucket := backupSettings(t).Bucket.Describe()
+	return model.Errorf(model.CodeConflict, "%s has the only copy of %s", bucket, shortList(onlyCopies)).
+		Advise("Restore the volumes you need and delete the rest. To delete a volume and its last backup: `berth volume rm NAME --purge`")
 }

@@ -56,7 +56,7 @@ func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 	if b == nil || !b.IsWithdrawn || !isLostOrFenced(t, v) {
 		return
 	}
-	if wasSuperseded := !b.ExpiresAt.IsZero(); wasSuperseded {
+	if !b.ExpiresAt.IsZero() { // a newer backup had already replaced it before the transfer
 		return
 	}
 

@@ -35,20 +35,25 @@ func checkKey(b *model.Backup) []byte {
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})
-		add := func(first, last uint64) {
-			isInRange := func(b *model.Backup) bool { return b.Subject.Kind == kind && phaseOf(b.CreatedAt, interval) <= last }
-			for b := range takeWhile(backups.ScanFrom(v, "checked", string(kind), first), isInRange) {
-				if now.Sub(b.CreatedAt) > interval/2 { // the age 0 is ahead if this clock is behind, but needs no check
+		addPhases := func(first, last uint64) {
+			for b := range backups.ScanFrom(v, "checked", string(kind), first) {
+				if b.Subject.Kind != kind || phaseOf(b.CreatedAt, interval) > last {
+					break
+				}
+				// If this clock is behind, a brand-new backup falls in the window, but it doesn't need a check.
+				if now.Sub(b.CreatedAt) > interval/2 {
 					due = append(due, b)
 				}
 			}
 		}
 
-		if first, last := phaseOf(now, interval)+1, phaseOf(now.Add(window), interval); first <= last {
-			add(first, last)
-		} else {
-			add(first, math.MaxUint64)
-			add(0, last)
+		first := phaseOf(now, interval) + 1
+		last := phaseOf(now.Add(window), interval)
+		if first <= last {
+			addPhases(first, last)
+		} else { // the window wraps around the end of the interval
+			addPhases(first, math.MaxUint64)
+			addPhases(0, last)
 		}
 	}
 	return due

@@ -23,7 +23,9 @@ type backupWarning struct {
 	Volumes []string `cbor:"4,keyasint,omitempty"`
 }
 
-var backupWarnings = memdb.NewTable("backup_warnings", func(w *backupWarning) []byte { return memdb.Key(w.Workspace, w.Owner) })
+var backupWarnings = memdb.NewTable("backup_warnings", func(w *backupWarning) []byte {
+	return memdb.Key(w.Workspace, w.Owner)
+})
 
 func (w *backupWarning) isRecent(now time.Time) bool {
 	return w != nil && now.Sub(w.At) < backupWarningInterval
@@ -45,19 +47,23 @@ func isNews(in memdb.Reader, risk *Risk, now time.Time) bool {
 
 // lateBackupsToWarnOf returns the late backups whose owners should be warned now, grouped by workspace and owner.
 func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
-	positions := map[[2]string]int{}
+	type recipient struct{ workspace, owner string }
+	groupIndex := map[recipient]int{}
+
 	for _, risk := range v.LateBackups(now) {
 		w := v.Workspace(risk.Workspace)
 		if w == nil || !w.DeletedAt.IsZero() || risk.Owner == "" || !isNews(v, risk, now) {
 			continue
 		}
 
-		key := [2]string{w.ID, risk.Owner}
-		if _, listed := positions[key]; !listed {
-			positions[key] = len(groups)
+		to := recipient{w.ID, risk.Owner}
+		i, ok := groupIndex[to]
+		if !ok {
+			i = len(groups)
+			groupIndex[to] = i
 			groups = append(groups, nil)
 		}
-		groups[positions[key]] = append(groups[positions[key]], risk)
+		groups[i] = append(groups[i], risk)
 	}
 	return groups
 }
@@ -91,7 +97,8 @@ func (t *entryTx) warnOfLateBackups() {
 			Object:    first.Workspace,
 			Workspace: first.Workspace,
 			Owner:     first.Owner,
-			Message:   fmt.Sprintf("%s has %s (e.g. %s: %s)", first.Owner, words.Count(len(late), noun), first, first.Problem),
+			Message: fmt.Sprintf("%s has %s (e.g. %s: %s)",
+				first.Owner, words.Count(len(late), noun), first, first.Problem),
 		})
 	}
 }

@@ -36,14 +36,23 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 // that time, so the state has to.
 func (t runRules) limitStartup(r *model.RunLifetime) {
 	run := runs.Get(t, "id", r.Run)
+	if r.LivedMS > 0 || hasStarted(run) {
+		return
+	}
+
 	m := billing.Meters.Get(t, r.Run)
-	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
-	switch {
-	case r.LivedMS > 0 || hasStarted(run):
-	case m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS:
+	if m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS {
 		t.stop(run, string(m.DenialCode), "stopped during startup: "+m.DenialMessage)
-	case run.Group != "" && readinessOf(t, run) != rankUnprepared: // it only waits for a slower rank of its gang
-	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
+		return
+	}
+
+	// A rank that's ready is only waiting for a slower rank in its gang.
+	if run.Group != "" && readinessOf(t, run) != rankUnprepared {
+		return
+	}
+
+	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
+	if run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB) {
 		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("startup timed out after %s (max duration is %s). "+
 			"Raise --max-duration, or pull the image first: berth image pull IMAGE",
 			words.Duration(elapsed), words.Seconds(run.Spec.MaxDuration)))
@@ -57,8 +66,12 @@ func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
 		if m == nil || m.Node != beat.Node {
 			continue
 		}
-		isStartingUp := r.LivedMS == 0 && r.Unused.StartupMS > 0 // limitStartup must see the run also just after a renewal
-		if isStartingUp || max(r.Unused.StartupMS, m.Unused.StartupMS)+r.LivedMS-r.Unused.BrokenMS-m.AgeAtAdoptionMS > m.ChargedMS {
+
+		// Always include a run that's starting up, because limitStartup must see it even right after a renewal.
+		startingUp := r.LivedMS == 0 && r.Unused.StartupMS > 0
+		startupMS := max(r.Unused.StartupMS, m.Unused.StartupMS)
+		billableMS := startupMS + r.LivedMS - r.Unused.BrokenMS - m.AgeAtAdoptionMS
+		if startingUp || billableMS > m.ChargedMS {
 			all = append(all, r)
 		}
 	}
@@ -118,7 +131,9 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 
 	n := *run
 	n.ChargedMS, _ = v.estimateLifetime(m, now)
-	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
+	n.Cost = m.Spent() + m.Cost(m.ChargedMS, n.ChargedMS)
+	n.Unused = m.UnusedTime()
+	n.BrokenReason = m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {
 		n.PaidUntil = m.Lease.PaidUntil
 	}
@@ -140,12 +155,14 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 
 	// A GPU that works now may have been broken until its last state change.
 	for _, a := range run.Devices {
-		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
+		d := v.Device(a.UUID)
+		if d != nil && m.BrokenReason != "" && d.Since.After(from) {
 			from = d.Since
 		}
 	}
 
-	if lifetime = m.EstimateLifetime(from, v.effectiveTime(now)); lifetime == m.GrantedMS {
+	lifetime = m.EstimateLifetime(from, v.effectiveTime(now))
+	if lifetime == m.GrantedMS { // the cost can't grow beyond the grant
 		return lifetime, 0
 	}
 	return lifetime, m.Rate

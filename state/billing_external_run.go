@@ -65,8 +65,10 @@ func (c *StartExternal) apply(t *entryTx) error {
 		needs:         runTotalsOf(&run.Resources),
 		countsWaiting: true,
 	})
-
-	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
+	if denial == nil {
+		denial = t.checkExternalRuns(run, w)
+	}
+	if denial != nil {
 		t.countDenial(w.ID, denial.Code)
 		t.skipOutcome = true // so that a retry of the request gets a fresh decision
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
@@ -95,7 +97,10 @@ func (c *RenewExternal) apply(t *entryTx) error {
 	t.result.Run = run.ID
 
 	w := t.workspace(run.Workspace)
-	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
+	if denial := checkKillSwitch(t, w); denial != nil {
+		return denial
+	}
+	if denial := checkArchived(w); denial != nil {
 		return denial
 	}
 
@@ -153,7 +158,8 @@ func (t *entryTx) findExternalRun(id string) (*model.Run, error) {
 }
 
 func alreadyFinishedError(run *model.Run) error {
-	return model.Errorf(model.CodeConflict, "external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
+	return model.Errorf(model.CodeConflict,
+		"external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
 }
 
 // claimOf returns which limits the caller can use only half of for an external run.
@@ -181,7 +187,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 		own := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External
 		left := *limit - runCountOf(t, w.ID, RunsActive) - runCountOf(t, w.ID, RunsWaiting)
 		if own >= left {
-			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Wait for one of your external runs to finish")
+			return halfError(model.CodeConcurrency, "user "+run.User, own, left,
+				"Wait for one of your external runs to finish")
 		}
 	}
 
@@ -193,16 +200,22 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 		}
 	}
 
-	limit := t.cluster().Limits.MaxConcurrentRuns
-	if all := CountRuns(t, RunScope{}, RunsActive); claim.HalfOfCluster && limit != nil && all.External >= *limit-all.Runs {
-		return halfError(model.CodeConcurrency, "the cluster", all.External, *limit-all.Runs, "Wait for an external run to finish")
+	if limit := t.cluster().Limits.MaxConcurrentRuns; claim.HalfOfCluster && limit != nil {
+		all := CountRuns(t, RunScope{}, RunsActive)
+		left := *limit - all.Runs
+		if all.External >= left {
+			return halfError(model.CodeConcurrency, "the cluster", all.External, left,
+				"Wait for an external run to finish")
+		}
 	}
 	return nil
 }
 
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
-	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left", who, own, words.Count(left, "run slot")).
-		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one", remedy)
+	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left",
+		who, own, words.Count(left, "run slot")).
+		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one",
+			remedy)
 }
 
 // countExternalRun adds an ordinary member's external run to their monthly count.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -27,9 +26,13 @@ func (c *StartStep) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(model.ValidateModelName(c.Model), model.ValidateRange("estimated_cost_micro_usd", c.Estimate, 0, model.MaxStepCost)); err != nil {
+	if err := model.ValidateModelName(c.Model); err != nil {
 		return err
 	}
+	if err := model.ValidateRange("estimated_cost_micro_usd", c.Estimate, 0, model.MaxStepCost); err != nil {
+		return err
+	}
+
 	w := t.workspace(run.Workspace)
 	t.deniedWorkspace = w.ID
 	if denial := checkBlocked(t, w, run.User); denial != nil {
@@ -46,7 +49,8 @@ func (c *StartStep) apply(t *entryTx) error {
 	if len(m.Steps) >= model.MaxOpenSteps {
 		abandoned := m.AbandonedStep(t.at)
 		if abandoned == nil {
-			return model.Errorf(model.CodeConflict, "too many open steps (%d) in external run %s", len(m.Steps), run.ID).
+			return model.Errorf(model.CodeConflict,
+				"too many open steps (%d) in external run %s", len(m.Steps), run.ID).
 				Advise("Report the cost of finished steps first")
 		}
 		t.books().EndStep(run.ID, abandoned, model.StepUsage{})
@@ -126,7 +130,8 @@ func (c *EndStep) apply(t *entryTx) error {
 	}
 	s := m.FindStep(c.ID)
 	if s == nil {
-		return model.Errorf(model.CodeNotFound, "step %.40q not found in external run %s, or already reported", c.ID, run.ID).
+		return model.Errorf(model.CodeNotFound,
+			"step %.40q not found in external run %s, or already reported", c.ID, run.ID).
 			Advise("A step's cost can only be reported once")
 	}
 
@@ -157,11 +162,11 @@ func (c *EndStep) apply(t *entryTx) error {
 // berth can't verify reported costs, so both limits apply to ordinary members. Workspace owners and admins are only
 // limited by the cluster's budgets, and cluster admins aren't limited at all.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
-	most := t.claimBooks(run).MaxCost(s)
+	limit := t.claimBooks(run).MaxCost(s)
 	if t.claimOf(run).HalfOfWorkspace {
-		most = min(most, model.MaxReportedCost(s.Estimate()))
+		limit = min(limit, model.MaxReportedCost(s.Estimate()))
 	}
-	if cost <= most {
+	if cost <= limit {
 		return nil
 	}
 
@@ -177,14 +182,18 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 	}
 
 	return model.Errorf(model.CodeCostTooHigh, "cost %s is too high for step %s (estimated %s, max %s for user %s)",
-		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), words.ExactMoney(most), t.env.Principal).
+		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), words.ExactMoney(limit), t.env.Principal).
 		Advise("Check the units. If the amount is correct, ask a workspace owner or an admin to report it")
 }
 
 func (c *EndStep) validate() error {
-	return cmp.Or(
-		model.ValidateRange("cost_micro_usd", *cmp.Or(c.Cost, new(int64)), 0, model.MaxStepCost),
-		model.ValidateRange("prompt_tokens", c.PromptTokens, 0, model.MaxStepTokens),
-		model.ValidateRange("completion_tokens", c.CompletionTokens, 0, model.MaxStepTokens),
-	)
+	if c.Cost != nil {
+		if err := model.ValidateRange("cost_micro_usd", *c.Cost, 0, model.MaxStepCost); err != nil {
+			return err
+		}
+	}
+	if err := model.ValidateRange("prompt_tokens", c.PromptTokens, 0, model.MaxStepTokens); err != nil {
+		return err
+	}
+	return model.ValidateRange("completion_tokens", c.CompletionTokens, 0, model.MaxStepTokens)
 }

@@ -26,7 +26,10 @@ func jobsFunded(before, after View, cmd Command) error {
 			}
 		}
 		if _, placed := cmd.(*PlaceRuns); placed && m.Rate > 0 && billing.Meters.Get(before.txn, m.Run) == nil {
-			if err := cmp.Or(checkFunding(after, m), checkCommitment(before, after, m)); err != nil {
+			if err := checkFunding(after, m); err != nil {
+				return err
+			}
+			if err := checkCommitment(before, after, m); err != nil {
 				return err
 			}
 		}

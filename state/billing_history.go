@@ -37,8 +37,10 @@ func (c *FoldHistory) apply(t *entryTx) error {
 // isFoldable reports whether FoldHistory can delete a run. The run must have finished, its node must have released the
 // devices and deleted the log, and no step can still be reported. A run with an expiry time is left for Tick to delete.
 func isFoldable(r *model.Run) bool {
-	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() && r.StepsExpireAt.IsZero() &&
-		(r.Log == "" || r.Log == model.LogDeleted)
+	finished := r.Phase.IsTerminal() && !r.Unreleased
+	hasTimer := !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero()
+	logGone := r.Log == "" || r.Log == model.LogDeleted
+	return finished && !hasTimer && logGone
 }
 
 // foldDenials merges the daily denial counts from before the given day. The total for each workspace and code is stored
@@ -62,12 +64,17 @@ func (t *entryTx) foldDenials(before model.Day) {
 func (t runRules) foldAll(ids []string, before int64) {
 	for _, id := range ids {
 		r := runs.Get(t, "id", id)
-		// The status of an instance depends on its latest run, so this run stays.
-		if r != nil && isFoldable(r) && r.Times.Ended.UnixMicro() < before && instanceOfLatest(t, r) == nil {
-			t.settle(r.Node, model.RunLifetime{Run: r.ID})
-			t.books().DeleteEntries(r.ID)
-			runs.Delete(t, r)
+		if r == nil || !isFoldable(r) || r.Times.Ended.UnixMicro() >= before {
+			continue
 		}
+		// Keep an instance's latest run, because its status depends on it.
+		if instanceOfLatest(t, r) != nil {
+			continue
+		}
+
+		t.settle(r.Node, model.RunLifetime{Run: r.ID})
+		t.books().DeleteEntries(r.ID)
+		runs.Delete(t, r)
 	}
 }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"time"
 
 	"berth/model"
@@ -20,7 +19,8 @@ type RenewLeases struct {
 func (c *RenewLeases) apply(t *entryTx) error {
 	node := nodes.Get(t, "id", c.Node)
 	if node == nil || node.Stamp.BootID != c.Stamp.BootID {
-		return model.Errorf(model.CodeConflict, "stale heartbeat from boot %s: node %s has since rebooted", c.Stamp.BootID, c.Node)
+		return model.Errorf(model.CodeConflict,
+			"stale heartbeat from boot %s: node %s has since rebooted", c.Stamp.BootID, c.Node)
 	}
 
 	// Renew the leases, and collect the runs that a budget could stop.
@@ -34,9 +34,9 @@ func (c *RenewLeases) apply(t *entryTx) error {
 
 	// Warn their owners, based on the updated totals.
 	t.flushBooks()
-	money := t.view().Costs(t.at)
-	for _, m := range limited {
-		t.runs.warnOfBudgets(money, m.before, m.after)
+	costs := t.view().Costs(t.at)
+	for _, r := range limited {
+		t.runs.warnOfBudgets(costs, r.before, r.after)
 	}
 	return nil
 }
@@ -56,14 +56,20 @@ type ExpiredLease struct {
 
 func (c *ExpireLeases) apply(t *entryTx) error {
 	if c.Term != t.term {
-		return model.Errorf(model.CodeConflict, "ignoring lease expiry from a previous leader (term %d, now %d)", c.Term, t.term)
+		return model.Errorf(model.CodeConflict,
+			"ignoring lease expiry from a previous leader (term %d, now %d)", c.Term, t.term)
 	}
 
 	for _, e := range c.Runs {
-		run := runs.Get(t, "id", e.Run)
-		if lease := t.view().ExpirableLease(e.Run); lease == nil || lease.GrantNumber != e.Grant || nodes.Get(t, "id", run.Node).Reachable {
+		lease := t.view().ExpirableLease(e.Run)
+		if lease == nil || lease.GrantNumber != e.Grant {
 			continue
 		}
+		run := runs.Get(t, "id", e.Run)
+		if nodes.Get(t, "id", run.Node).Reachable {
+			continue
+		}
+
 		t.runs.end(run, model.PhaseLost, model.ReasonLeaseExpired,
 			"terminated because node "+nodeName(t, run.Node)+" was unreachable for too long")
 	}
@@ -91,7 +97,11 @@ func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
 	if !run.IsEndPostponed {
 		end = run.LatestEnd()
 	}
-	m := cmp.Or(billing.Meters.Get(v, run.ID), billing.Unsettled.Get(v, "id", run.Node, run.ID))
+
+	m := billing.Meters.Get(v, run.ID)
+	if m == nil {
+		m = billing.Unsettled.Get(v, "id", run.Node, run.ID)
+	}
 	if m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		return earliestKnown(m.Lease.PaidUntil, end)
 	}
@@ -127,15 +137,18 @@ func (m Costs) LeaseGauges() (g LeaseGauges) {
 			g.Warnings[w.Reason]++
 		}
 
-		left := meter.Lease.PaidUntil.Sub(m.at)
-		switch {
-		case meter.Node == "": // a program outside of berth (external run), whose lease isn't in the meter
-		case !meter.Lease.IsDeadline:
+		if meter.Node == "" { // an external run, whose lease isn't in its meter
+			continue
+		}
+		if !meter.Lease.IsDeadline {
 			g.Soft++
-		case 2*left.Milliseconds() >= meter.Lease.GrantedMS:
-			g.Hard++
-		default:
-			g.Hard++
+			continue
+		}
+		g.Hard++
+
+		left := meter.Lease.PaidUntil.Sub(m.at)
+		overdue := 2*left.Milliseconds() < meter.Lease.GrantedMS
+		if overdue {
 			if g.Overdue == 0 || left < g.OverdueLeft {
 				g.OverdueLeft = left
 			}

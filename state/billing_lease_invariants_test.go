@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -21,7 +20,13 @@ func grantsHold(before, after View, cmd Command) error {
 		if m == nil || m.Kind == model.KindExternal { // externalsHold
 			continue
 		}
-		if err := cmp.Or(grantHolds(after, cmd, old, m), grantOutlastsOutage(after, old, m), extensionIsFunded(after, old, m)); err != nil {
+		if err := grantHolds(after, cmd, old, m); err != nil {
+			return err
+		}
+		if err := grantOutlastsOutage(after, old, m); err != nil {
+			return err
+		}
+		if err := extensionIsFunded(after, old, m); err != nil {
 			return err
 		}
 	}

@@ -85,7 +85,8 @@ func (c *SetModelPrice) apply(t *entryTx) error {
 		Type:   "price.set",
 		Object: p.Model,
 		Message: "price for model " + p.Model + " set to " +
-			words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) per million tokens",
+			words.ExactMoney(p.Input) + " (prompt) and " +
+			words.ExactMoney(p.Output) + " (completion) per million tokens",
 	})
 	return nil
 }

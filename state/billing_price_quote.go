@@ -14,12 +14,16 @@ import (
 // budget has no effect on the run, for example because the run started before the price was set. It returns nil if the
 // run isn't active, or if it's free and needs no note.
 func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
-	gap := m.limitGap(run)
-	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
+	if !run.Phase.IsActive() {
 		return nil
 	}
+	note := m.limitGap(run)
+	if run.Rate == 0 && note == "" {
+		return nil
+	}
+
 	p := m.priceOf(run.Workspace, run.Rate, m.ShortfallsOf(run.ID), by)
-	p.Note = cmp.Or(gap, m.brokenNote(run))
+	p.Note = cmp.Or(note, m.brokenNote(run))
 	return p
 }
 
@@ -27,19 +31,25 @@ func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 // nil if the run would be free. A run without a workspace has no budgets.
 func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
 	rate := quoteFor(m, &run.Resources, s).Rate
-	switch {
-	case rate == 0:
+	if rate == 0 {
 		return nil
-	case run.Workspace == "":
+	}
+	if run.Workspace == "" {
 		return &model.RunPrice{Rate: rate}
 	}
-	return m.priceOf(run.Workspace, rate, m.ShortfallsWith(run.Workspace, run.User, billing.NewDemand(rate, run.Spec.MaxDuration)), by)
+
+	demand := billing.NewDemand(rate, run.Spec.MaxDuration)
+	shortfalls := m.ShortfallsWith(run.Workspace, run.User, demand)
+	return m.priceOf(run.Workspace, rate, shortfalls, by)
 }
 
-func (m Costs) priceOf(workspace string, rate int64, short []billing.Shortfall, by Caller) *model.RunPrice {
+// priceOf builds a RunPrice. shortfalls lists the budgets that will run out, earliest first.
+func (m Costs) priceOf(workspace string, rate int64, shortfalls []billing.Shortfall, by Caller) *model.RunPrice {
 	p := &model.RunPrice{Rate: rate}
-	if len(short) > 0 {
-		p.PaidUntil, p.Budget, p.Fix = short[0].EndsAt, short[0].Title, m.adviseRaise(m.Workspace(workspace), rate, short, by)
+	if len(shortfalls) > 0 {
+		p.PaidUntil = shortfalls[0].EndsAt
+		p.Budget = shortfalls[0].Title
+		p.Fix = m.adviseRaise(m.Workspace(workspace), rate, shortfalls, by)
 	}
 	return p
 }
@@ -69,10 +79,13 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 			continue
 		}
 
-		for d := range memdb.Filter(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool { return !d.Missing && fit.CheckHardware(&d.Info, r) == 0 }) {
-			one := billing.Quote{}
-			one.AddGPU(in, d, int64(r.MilliPerGPU()))
-			rate = max(rate, host.Rate+int64(r.GPUCount)*one.Rate)
+		for d := range devices.Scan(in, "node", node.ID) {
+			if d.Missing || fit.CheckHardware(&d.Info, r) != 0 {
+				continue
+			}
+			perGPU := billing.Quote{}
+			perGPU.AddGPU(in, d, int64(r.MilliPerGPU()))
+			rate = max(rate, host.Rate+int64(r.GPUCount)*perGPU.Rate)
 		}
 	}
 	return rate

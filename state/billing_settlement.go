@@ -19,7 +19,9 @@ func (t runRules) applyLifetime(node string, r model.RunLifetime) {
 	}
 
 	t.settle(node, r)
-	if run := runs.Get(t, "id", r.Run); run != nil && run.Node == node && run.Kind == model.KindJob {
+
+	run := runs.Get(t, "id", r.Run)
+	if run != nil && run.Node == node && run.Kind == model.KindJob {
 		t.carryRestarts(run, r.Restarts)
 	}
 }
@@ -30,11 +32,17 @@ func (t runRules) carryRestarts(lost *model.Run, count int) {
 	if inst == nil || inst.RestartPolicy.IsExceededBy(count) {
 		return
 	}
-	n := t.latestRun(inst)
-	if n != nil && (n.ID == lost.ID || n.Replaces == lost.ID) && !n.Phase.IsTerminal() && n.Restarts < count {
-		n = new(*n)
+
+	latest := t.latestRun(inst)
+	if latest == nil || latest.Phase.IsTerminal() {
+		return
+	}
+
+	sameOrReplacement := latest.ID == lost.ID || latest.Replaces == lost.ID
+	if sameOrReplacement && latest.Restarts < count {
+		n := *latest
 		n.Restarts = count
-		t.put(n)
+		t.put(&n)
 	}
 }
 

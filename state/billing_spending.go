@@ -30,7 +30,8 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 	// Active runs cost money from now on.
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
-		if run := m.Run(meter.Run); run.Rate > 0 && m.UnchargedGPU(run) == nil {
+		run := m.Run(meter.Run)
+		if run.Rate > 0 && m.UnchargedGPU(run) == nil {
 			_, rate := m.estimateLifetime(meter, m.at)
 			e := m.expenseOf(run, run.Rate, m.at)
 			e.IsCharging = rate > 0
@@ -51,13 +52,14 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 // expenseOf returns what a run will cost between from and its earliest known end. A run that hasn't started yet is
 // assumed to start at from.
 func (m Costs) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
-	e := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}
 	n := *run
 	if n.Times.Running.IsZero() {
 		n.Times = model.RunTimes{Running: from}
 		n.ExpiresAt = time.Time{}
 	}
-	n.Warnings = n.Warnings.Without(model.ReasonAnyBudget) // the forecast finds the end of a budget by itself
+	n.Warnings = n.Warnings.Without(model.ReasonAnyBudget) // the forecast works out for itself when a budget runs out
+
+	e := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}
 	if inst := m.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
 		e.Until, _ = inst.EarliestEnd(&n)
 	}

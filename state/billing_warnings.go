@@ -19,24 +19,25 @@ import (
 // BudgetWarning returns when a budget will stop an active run and what the caller can do about it, or nil if the
 // budgets are sufficient. The time is only a forecast until a lease renewal has been denied.
 func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
-	short := m.ShortfallsOf(run.ID)
+	shortfalls := m.ShortfallsOf(run.ID)
 	denial := run.Warnings.Of(model.ReasonAnyBudget)
-	switch {
-	case len(short) == 0 && denial != nil:
+	if len(shortfalls) == 0 {
+		if denial == nil {
+			return nil
+		}
 		return new(*denial)
-	case len(short) == 0:
-		return nil
 	}
 
+	first := shortfalls[0]
 	w := &model.Warning{
-		Reason: string(short[0].Code),
-		EndsAt: short[0].EndsAt,
-		Text:   message.Plain(short[0].Title + " is projected to run out"),
-		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by),
+		Reason: string(first.Code),
+		EndsAt: first.EndsAt,
+		Text:   message.Plain(first.Title + " is projected to run out"),
+		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, shortfalls, by),
 	}
 	if denial != nil {
 		w.EndsAt = denial.EndsAt
-		w.Message = short[0].Title + " is running out"
+		w.Message = first.Title + " is running out"
 	}
 
 	w.Message += describeGrace(run, stopGrace(run))
@@ -45,44 +46,58 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 
 // adviseRaise returns a command line that raises the budgets that would stop a run, and whom to ask if the caller can't
 // run it. shortfalls lists those budgets, earliest first, and rate is the run's hourly price.
-func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
+func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
-	var ofJob, ofWorkspace, ofCluster string
+	var jobCommand, workspaceCommand, clusterCommand string
 	needsClusterAdmin := false
-	for _, s := range short {
-		needed := max(s.Needed, s.Limit) + rate/60            // with a minute as a margin, for the shortest lease
-		amount := min(needed/usd+1, model.MaxMoney/usd) * usd // the next whole dollar
+
+	for _, s := range shortfalls {
+		// Add a minute's cost to cover the shortest lease, and round up to the next whole dollar.
+		needed := max(s.Needed, s.Limit) + rate/60
+		amount := min(needed/usd+1, model.MaxMoney/usd) * usd
+
 		if s.Job != nil {
-			ofJob = "berth set " + s.Job.Name + " --budget " + words.FlagMoney(amount)
+			jobCommand = "berth set " + s.Job.Name + " --budget " + words.FlagMoney(amount)
 			continue
 		}
-		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
+		// Leave a spending limit alone if it lasts more than a day longer than the first budget.
+		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(shortfalls[0].EndsAt) > 24*time.Hour {
 			continue
 		}
 
-		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })]
+		i := slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })
+		limit := model.Limits[i]
 
-		// A ceiling is the highest value to which the owners of a workspace may set a limit.
-		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
-		case by.isClusterAdmin():
-		case s.Level == billing.ClusterLevel || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):
-			needsClusterAdmin = true
-		case ceiling != nil:
-			amount = min(amount, *ceiling)
+		// Workspace owners can only raise a limit up to its ceiling.
+		ceiling := *model.LimitIn(&w.Limits.Ceilings, limit)
+		if !by.isClusterAdmin() {
+			ceilingTooLow := ceiling != nil && *ceiling < min(amount, s.Limit+rate)
+			if s.Level == billing.ClusterLevel || limit.IsForAdmins || ceilingTooLow {
+				needsClusterAdmin = true
+			} else if ceiling != nil {
+				amount = min(amount, *ceiling)
+			}
 		}
 
-		if flag := " --" + l.Flag + " " + words.FlagMoney(amount); s.Level == billing.ClusterLevel {
-			ofCluster = "berth admin cluster set" + flag
-		} else {
-			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
+		flag := " --" + limit.Flag + " " + words.FlagMoney(amount)
+		if s.Level == billing.ClusterLevel {
+			clusterCommand = "berth admin cluster set" + flag
+			continue
 		}
+		if workspaceCommand == "" {
+			workspaceCommand = "berth workspace set " + w.Slug
+		}
+		workspaceCommand += flag
 	}
 
-	command := strings.Join(slices.DeleteFunc([]string{ofJob, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
+	commands := []string{jobCommand, workspaceCommand, clusterCommand}
+	commands = slices.DeleteFunc(commands, func(c string) bool { return c == "" })
+	command := strings.Join(commands, " && ")
+
 	switch {
 	case needsClusterAdmin:
 		return model.Fix{Command: command, Ask: "a cluster admin"}
-	case command == ofJob || roleOf(m, by, w.ID).IsManager():
+	case command == jobCommand || roleOf(m, by, w.ID).IsManager():
 		return model.Fix{Command: command}
 	}
 	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}
@@ -90,9 +105,10 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 
 // nameManagers names a few of a workspace's owners and admins, such as "anna or bob".
 func (m Costs) nameManagers(workspace string) string {
+	const maxNames = 3
 	var names []string
 	for member := range m.Members(workspace) {
-		if member.Role.IsManager() && len(names) < 3 {
+		if member.Role.IsManager() && len(names) < maxNames {
 			names = append(names, member.User)
 		}
 	}
@@ -102,37 +118,41 @@ func (m Costs) nameManagers(workspace string) string {
 // warnOfBudgets warns a run's owner that a budget will stop the run. before and after are the run's meter around a
 // lease renewal. The first warning comes model.BudgetWarningTime before the predicted stop. The second comes when a
 // renewal is denied, and gives the exact time.
-func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
+func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
+	run := runs.Get(t, "id", after.Run)
 	switch after.DenialCode {
 	case before.DenialCode: // still denied, or still paid
-		t.moveWarning(after.Run, after.Lease.PaidUntil)
-	case "":
-		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "stop canceled: budget is available again")
-	default: // a new denial
-		n := *runs.Get(t, "id", after.Run)
+		t.moveWarning(run, after.Lease.PaidUntil)
+	case "": // no longer denied
+		t.withdrawWarning(run, model.ReasonAnyBudget, "stop canceled: budget is available again")
+	default: // newly denied
+		n := *run
 		n.Warnings = n.Warnings.With(model.Warning{
 			Reason: string(after.DenialCode),
 			EndsAt: after.Lease.PaidUntil,
 			Text:   message.Plain(after.DenialMessage),
 		})
 		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
+		t.putWarned(&n, costs.BudgetWarning(&n, callerOf(&n)))
 	}
 
 	if after.DenialCode != "" {
 		return
 	}
 
-	left := time.Duration(math.MaxInt64) // no budget ends the run
-	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
-		left = all[0].EndsAt.Sub(t.at)
+	// The lease was renewed, so check the forecast. Without a shortfall, the time left is unlimited.
+	left := time.Duration(math.MaxInt64)
+	if shortfalls := costs.ShortfallsOf(after.Run); len(shortfalls) > 0 {
+		left = shortfalls[0].EndsAt.Sub(t.at)
 	}
 
-	switch n := *runs.Get(t, "id", after.Run); {
+	n := *runs.Get(t, "id", after.Run) // the run may have been updated above
+	switch {
 	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
 		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
-	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime: // a forecast that moves a little causes no second event
+		t.putWarned(&n, costs.BudgetWarning(&n, callerOf(&n)))
+	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime:
+		// The wide margin keeps a forecast that moves a little from causing a second event.
 		n.IsBudgetEndAnnounced = false
 		t.put(&n)
 	}
@@ -142,10 +162,9 @@ func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
 
 // moveWarning postpones the stop time in a run's budget warning to end. It does nothing if there is no such warning.
-func (t runRules) moveWarning(run string, end time.Time) {
-	old := runs.Get(t, "id", run)
-	if w := old.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
-		n := *old
+func (t runRules) moveWarning(run *model.Run, end time.Time) {
+	if w := run.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
+		n := *run
 		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
 		t.put(&n)
 	}

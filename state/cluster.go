@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -52,8 +51,8 @@ func (c *InitCluster) apply(t *entryTx) error {
 		ModifyIndex: t.index,
 	})
 
-	def := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
-	if err := def.apply(t); err != nil {
+	create := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
+	if err := create.apply(t); err != nil {
 		return err
 	}
 	w := *t.workspace(c.Workspace)
@@ -92,17 +91,24 @@ type UpdateCluster struct {
 func (c *UpdateCluster) apply(t *entryTx) error {
 	old := t.cluster()
 	n := *old
-	if err := cmp.Or(c.merge(&n), c.changeOfflineLimit(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
+	if err := c.merge(&n); err != nil {
+		return err
+	}
+	if err := c.changeOfflineLimit(&n); err != nil {
+		return err
+	}
+	if err := c.changeBackupSettings(t, &n.BackupSettings); err != nil {
 		return err
 	}
 
-	if c.Bucket != nil { // a new store has no snapshot yet
-		t.position.UrgentIndex = t.index
-	}
+	if c.Bucket != nil {
+		t.position.UrgentIndex = t.index // a new store has no snapshot yet
 
-	// A former owner has made and deleted backups. A directory may be on a new disk, or still have backups from earlier.
-	if c.Bucket != nil && (c.Bucket.Claim.Replaces != "" || c.Bucket.IsDirectory()) {
-		n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+		// Read the store if its contents may differ from the state. A previous owner has made and deleted backups, and
+		// a directory may be on a new disk or still contain older backups.
+		if c.Bucket.Claim.Replaces != "" || c.Bucket.IsDirectory() {
+			n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+		}
 	}
 
 	n.ModifyIndex = t.index
@@ -139,9 +145,16 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		n.Name = *c.Name
 	}
 
-	n.KillSwitch = *cmp.Or(c.KillSwitch, &n.KillSwitch)
-	n.HoldsVersion = *cmp.Or(c.HoldsVersion, &n.HoldsVersion)
-	n.RequiresLogin = *cmp.Or(c.RequiresLogin, &n.RequiresLogin)
+	if c.KillSwitch != nil {
+		n.KillSwitch = *c.KillSwitch
+	}
+	if c.HoldsVersion != nil {
+		n.HoldsVersion = *c.HoldsVersion
+	}
+	if c.RequiresLogin != nil {
+		n.RequiresLogin = *c.RequiresLogin
+	}
+
 	if c.Creation != nil {
 		if *c.Creation != model.CreationByAdmins && *c.Creation != model.CreationByAnyone {
 			return model.InvalidField("workspace_creation", "must be admin or anyone (got %.40q)", *c.Creation)
@@ -150,17 +163,19 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 	}
 
 	if c.AutoAccept != nil {
-		if !slices.Contains([]model.AutoAccept{model.AutoAcceptJoining, model.AutoAcceptAlways, model.AutoAcceptNever}, *c.AutoAccept) {
+		valid := []model.AutoAccept{model.AutoAcceptJoining, model.AutoAcceptAlways, model.AutoAcceptNever}
+		if !slices.Contains(valid, *c.AutoAccept) {
 			return model.InvalidField("auto_accept", "must be joining, always or never (got %.40q)", *c.AutoAccept)
 		}
 		n.AutoAccept = *c.AutoAccept
 	}
 
 	if c.ServerAddresses != nil {
-		var err error
-		if n.ServerAddresses, err = model.NormalizeServerAddresses("server_addresses", *c.ServerAddresses); err != nil {
+		addresses, err := model.NormalizeServerAddresses("server_addresses", *c.ServerAddresses)
+		if err != nil {
 			return err
 		}
+		n.ServerAddresses = addresses
 	}
 
 	if plan := c.Defaults.Plan; plan != nil {
@@ -170,11 +185,16 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		n.Defaults.Plan = *plan
 	}
 
-	return cmp.Or(
-		model.ChangeLimits(&n.Limits, &c.Limits, "", checkClusterLimit),
-		model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable, "new_workspace_defaults.", checkDefaultLimit),
-		model.ChangeLimits(&n.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable, "new_workspace_defaults.ceilings.", checkCeiling),
-	)
+	if err := model.ChangeLimits(&n.Limits, &c.Limits, "", checkClusterLimit); err != nil {
+		return err
+	}
+	err := model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable,
+		"new_workspace_defaults.", checkDefaultLimit)
+	if err != nil {
+		return err
+	}
+	return model.ChangeLimits(&n.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable,
+		"new_workspace_defaults.ceilings.", checkCeiling)
 }
 
 func (c *UpdateCluster) changeOfflineLimit(n *model.Cluster) error {
@@ -188,20 +208,26 @@ func (c *UpdateCluster) changeOfflineLimit(n *model.Cluster) error {
 
 // checkClusterLimit rejects a limit that can't apply to the cluster as a whole.
 func checkClusterLimit(l *model.Limit, n *int64) error {
-	if !l.IsForCluster {
-		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "can't be set cluster-wide").
-			Advise("Set it on a workspace, or as a default for new workspaces"))
+	if l.IsForCluster {
+		return nil
 	}
-	return nil
+
+	// Don't suggest a default for a limit that can't have one either.
+	if err := checkDefaultLimit(l, n); err != nil {
+		return err
+	}
+	return model.InvalidField(l.Name, "can't be set cluster-wide").
+		Advise("Set it on a workspace, or as a default for new workspaces")
 }
 
-// checkDefaultLimit refuses a default for a value that gives something to a workspace, such as guaranteed GPUs.
+// checkDefaultLimit rejects a default for a setting that grants something to a workspace, such as guaranteed GPUs.
 func checkDefaultLimit(l *model.Limit, _ *int64) error {
 	if l.IsGrant {
-		return model.InvalidField(l.Name, "can only be set per workspace").Advise("To set it: `berth workspace set SLUG --%s NUMBER`", l.Flag)
+		return model.InvalidField(l.Name, "can only be set per workspace").
+			Advise("To set it: `berth workspace set SLUG --%s NUMBER`", l.Flag)
 	}
 	return nil
 }
 
-// Cluster returns the settings of the cluster; nil before the first entry.
+// Cluster returns the cluster's settings, or nil before the first entry.
 func (v View) Cluster() *model.Cluster { return clusters.Get(v.txn, "id", "cluster") }

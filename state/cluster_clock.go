@@ -39,8 +39,8 @@ func (c *ResetClock) apply(t *entryTx) error {
 	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)
 	}
-
 	t.redateOutcomes(now.Add(ahead))
+
 	n := *t.cluster()
 	n.ModifyIndex = t.index
 	clusters.Put(t, &n)
@@ -56,46 +56,49 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 
 	// Past events that now appear to be in the future move back by the clock's error.
 	times := &n.Times
-	for _, moment := range []*time.Time{
-		&n.Since, &n.OverdueSince, &n.OvertookAt, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
-	} {
-		if moment.After(t.at) {
-			*moment = moment.Add(-ahead)
+	pastEvents := []*time.Time{
+		&n.Since, &n.OverdueSince, &n.OvertookAt,
+		&times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
+	}
+	for _, at := range pastEvents {
+		if at.After(t.at) {
+			*at = at.Add(-ahead)
 		}
 	}
-
-	wait := model.StartTimeout
-	if n.Kind == model.KindExternal {
-		wait = model.ExternalLease
+	if e := old.ProgramError; e != nil && e.At.After(t.at) {
+		dated := *e
+		dated.At = e.At.Add(-ahead)
+		n.ProgramError = &dated
 	}
-
-	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(wait))
-	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
-	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
-	n.NotBefore = earliest(n.NotBefore, t.at.Add(model.MaxRestartDelay))
 	if m := billing.Meters.Get(t, n.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
 		dated := *m
 		dated.AssignedAt = times.Assigned
 		billing.Meters.Put(t, &dated)
 	}
 
+	// Timers are shortened to what they would be if they started now.
+	timeout := model.StartTimeout
+	if n.Kind == model.KindExternal {
+		timeout = model.ExternalLease
+	}
+	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(timeout))
+	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
+	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
+	n.NotBefore = earliest(n.NotBefore, t.at.Add(model.MaxRestartDelay))
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
 	n.UnusedSince = earliest(n.UnusedSince, t.at)
+	n.GPUMemoryTakenAt = earliest(n.GPUMemoryTakenAt, t.at)
+	n.Overuse.ReportedAt = earliest(n.Overuse.ReportedAt, t.at)
+
+	// Warnings are dropped if they'll be raised again, and shortened otherwise.
 	n.Warnings = n.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
 	n.Warnings = n.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
-	n.GPUMemoryTakenAt, n.Overuse.ReportedAt = earliest(n.GPUMemoryTakenAt, t.at), earliest(n.Overuse.ReportedAt, t.at)
 	if w := n.Warnings.OfOveruse(); w != nil {
 		n.Warnings = n.Warnings.With(model.Warning{
 			Reason: w.Reason,
 			Text:   w.Text,
 			EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime)),
 		})
-	}
-
-	if e := old.ProgramError; e != nil && e.At.After(t.at) {
-		dated := *e
-		dated.At = e.At.Add(-ahead)
-		n.ProgramError = &dated
 	}
 
 	if !reflect.DeepEqual(&n, old) {
@@ -123,7 +126,8 @@ func (t *entryTx) redateOutcomes(was time.Time) {
 func (t deviceRules) redate() {
 	for old := range devices.Scan(t, "id") {
 		d := *old
-		d.EvictedAt, d.FaultySince = earliest(d.EvictedAt, t.at), earliest(d.FaultySince, t.at)
+		d.EvictedAt = earliest(d.EvictedAt, t.at)
+		d.FaultySince = earliest(d.FaultySince, t.at)
 		if d.EvictedAt != old.EvictedAt || d.FaultySince != old.FaultySince {
 			t.put(&d)
 		}

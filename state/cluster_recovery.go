@@ -35,7 +35,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	n.Recovery.TrustsBackups = c.Recovery.TrustsBackups
 	n.IsKeySaved = true // the operator has just supplied the key
 	if c.Bucket != nil {
-		n.Bucket, n.LastClaim = c.Bucket, c.Bucket.Claim.ID
+		n.Bucket = c.Bucket
+		n.LastClaim = c.Bucket.Claim.ID
 	}
 
 	clusters.Put(t, &n)
@@ -55,8 +56,10 @@ func (t nodeRules) makeOnlyServer(id string) {
 		}
 	}
 
-	switch self := nodes.Get(t, "id", id); {
-	case self == nil: // its first report brings its name
+	self := nodes.Get(t, "id", id)
+	switch {
+	case self == nil:
+		// The node is new. Its ID stands in for its name until its first report.
 		t.put(&model.Node{
 			ID:        id,
 			Name:      id,
@@ -74,8 +77,9 @@ func (t nodeRules) makeOnlyServer(id string) {
 
 // moveStore records that all backups in one target are now in another.
 func (t *entryTx) moveStore(from, to string) {
-	for c := range backups.Scan(t, "id") {
-		if n := *c; n.Target == from {
+	for b := range backups.Scan(t, "id") {
+		if b.Target == from {
+			n := *b
 			n.Target = to
 			backups.Put(t, &n)
 		}
@@ -103,12 +107,14 @@ func (c *ReplaceNamesake) apply(t *entryTx) error {
 type EndRecovery struct{}
 
 func (*EndRecovery) apply(t *entryTx) error {
-	n := *t.cluster()
-	if n.Recovery.WaitSeconds == 0 {
+	recovery := t.cluster().Recovery
+	if recovery.WaitSeconds == 0 {
 		return nil
 	}
-	t.nodes.lose(t.view().AwaitedNodes(), n.Recovery.TrustsBackups)
-	n = *t.cluster()
+
+	t.nodes.lose(t.view().AwaitedNodes(), recovery.TrustsBackups)
+
+	n := *t.cluster()
 	n.Recovery.WaitSeconds = 0
 	n.Recovery.TrustsBackups = false
 	clusters.Put(t, &n)

@@ -37,8 +37,8 @@ type LoadSnapshot struct {
 }
 
 func (c *LoadSnapshot) apply(t *entryTx) error {
-	latest := memdb.First(parts.Scan(t, "id"))
-	known := latest != nil && latest.Restore == c.Restore
+	stored := memdb.First(parts.Scan(t, "id"))
+	known := stored != nil && stored.Restore == c.Restore
 	switch {
 	case len(c.Data) == 0:
 		if known || c.Restore == "" {
@@ -48,7 +48,8 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 	case c.Number == 0:
 		parts.DeleteAll(t, "id")
 	case !known:
-		return model.Errorf(model.CodeConflict, "restore interrupted by another restore or a leader change; nothing was restored").
+		return model.Errorf(model.CodeConflict,
+			"restore interrupted by another restore or a leader change; nothing was restored").
 			Advise("Try again")
 	}
 
@@ -70,23 +71,24 @@ type RestoreSnapshot struct {
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
 	if t.keys.callerRestrictions().HasLimits() {
-		return model.ErrorOf(t.deniedError("can't restore a snapshot: it may contain unrestricted API keys, and " +
-			t.keys.callerCredential() + " has an expiration or IP restriction")).Advise("Run the restore as root on a server")
+		denial := t.deniedError("can't restore a snapshot: it may contain unrestricted API keys, and " +
+			t.keys.callerCredential() + " has an expiration or IP restriction")
+		return model.ErrorOf(denial).Advise("Run the restore as root on a server")
 	}
 
-	content := []io.Reader{}
+	// Collect the parts, and check that they add up to the whole snapshot.
+	var content []io.Reader
+	var count uint64
 	sum := sha256.New()
-	n := uint64(0)
 	for p := range parts.Scan(t, "id") {
-		if p.Restore != c.Restore || p.Number != n {
+		if p.Restore != c.Restore || p.Number != count {
 			break
 		}
 		content = append(content, bytes.NewReader(p.Data))
-		n = n + 1
+		count++
 		sum.Write(p.Data)
 	}
-
-	if n != c.Parts || !bytes.Equal(sum.Sum(nil), c.SHA256) {
+	if count != c.Parts || !bytes.Equal(sum.Sum(nil), c.SHA256) {
 		return model.Errorf(model.CodeConflict, "incomplete snapshot upload; nothing was restored").Advise("Try again")
 	}
 
@@ -111,8 +113,8 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	t.restorer.reconcile(present)
 
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
-		"cluster restored by %s from a snapshot taken at %s (index %d)", t.env.Principal, words.ExactTime(saved.At()), saved.Index()))
-
+		"cluster restored by %s from a snapshot taken at %s (index %d)",
+		t.env.Principal, words.ExactTime(saved.At()), saved.Index()))
 	t.result.Object = t.cluster().ID
 	return nil
 }
@@ -124,10 +126,13 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 	case saved == nil:
 		return model.Errorf(model.CodeInvalid, "nothing to restore: the snapshot contains no cluster")
 	case saved.Version > current.Version:
-		return model.Errorf(model.CodeInvalid, "the snapshot requires cluster version %d, but this cluster is at version %d",
-			saved.Version, current.Version).Advise("First, %s", v.nextUpgradeStep(saved.Version))
+		return model.Errorf(model.CodeInvalid,
+			"the snapshot requires cluster version %d, but this cluster is at version %d",
+			saved.Version, current.Version).
+			Advise("First, %s", v.nextUpgradeStep(saved.Version))
 	case saved.ID != current.ID && !v.isPristine():
-		return model.Errorf(model.CodeConflict, "can't restore a snapshot from cluster %s (%s) into non-empty cluster %s (%s)",
+		return model.Errorf(model.CodeConflict,
+			"can't restore a snapshot from cluster %s (%s) into non-empty cluster %s (%s)",
 			saved.Name, saved.ID, current.Name, current.ID).
 			Advise("Restore it into a new cluster, either on another node or with a different berthd --data-dir")
 	}
@@ -136,8 +141,10 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 
 // isPristine reports whether nothing has been created in the cluster yet, apart from the default workspace.
 func (v View) isPristine() bool {
-	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil &&
-		memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
+	return countRows(v.Workspaces("")) == 1 &&
+		memdb.First(instances.Scan(v.txn, "id")) == nil &&
+		memdb.First(v.AllRuns()) == nil &&
+		memdb.First(volumes.Scan(v.txn, "id")) == nil
 }
 
 // replaceState switches the rest of this entry over to the restored database.
@@ -154,17 +161,18 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 		t.position.LogOffset += saved.Index + 1 - t.index
 		t.index = saved.Index + 1
 	}
-
-	t.position.Index, t.result.Index = t.index, t.index
+	t.position.Index = t.index
+	t.result.Index = t.index
 	t.position.At = max(t.position.At, saved.At)
 	t.position.OutcomeCursor = ""
 	t.at = time.UnixMicro(t.position.At).UTC()
 
 	// The servers stay the same, so the cluster keeps its version and Raft group.
 	n := *t.cluster()
-	next := nextIncarnation(replaced, &n)
-	n.Version, n.RaftGroup = max(n.Version, replaced.Version), replaced.RaftGroup // the servers stay the same
-	n.HoldsVersion = replaced.HoldsVersion                                        // a downgrade of berthd must stay possible
+	incarnation := nextIncarnation(replaced, &n)
+	n.Version = max(n.Version, replaced.Version)
+	n.RaftGroup = replaced.RaftGroup
+	n.HoldsVersion = replaced.HoldsVersion // it must stay possible to downgrade berthd
 
 	// Gangs that were placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
 	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
@@ -173,9 +181,9 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
 		n.ServerAddresses = replaced.ServerAddresses
 	}
-
 	clusters.Put(t, &n)
-	t.beginIncarnation(next)
+
+	t.beginIncarnation(incarnation)
 	if n.ID != replaced.ID {
 		t.beginReadingStores()
 	}
@@ -252,7 +260,10 @@ func (t restorer) restoreVolumeOwners(present View) {
 		n.PurgeAt = time.Time{}
 		n.Policy = "retain"
 		n.Incoming = nil
-		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
+
+		// The new owner's array isn't in the snapshot, and lists would hide a volume that belongs to an array.
+		n.Array = ""
+		n.AwaitsMember = false
 		t.volumes.put(&n)
 
 		t.addEventOf("volume.detached", &n, "restored", "volume "+n.Name+" changed owner to "+n.Owner+
@@ -264,31 +275,33 @@ func (t restorer) restoreVolumeOwners(present View) {
 // after the snapshot. It repeats until nothing changes, because ending a run may create the instance's next run, which
 // may have finished too.
 func (t restorer) endRunsEndedIn(present View) {
-	for t.endRunsEndedInOnce(present) {
-	}
-}
+	for {
+		endedAny := false
+		for r := range runs.Scan(t, "id") {
+			current := present.Run(r.ID)
+			if current == nil || r.Phase.IsTerminal() {
+				continue
+			}
 
-// endRunsEndedInOnce ends the runs that have ended in the present state, and those that were
-// placed after the snapshot. It reports whether there was any.
-func (t restorer) endRunsEndedInOnce(present View) (some bool) {
-	for r := range runs.Scan(t, "id") {
-		current := present.Run(r.ID)
-		switch {
-		case current == nil || r.Phase.IsTerminal():
-			continue
-		case current.Phase.IsTerminal():
-			t.repeatEnd(r, current)
-		case current.Node != "" && current.Epoch != r.Epoch: // its container belongs to a placement that the snapshot doesn't know
-			t.runs.end(r, model.PhaseLost, "restored", "cluster was restored from a snapshot taken before this run was scheduled")
-		default:
-			continue
+			switch {
+			case current.Phase.IsTerminal():
+				t.repeatEnd(r, current)
+				endedAny = true
+			case current.Node != "" && current.Epoch != r.Epoch:
+				// The run's container belongs to a placement that isn't in the snapshot.
+				t.runs.end(r, model.PhaseLost, "restored",
+					"cluster was restored from a snapshot taken before this run was scheduled")
+				endedAny = true
+			}
 		}
-		some = true
+
+		if !endedAny {
+			return
+		}
 	}
-	return some
 }
 
-// repeatEnd ends a run of the restored state in the way that it has already ended after the snapshot.
+// repeatEnd ends a restored run with the outcome that it really had after the snapshot.
 func (t restorer) repeatEnd(run, ended *model.Run) {
 	n := *run
 	n.ExitCode = ended.ExitCode
@@ -311,12 +324,17 @@ func (t restorer) announceLostWork(present View) {
 
 	first := len(t.events)
 	for was := range present.undeletedInstances() {
-		switch now := instances.Get(t, "id", was.ID); {
-		case was.IsPart() || !continues(was) || continues(now):
-		case now == nil:
-			t.addEventOf(eventRolledBack, was, "", was.Name+" no longer exists: the cluster was restored from a snapshot taken before it was created")
-		default:
-			t.addEventOf(eventRolledBack, was, "", was.Name+" won't continue: the cluster was restored from an earlier snapshot. Details: berth get "+now.Name)
+		restored := instances.Get(t, "id", was.ID)
+		if was.IsPart() || !continues(was) || continues(restored) {
+			continue
+		}
+
+		if restored == nil {
+			t.addEventOf(eventRolledBack, was, "",
+				was.Name+" no longer exists: the cluster was restored from a snapshot taken before it was created")
+		} else {
+			t.addEventOf(eventRolledBack, was, "", was.Name+
+				" won't continue: the cluster was restored from an earlier snapshot. Details: berth get "+restored.Name)
 		}
 	}
 	announce.Annotate(announceState{View: present}, t.events[first:])
@@ -333,7 +351,9 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 	}
 
 	if n := present.Node(node); n != nil {
-		all = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool { return known(o.Container, o.Epoch) })
+		all = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool {
+			return known(o.Container, o.Epoch)
+		})
 	}
 
 	for r := range present.NodeRuns(node) {
@@ -347,10 +367,11 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 			Epoch:     r.Epoch,
 			Reason:    "earlier_incarnation",
 			Instance:  r.Instance,
-			Volume:    cmp.Or(present.AssignedVolume(r), &model.AssignedVolume{}).ID,
 			Milli:     r.Resources.MilliPerGPU(),
 		}
-
+		if v := present.AssignedVolume(r); v != nil {
+			o.Volume = v.ID
+		}
 		for _, d := range r.Devices {
 			o.Devices = append(o.Devices, d.UUID)
 		}
