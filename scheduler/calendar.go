@@ -9,20 +9,26 @@ import (
 	"berth/state/fit"
 )
 
-// A reservation (model.Reservation) keeps certain GPUs, with cores and memory, for a holder during a period. The holder
-// is a user or a workspace. The calendar of a node has its reservations and its runs, the occupants. [fit.Calendar] has
-// the rules; this file keeps the calendars up to date while a round (one pass over the queue) places runs.
+// A reservation (model.Reservation) sets aside specific GPUs, along with CPUs and memory, for a period of time. Its
+// holder is a user or a workspace. Each node has a calendar that lists its reservations and its runs (the occupants).
+// [fit.Calendar] implements the rules. This file keeps the calendars up to date while a round places runs.
 
-// calendarInput has the properties of a run that matter to reservations. The zero value means that the cluster has no
-// reservation. Workspace and user are set only for holders, so that equal runs of other users have equal requests, and
-// can share cached results.
+// calendarInput holds the properties of a run that matter to reservations. The zero value means that the cluster has
+// no reservations.
 type calendarInput struct {
 	hasReservations bool
+
+	// workspace and user are set only if they hold a reservation. That way, identical runs of all other users make
+	// equal requests and can share cached results.
 	workspace, user string
-	term            fit.Term  // how long the run may last
-	unbrokenUntil   time.Time // set by findUnbroken: no reservation may stop the run before this time
-	// confined says that a limit on runs or GPUs at a time keeps the run off all GPUs but those of its own active
-	// reservations. These limits don't apply there.
+
+	term fit.Term // how long the run may last
+
+	// unbrokenUntil rules out places where a reservation would stop the run before this time.
+	unbrokenUntil time.Time
+
+	// confined is true if a concurrency limit restricts the run to the GPUs of its own active reservations, where such
+	// limits don't apply.
 	confined bool
 }
 
@@ -40,16 +46,18 @@ func calendarInputOf(view state.View, run *model.Run, now time.Time) (a calendar
 	return a
 }
 
-// nodeCalendar is the calendar of a node at a time. The methods of nodeCalendar never change the fit.Calendar, which
-// copies of the node share.
+// nodeCalendar is a node's calendar at a point in time. Copies of a node share the fit.Calendar, so the methods replace
+// it instead of modifying it.
 type nodeCalendar struct {
-	*fit.Calendar // nil: the node has no reservation
+	*fit.Calendar // nil if the node has no reservations
 	gpuPart       fit.GPUPart
 	now           time.Time
-	start         time.Time // of a new run in a forecast; zero: now
+
+	// start is when a new run would start in a forecast. The zero value means now.
+	start time.Time
 }
 
-// occupant returns the entry that a new run would have in the calendar.
+// occupant returns the calendar entry that a new run would get.
 func (c *nodeCalendar) occupant(d *demand) *fit.Occupant {
 	a := &d.request.calendarInput
 	r := d.grant(c.gpuPart)
@@ -64,20 +72,22 @@ func (c *nodeCalendar) occupant(d *demand) *fit.Occupant {
 	}
 }
 
+// startOf returns when a new run would start, allowing for the transfer of its volume.
 func (c *nodeCalendar) startOf(d *demand) time.Time {
 	return laterTime(c.now, c.start).Add(d.request.delay)
 }
 
+// neededUntil returns the time until which a new run must be left alone for it to be worth starting.
 func (c *nodeCalendar) neededUntil(d *demand) time.Time {
 	return laterTime(d.request.calendarInput.term.NeedsUntil(c.startOf(d)), d.request.calendarInput.unbrokenUntil)
 }
 
-// isClearFor reports whether all reservations begin too late to keep a run off the node. Most checks end here.
+// isClearFor reports whether every reservation starts too late to keep the run off the node. This is the common case.
 func (c *nodeCalendar) isClearFor(d *demand) bool {
 	return c.Calendar == nil || len(c.Bookings) == 0 || c.Bookings[0].From.After(laterTime(c.now, c.neededUntil(d)))
 }
 
-// allowsGPU reports whether the reservations let a run have a GPU.
+// allowsGPU reports whether the node's reservations allow the run to use the given GPU.
 func (c *nodeCalendar) allowsGPU(d *demand, uuid string) bool {
 	if d.request.calendarInput.confined && (c.Calendar == nil || c.preferenceFor(c.occupant(d), uuid) != preferOwnActive) {
 		return false
@@ -85,7 +95,7 @@ func (c *nodeCalendar) allowsGPU(d *demand, uuid string) bool {
 	return c.isClearFor(d) || c.CheckGPU(c.occupant(d), uuid, c.now) == nil
 }
 
-// check returns a problem if a run would take reserved cores or memory.
+// check returns fit.CapacityReserved if the run would take reserved CPUs or memory.
 func (c *nodeCalendar) check(d *demand) fit.Problems {
 	if !c.isClearFor(d) && c.CheckCapacity(c.occupant(d), c.now) != nil {
 		return fit.CapacityReserved
@@ -99,7 +109,7 @@ func (c *nodeCalendar) add(d *demand) {
 	}
 }
 
-// restore adds a run of the original calendar again.
+// restore copies a removed run back from the original calendar.
 func (c *nodeCalendar) restore(original *fit.Calendar, run string) {
 	if c.Calendar == nil {
 		return
@@ -120,11 +130,13 @@ func (c *nodeCalendar) remove(isGone func(fit.Occupant) bool) {
 	}
 }
 
-// findStop returns when a reservation of somebody else needs a GPU of a run that is placed at a time; zero: never.
+// findStop returns when someone else's reservation will need one of the GPUs of a run placed at the given time. It
+// returns the zero time if none will.
 func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 	if c.Calendar == nil {
 		return time.Time{}
 	}
+
 	for _, b := range c.Bookings {
 		if b.Until.After(placed) && !b.Reservation.IsHeldBy(run.Workspace, run.User) &&
 			slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, d.UUID) }) {
@@ -134,7 +146,7 @@ func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 	return time.Time{}
 }
 
-// countReservedGPUs returns how many free GPUs of the requested kind the run could use without reservations.
+// countReservedGPUs returns the number of free, matching GPUs that the run can't use because of reservations.
 func (c candidate) countReservedGPUs() (n int) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i].Info
@@ -143,21 +155,21 @@ func (c candidate) countReservedGPUs() (n int) {
 	return n
 }
 
-// calendarFilter fails for nodes whose free cores or memory belong to a reservation.
+// calendarFilter rejects nodes whose free CPUs or memory are set aside for a reservation.
 var calendarFilter = &filter{
 	code:     CodeWaitingForReservation,
 	problems: fit.CapacityReserved,
 	describe: func(candidate) string { return "has free CPUs or memory set aside for a reservation" },
 }
 
-// roundCalendar is what a round knows about reservations.
+// roundCalendar is the reservation state of a round.
 type roundCalendar struct {
-	nodes   []int               // indexes of the nodes with reservations
-	holders map[string]Decision // by run: the decisions of placeReservationHolders
-	reasons map[Request]*Reason // cache of explainReservation, by Request.fitKey
+	nodes   []int               // indexes of the nodes that have reservations
+	holders map[string]Decision // decisions made by placeReservationHolders, keyed by run ID
+	reasons map[Request]*Reason // cached results of explainReservation, keyed by Request.fitKey
 }
 
-// initCalendar sets the time of the nodes with reservations.
+// initCalendar finds the nodes that have reservations and sets their calendars to the round's time.
 func (r *round) initCalendar() {
 	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {

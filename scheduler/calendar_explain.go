@@ -12,15 +12,18 @@ import (
 	"berth/state/fit"
 )
 
-// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. A job with a max duration
-// waits if the period would cut it short. So the messages of waiting runs name the reservation, and suggest a max duration.
+// A job with a max duration waits if an upcoming reservation would cut it short. The messages in this file name that
+// reservation and suggest a max duration that would fit before it.
 
-// explainReservation says which reservation a run waits for; nil: the run waits for something else. There are two cases:
-// the run would start now without reservations, or reservations would keep it off all nodes even if these were idle.
+// explainReservation returns a reason that names the reservation the run is waiting for, or nil if the run is waiting
+// for something else.
 func (r *round) explainReservation(d *demand) *Reason {
+	// Would the run start now if there were no reservations?
 	if n, res := r.findObstacle(d, (*nodeState).clone); res != nil {
 		return describeObstacle(n, res, r.now.Add(d.request.delay), d.request.Gang == "")
 	}
+
+	// Otherwise, blame a reservation only if reservations would keep the run off every node, even idle ones.
 	n, res := r.findObstacle(d, func(n *nodeState) nodeState { return n.withoutRuns(d) })
 	if res == nil || slices.ContainsFunc(r.nodes, func(n nodeState) bool { return n.info.Status == 0 && d.fitsOn(new(n.withoutRuns(d))) }) {
 		return nil
@@ -28,8 +31,8 @@ func (r *round) explainReservation(d *demand) *Reason {
 	return describeObstacle(n, res, r.now.Add(d.request.delay), false)
 }
 
-// explainOwnReservation says that a run waits for a future reservation of its own user or workspace; nil: the run would
-// fit into no such reservation.
+// explainOwnReservation returns a reason that names the next reservation that the run's user or workspace holds and
+// that the run fits in. It returns nil if there is none, or if such a reservation has already started.
 func (r *round) explainOwnReservation(request *Request) *Reason {
 	d := newDemand(request)
 	first := (*model.Reservation)(nil)
@@ -57,7 +60,7 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	}
 }
 
-// withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
+// withConfinement extends a waiting run's reason if a limit confines the run to the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
 	if request.calendarInput.confined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
 		const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
@@ -69,8 +72,8 @@ func withConfinement(request *Request, d Decision) Decision {
 	return d
 }
 
-// findObstacle returns a reservation that keeps a run off a node on which the run would fit otherwise. Of several
-// nodes, the result is the node whose reservation begins last. copyOf returns the node in the state to check: with or
+// findObstacle returns a node on which the run would otherwise fit, and the reservation that keeps it off that node. If
+// there are several, it picks the reservation that starts last. copyOf returns the version of a node to test: with or
 // without its runs.
 func (r *round) findObstacle(d *demand, copyOf func(*nodeState) nodeState) (on *nodeState, obstacle *model.Reservation) {
 	for _, i := range r.calendar.nodes {
@@ -95,7 +98,7 @@ func (r *round) findObstacle(d *demand, copyOf func(*nodeState) nodeState) (on *
 	return on, obstacle
 }
 
-// describeObstacle returns the reason of a run that a reservation keeps off a node. The reason doesn't name the holder,
+// describeObstacle returns the reason for a run that res keeps off node n. It doesn't name the reservation's holder,
 // who may be in another workspace. free is true if the run would start now without the reservation.
 func describeObstacle(n *nodeState, res *model.Reservation, now time.Time, free bool) *Reason {
 	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, n.info.Name)
@@ -116,8 +119,8 @@ func describeObstacle(n *nodeState, res *model.Reservation, now time.Time, free 
 	}
 }
 
-// advisedDurations are the max durations that messages suggest. The list is short, because each change of a message is a
-// log entry and an event.
+// advisedDurations lists the max durations that messages can suggest, longest first. The list is short because every
+// change to a message costs a log entry and an event.
 var advisedDurations = []struct {
 	unit   time.Duration
 	symbol string
@@ -129,8 +132,8 @@ var advisedDurations = []struct {
 	{time.Second, "s", []int{30, 10}},
 }
 
-// adviseDuration returns the longest suggested max duration with which a run ends within the time that is left, and for
-// how long this stays the answer; empty: there is none. The result leaves the user up to a minute to start the run.
+// adviseDuration returns the longest advised max duration that lets a run finish in the time left, and how long that
+// advice stays valid. It allows the user up to a minute to start the run. text is empty if no duration is short enough.
 func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	for _, row := range advisedDurations {
 		for _, n := range row.counts {
@@ -144,8 +147,8 @@ func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	return "", 0
 }
 
-// considerAdvice calls consider with the times after which the messages of waiting runs suggest a shorter max duration.
-// The start and the end of a reservation change the state, which wakes the scheduler anyway, so these times are left out.
+// considerAdvice calls consider, for each reservation, with the time until the advised max duration has to shrink. It
+// skips the start and end of a reservation, because those change the state and so wake the scheduler anyway.
 func considerAdvice(view state.View, now time.Time, consider func(time.Duration)) {
 	for res := range state.Reservations(view) {
 		if text, validFor := adviseDuration(res.From.Sub(now)); text != "" {

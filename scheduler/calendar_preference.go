@@ -10,10 +10,10 @@ import (
 	"berth/state/fit"
 )
 
-// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Runs that may use such GPUs
-// get them before other GPUs, so that the unreserved GPUs stay free for everybody else.
+// A run that is allowed to use reserved GPUs gets those first, so that the unreserved GPUs stay free for everyone else.
 
-// findUnbroken is findCheapest among the places where no reservation stops the run, or else a reservation stops it latest.
+// findUnbroken is like findCheapest, but prefers places where no reservation will stop the run. Failing that, it picks
+// the place where the run can stay the longest.
 func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	best, chosen = findCheapest(nodes, scores, d)
 	if best == nil || !d.request.calendarInput.hasReservations {
@@ -45,17 +45,21 @@ func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 	return best, chosen
 }
 
-// preference says how much a run should use a GPU rather than others.
+// preference says how strongly a run prefers a GPU. Higher values win.
 type preference int
 
 const (
-	preferNone      preference = iota
-	preferGap                  // the run ends before a reservation of the GPU, and leaves other GPUs to runs without an end
-	preferOwnLater             // the run belongs to the holder, and lasts into the reservation
-	preferOwnActive            // the run belongs to the holder, and the reservation has begun
+	preferNone preference = iota
+	// preferGap means that the run ends before the GPU's reservation starts. Using that gap leaves the other GPUs to
+	// runs with no time limit.
+	preferGap
+	// preferOwnLater means that the run belongs to the reservation's holder and lasts into the reservation.
+	preferOwnLater
+	// preferOwnActive means that the run belongs to the reservation's holder and the reservation has started.
+	preferOwnActive
 )
 
-// preferenceFor returns the preference of a run for a GPU that the run may use.
+// preferenceFor returns how strongly occupant o prefers a GPU that it's allowed to use.
 func (c *nodeCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference) {
 	for _, b := range c.Bookings {
 		switch {
@@ -71,8 +75,8 @@ func (c *nodeCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference
 	return p
 }
 
-// findPreferred returns the node and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
-// reservation.
+// findPreferred returns the node and GPUs with the highest total preference. best is nil if the run can't get any
+// reserved GPU.
 func findPreferred(nodes []nodeState, d *demand) (best *nodeState, chosen []int, sum preference) {
 	if !d.request.calendarInput.hasReservations || d.count <= 0 {
 		return nil, nil, preferNone
@@ -92,7 +96,8 @@ func findPreferred(nodes []nodeState, d *demand) (best *nodeState, chosen []int,
 	return best, chosen, sum
 }
 
-// choosePreferred is chooseDevices for a node with reservations.
+// choosePreferred is like chooseDevices for a node with reservations. It takes the most preferred GPUs first, and also
+// returns their total preference.
 func choosePreferred(c candidate) (chosen []int, sum preference) {
 	var byPreference [preferOwnActive + 1][]int
 	o := c.node.calendar.occupant(c.demand)
@@ -114,9 +119,9 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 	return chosen, sum
 }
 
-// placeReservationHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier
-// runs in the queue could use up a limit of the workspace or the cluster. If a run doesn't fit on these GPUs now, this
-// run and the later runs of the same holder wait for their normal turn in the queue.
+// placeReservationHolders places runs on the GPUs of their own active reservations. It runs ahead of the queue, because
+// earlier runs could otherwise use up a workspace or cluster limit. Once a run doesn't fit on those GPUs, it and the
+// holder's later runs wait for their normal position in the queue.
 func (r *round) placeReservationHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		if !res.Covers(r.now) {
@@ -130,13 +135,14 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 			if _, gangDecided := r.gangDecisions[run.ID]; !gangDecided && !r.fitsOnOwnGPUs(run) {
 				break
 			}
+
 			request := requestAt(r.view, run, r.now)
 			r.calendar.holders[run.ID] = r.placeNext(&request)
 		}
 	}
 }
 
-// fitsOnOwnGPUs reports whether a run, with all ranks of its gang, fits now on the GPUs of its active reservations.
+// fitsOnOwnGPUs reports whether run, or its whole gang, fits on the GPUs of its active reservations right now.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
 	nodes := []nodeState(nil)
@@ -147,7 +153,7 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	for _, request := range r.rankRequests(ranks) {
 		d := newDemand(&request)
 		n, chosen, sum := findPreferred(nodes, d)
-		if sum != preferOwnActive*preference(d.count) {
+		if sum != preferOwnActive*preference(d.count) { // some GPU isn't in one of the run's active reservations
 			return false
 		}
 		n.allocate(d, chosen)
@@ -155,7 +161,7 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	return true
 }
 
-// couldUse reports whether a run of the holder needs GPUs, and the reservation has enough GPUs for the run and its gang.
+// couldUse reports whether run needs GPUs and res has enough of them for the run or its whole gang.
 func couldUse(run *model.Run, res *model.Reservation) bool {
 	return run.Resources.GPUCount > 0 && run.Resources.GPUCount*max(1, run.Size) <= res.GPUCount
 }

@@ -8,22 +8,29 @@ import (
 	"berth/state"
 )
 
-// Decision is the result for one request: a node with devices, or a reason.
+// Decision is the scheduler's answer to one request: either a node and devices, or the reason why the run must wait.
 type Decision struct {
-	Run              string
-	Node             string // empty: not placed
-	Devices          []model.DeviceAllocation
-	Reason           *Reason              // nil: placed
-	HasReservedPlace bool                 // not placed, but the scheduler keeps resources free for the run
-	IsBackfill       bool                 // uses resources kept for a waiting run, because it will end in time
-	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
-	// Preparation is what a node must do before the run fits there: stop other runs. Zero: nothing.
-	Preparation   state.Suggestion
-	Delay         time.Duration       // expected time until the volumes of the run and its gang are at their places
-	PreemptReason model.PreemptReason // on which the run claims the resources of other runs; 0: none
+	Run     string
+	Node    string // empty if the run wasn't placed
+	Devices []model.DeviceAllocation
+	Reason  *Reason // nil if the run was placed
+
+	// HasReservedPlace is true if the run wasn't placed, but the scheduler is keeping resources free for it.
+	HasReservedPlace bool
+	// IsBackfill is true if the run may use resources reserved for a waiting run because it will finish in time.
+	IsBackfill bool
+	// Expected is the place that a waiting run will probably get, or nil if that's unknown.
+	Expected *model.ExpectedPlace
+	// Preparation names the runs that must be stopped before this run fits. It's the zero value if there is nothing
+	// to do.
+	Preparation state.Suggestion
+	// Delay is how long it's expected to take to transfer the volumes of the run and its gang to their nodes.
+	Delay time.Duration
+	// PreemptReason says why the run may preempt other runs, or is zero if it isn't preempting any.
+	PreemptReason model.PreemptReason
 }
 
-// newSuggestion converts a decision into the form for the log entry.
+// newSuggestion converts a decision to the form that goes into the log entry.
 func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
 		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
@@ -32,8 +39,9 @@ func newSuggestion(d Decision) state.Suggestion {
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
 	switch {
-	case s.Node != "": // the preparation has its own kind
-	case d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode: // a change of labels must not end a waiting run
+	case s.Node != "":
+		// The preparation has already set the kind.
+	case d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode: // relabeling nodes must not fail a waiting run
 		s.Kind = state.SuggestFail
 	default:
 		s.Kind = state.SuggestWait
@@ -43,6 +51,7 @@ func newSuggestion(d Decision) state.Suggestion {
 	return s
 }
 
+// newDecision returns the decision to place a run on the chosen devices of a node.
 func newDecision(d *demand, on *nodeState, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.info.ID}
 	if on.info.ID != d.request.Node || d.request.IsGangRank {

@@ -6,22 +6,27 @@ import (
 	"berth/state/fit"
 )
 
-// demand is a request, prepared for the comparison with many nodes.
+// demand is a request that has been prepared for checking against many nodes.
 type demand struct {
-	request     *Request
-	count       int                   // number of devices
-	milli       int                   // thousandths of each device
-	matchCache  map[fit.Hardware]bool // result of matches, by hardware
-	hasLast     bool                  // lastKind and lastMatches have the last result of matches
+	request *Request
+	count   int // number of devices
+	milli   int // thousandths of each device
+
+	// matchCache caches the results of matches. The next three fields hold its latest result, which saves the lookup.
+	matchCache  map[fit.Hardware]bool
+	hasLast     bool
 	lastKind    fit.Hardware
 	lastMatches bool
-	lastPart    fit.GPUPart // lastPart and lastGrant have the last result of grant
-	lastGrant   *model.Resources
-	freeDevices []int     // buffer of candidateOn
-	sizeFixed   bool      // the cores and the memory are the same on all nodes
-	isMultiGPU  bool      // the run has several GPUs, or is a rank of a gang
-	avoids      avoidance // nodes or GPUs that the current search skips, because runs have failed there
-	ignoresRule bool      // only for explanations: the run may use all nodes, whatever Request.Nodes says
+
+	// lastPart and lastGrant hold the latest argument and result of grant.
+	lastPart  fit.GPUPart
+	lastGrant *model.Resources
+
+	freeDevices []int     // buffer that candidateOn reuses
+	sizeFixed   bool      // the run gets the same CPUs and memory on every node
+	isMultiGPU  bool      // the run uses several GPUs or is part of a gang
+	avoids      avoidance // what the current search skips because runs have failed there
+	ignoresRule bool      // Request.Nodes is ignored, which is only done to explain why a run waits
 }
 
 func newDemand(request *Request) *demand {
@@ -56,21 +61,27 @@ func (d *demand) matches(info *gpu.Info) bool {
 	return match
 }
 
-// candidate is a node, with everything that decides whether a demand fits there.
+// candidate is the result of checking a demand against one node. It holds everything that decides whether the run fits.
 type candidate struct {
-	node           *nodeState
-	demand         *demand
-	problems       fit.Problems // of the node, without the problems of its GPUs
-	matching       int          // number of devices of the requested kind, including busy and broken devices
-	missing        int          // number of GPUs of the requested kind that the driver doesn't list; MIG slices don't count
-	multiGPUFaults int          // number of matching devices for which hasMultiGPUFault is true
-	freeDevices    []int        // indexes of devices with enough room; valid until the next call of candidateOn
-	// unusableReason is the reason of a device of the requested kind that is there but can't be
-	// used; empty: there is none.
+	node     *nodeState
+	demand   *demand
+	problems fit.Problems // the node's problems, not including those of its GPUs
+
+	// matching counts the devices of the requested kind, including busy and broken ones.
+	matching int
+	// missing counts the GPUs of the requested kind that the driver no longer lists. MIG slices don't count.
+	missing int
+	// multiGPUFaults counts the matching devices for which hasMultiGPUFault is true.
+	multiGPUFaults int
+	// freeDevices holds the indexes of the devices that the run can have now. It's only valid until the next call to
+	// candidateOn.
+	freeDevices []int
+	// unusableReason says why a device of the requested kind is present but unusable. It's empty if there is no such
+	// device.
 	unusableReason string
 }
 
-// candidateOn checks a node, and counts its devices for the demand. The filters (node_filter.go) judge the result.
+// candidateOn checks node n and counts its devices for the demand. The filters in node_filter.go evaluate the result.
 func (d *demand) candidateOn(n *nodeState) candidate {
 	c := candidate{node: n, demand: d, problems: n.check(d) | d.checkFailures(n)}
 	if d.count == 0 {
@@ -113,7 +124,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 // fitsOn reports whether the run fits on a node now.
 func (d *demand) fitsOn(n *nodeState) bool { return firstFailedFilter(d.candidateOn(n)) == nil }
 
-// hasRoomOn reports whether the run can have device i of a node now.
+// hasRoomOn reports whether the run can use device i of node n now.
 func (d *demand) hasRoomOn(n *nodeState, i int) bool {
 	switch {
 	case !n.hasRoom(i, d.milli),
@@ -125,7 +136,7 @@ func (d *demand) hasRoomOn(n *nodeState, i int) bool {
 	return n.calendar.allowsGPU(d, n.info.Devices[i].UUID)
 }
 
-// hasMultiGPUFault reports whether device i of a node takes only runs with one GPU, while the run uses several GPUs.
+// hasMultiGPUFault reports whether the run uses several GPUs but a fault limits device i to single-GPU runs.
 func (d *demand) hasMultiGPUFault(n *nodeState, i int) bool {
 	return d.isMultiGPU && n.info.Devices[i].IsSingleGPUOnly() && !n.info.OnFault.AcceptsFaults(d.request.OnFault)
 }
@@ -144,8 +155,8 @@ func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	return false
 }
 
-// idleDevicesNeeded returns how many idle devices a run that needs a fraction of each GPU would use, because too few
-// partly held devices have room.
+// idleDevicesNeeded returns how many idle devices a run with a GPU fraction would have to use because too few partly
+// used devices can take it.
 func (c *candidate) idleDevicesNeeded() int {
 	partlyHeld := 0
 	for _, i := range c.freeDevices {
@@ -156,14 +167,13 @@ func (c *candidate) idleDevicesNeeded() int {
 	return max(0, c.demand.count-partlyHeld)
 }
 
-// addsTo returns the CPU, memory and storage that the run would newly use on a node. Storage that the run's volume
-// already uses there isn't included.
+// addsTo returns the additional CPU, memory and storage that the run would use on node n. It excludes the storage that
+// the run's volume already takes up there.
 func (d *demand) addsTo(n *nodeState) fit.Capacity {
 	return d.needsOn(n).Minus(fit.Capacity{StorageMiB: d.existingStorage(n)})
 }
 
-// existingStorage returns the part of the requested storage that the run's volume on the node
-// has already.
+// existingStorage returns how much of the requested storage the run's volume already takes up on node n, in MiB.
 func (d *demand) existingStorage(n *nodeState) int64 {
 	if d.request.Node == "" || d.request.Node != n.info.ID {
 		return 0

@@ -9,14 +9,14 @@ import (
 	"berth/state"
 )
 
-// DryRun returns where up to count equal runs would be placed now, behind all waiting runs. The result ends with the
-// first run that gets no place, since the next runs would wait for the same reason. Nothing is reserved.
+// DryRun returns where up to count identical runs would be placed now, behind all waiting runs. It stops after the
+// first run that gets no place, since the rest would wait for the same reason. It doesn't reserve anything.
 func (p *Planner) DryRun(view state.View, request Request, count int) (decisions []Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.cache.update(view, &p.scores)
-	p.updateMix(view) // the statistics of earlier requests, on which the scores of nodes depend
+	p.updateMix(view)
 	r := newRound(view, view.At(), p.cache.nodes, &p.scores)
 	defer p.resetNodes(r)
 
@@ -40,43 +40,45 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	return decisions
 }
 
-// placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
-// missing there.
+// placeRunsAhead places the runs that are ahead of run in the queue. eligible is the queue, which doesn't have to
+// include run.
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
 	// Runs that fit on the GPUs of their own reservation are placed first, whatever their position in the queue.
 	if len(r.calendar.nodes) > 0 {
 		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
 	}
+
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
 		request := requestAt(r.view, earlier, r.now)
 		r.placeNext(&request)
 	}
 }
 
-// Explain returns where a run would be placed now, or why it waits. A run without an id is a
-// dry run of a new run.
+// Explain returns where run would be placed now, or why it has to wait. If run has no ID, this is a dry run.
 func Explain(view state.View, run *model.Run) Decision {
 	if run.NotBefore.After(view.At()) {
 		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
 	}
 
+	// A limit or a volume may keep the run out of the queue altogether.
 	var reason *Reason
 	eligible := queue.Whole(view).Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
 		if r.ID == run.ID {
 			reason = &Reason{Code: Code(s.Reason), Message: s.Message}
 		}
 	})
-
 	if reason != nil {
 		return Decision{Run: run.ID, Reason: reason}
 	}
 
+	// Replay the queue up to the run, on a fresh copy of the nodes.
 	cache := nodeCache{}
 	scores := &score.Scorer{Mix: countRequests(view)}
 	cache.update(view, scores)
 	r := newRound(view, view.At(), cache.nodes, scores)
 	r.holdKeptPlaces()
 	r.placeRunsAhead(eligible, run)
+
 	request := RequestForRun(view, run)
 	d := r.withMoveObstacle(&request, r.place(&request))
 	if d.Reason != nil || view.Workspace(run.Workspace) == nil {

@@ -10,7 +10,7 @@ import (
 	"berth/internal/words"
 )
 
-// explain returns why a run fits on no node.
+// explain returns the reason why a run doesn't fit on any node.
 func explain(nodes []nodeState, d *demand) *Reason {
 	if len(nodes) == 0 {
 		return &Reason{Code: CodeWaitingForNode, Message: "waiting for a node: none has joined the cluster yet"}
@@ -28,9 +28,8 @@ func explain(nodes []nodeState, d *demand) *Reason {
 	return withUnaccepted(reason, nodes, d)
 }
 
-// explainBusy groups the nodes by the first filter that they fail. A filter is one condition, such as enough free memory.
-// The code of the result comes from the node that is closest to fitting: the node that gets furthest in the list of
-// filters.
+// explainBusy groups the nodes by the first filter that they fail, and describes each group. The reason's code comes
+// from the node that is closest to fitting, which is the one that gets furthest through the list of filters.
 func explainBusy(nodes []nodeState, d *demand) *Reason {
 	closest := schedulableFilter
 	reached := -1
@@ -57,6 +56,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		}
 
 		failing[at][label] = append(failing[at][label], c.node.info.Name)
+
 		if at > reached && canEverFit(c) {
 			closest = f
 			reached = at
@@ -84,7 +84,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 	return &Reason{Code: closest.code, Message: message, Summary: summaryOf(closest, d)}
 }
 
-// summaryOf says what a run waits for if a filter fails.
+// summaryOf returns the one-line summary for a run that is waiting because of filter f.
 func summaryOf(f *filter, d *demand) string {
 	switch f.code {
 	case CodeWaitingForGPU:
@@ -115,7 +115,7 @@ func summaryOf(f *filter, d *demand) string {
 	return ""
 }
 
-// detachedText says how much storage is used by volumes that belong to no instance any more; empty: none.
+// detachedText returns a remark about the storage used by detached volumes, or "" if they use none.
 func detachedText(nodes []nodeState) string {
 	sum := int64(0)
 	for i := range nodes {
@@ -127,18 +127,19 @@ func detachedText(nodes []nodeState) string {
 	return fmt.Sprintf("; detached volumes use %s (delete them to free space)", words.Size(sum))
 }
 
-// sentenceAbout joins the name of one node, or the number of several nodes, with a description that begins with "has" or
-// "is".
+// sentenceAbout puts a subject in front of a description that starts with "has" or "is". The subject is the node's name
+// if there is only one, and the number of nodes otherwise.
 func sentenceAbout(names []string, description string) string {
 	if len(names) == 1 {
 		return names[0] + " " + description
 	}
+
 	verb, rest, _ := strings.Cut(description, " ")
 	return fmt.Sprintf("%d nodes %s %s", len(names), map[string]string{"has": "have", "is": "are"}[verb], rest)
 }
 
-// describeLack says that nodes have too little of a resource. It is for filters that have no text of their own
-// (f.describe is nil). free is the largest amount that one of the nodes has.
+// describeLack says that one or several nodes have too little of a resource. It's used for filters that have no
+// describe function. free is the most that any of the nodes has free.
 func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	d := c.demand
 	only := "only"
@@ -169,7 +170,8 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	return "has no " + kind
 }
 
-// restText returns the words that follow an amount of the node if the amount is without the part of the GPUs.
+// restText returns a qualifier for an amount that excludes what the node sets aside for GPU runs, or "" if the amount
+// excludes nothing.
 func (c candidate) restText() string {
 	if c.node.withholdsFrom(c.demand) {
 		return " for CPU-only runs"
@@ -177,7 +179,7 @@ func (c candidate) restText() string {
 	return ""
 }
 
-// formatAmounts returns two amounts of CPU, memory or storage that a message compares, such as "1 GiB" and "2 GiB".
+// formatAmounts formats two amounts of CPU, memory or storage for comparison, such as "1 GiB" and "2 GiB".
 func formatAmounts(f *filter, a, b int64) (string, string) {
 	if f == cpuFilter {
 		return words.Cores(a), words.Cores(b)
@@ -185,7 +187,7 @@ func formatAmounts(f *filter, a, b int64) (string, string) {
 	return words.Sizes(a, b)
 }
 
-// formatPair is formatAmounts with the resource named once, such as "1 GiB of memory" and "2 GiB".
+// formatPair is like formatAmounts, but names the resource once, as in "1 GiB of memory" and "2 GiB".
 func formatPair(f *filter, a, b int64) (string, string) {
 	first, second := formatAmounts(f, a, b)
 	if f != cpuFilter {

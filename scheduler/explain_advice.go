@@ -11,20 +11,21 @@ import (
 	"berth/model"
 )
 
-// change is a setting that the owner of a waiting run could choose.
+// change is a change that the owner of a waiting run could make to its request.
 type change struct {
-	flags string
+	flags string // the command-line flags that make the change
 	apply func(*model.Run)
 }
 
-// advise returns changes with which the run at an index of the queue starts before the expected time (zero: unknown).
-// Each piece of advice is the result of a simulation. Of each kind of change, advise returns the smallest change with
-// which the run starts now, or else the smallest change that helps.
+// advise returns changes that would let the run at the given queue index start before expected, which is zero if the
+// start is unknown. It tests each change in a simulation. For each kind of change, it returns the smallest one that
+// starts the run now, or else the smallest one that helps at all.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now := o.present.now
-	work := 0 // of all simulations together, which maxWork limits
+	work := 0 // maxWork limits the total across all simulations
 
-	// startWith simulates the queue with a change, up to the time before. The result is zero if the change doesn't help.
+	// startWith applies a change and simulates the queue no further than before. It returns the run's new start, or the
+	// zero time if the change doesn't help.
 	startWith := func(c change, before time.Time) time.Time {
 		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
 		for i, other := range queue {
@@ -44,7 +45,8 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
 			return start
 		}
-		return time.Time{} // for example, GPUs that another workspace must give back come no sooner for a smaller run
+		// For example, a smaller run still has to wait just as long for another workspace to give GPUs back.
+		return time.Time{}
 	}
 
 	for _, kind := range possibleChanges(o.queue[at], o.present.nodes) {
@@ -57,6 +59,7 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 			continue
 		}
 
+		// If the largest change starts the run now, a smaller one has to do the same.
 		before := expected
 		if best.Equal(now) {
 			before = now
@@ -80,18 +83,18 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 }
 
 const (
-	// adviceLifetime is added to an advised max duration in the simulation, so that the advice is still true when the user
-	// follows the advice.
+	// adviceLifetime is added to an advised max duration in the simulation, so that the advice still holds by the time
+	// the user follows it.
 	adviceLifetime  = 5 * time.Minute
 	maxAdvisedGPUs  = 15
 	maxAdvisedTypes = 4
 )
 
-// possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
+// possibleChanges returns a non-empty list for each kind of change that applies to run, smallest change first.
 func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
 
-	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
+	// If the run is waiting for a reservation, describeObstacle has already suggested a max duration.
 	needsDuration := Code(run.Reason) != CodeWaitingForReservation
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
 		d, _ := time.ParseDuration(text) // the texts are valid
@@ -105,6 +108,7 @@ func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
 	}
 
+	// Shrink CPUs and memory in steps of one eighth, rounded down to whole CPUs and GiB.
 	for eighths := int64(7); eighths > 0; eighths-- {
 		if n := needs.CPUMilli * eighths / 8 / 1000; n > 0 && Code(run.Reason) == CodeWaitingForCPU {
 			fewerCores = append(fewerCores, change{fmt.Sprint("--cpus ", n), func(r *model.Run) { r.Resources.CPUMilli = 1000 * n }})
@@ -125,7 +129,8 @@ func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 	return slices.DeleteFunc(kinds, func(kind []change) bool { return len(kind) == 0 })
 }
 
-// otherTypes returns types of whole GPUs in the cluster that a request for certain types doesn't accept.
+// otherTypes returns up to maxAdvisedTypes GPU types that the cluster has but needs doesn't accept. It skips MIG
+// slices.
 func otherTypes(needs *model.Resources, nodes []nodeState) (types []string) {
 	if needs.GPUType == "" || needs.GPUCount == 0 {
 		return nil
@@ -145,7 +150,7 @@ func otherTypes(needs *model.Resources, nodes []nodeState) (types []string) {
 	return types[:min(len(types), maxAdvisedTypes)]
 }
 
-// largestGrant returns the resources of a run with the most cores and memory that the run would get on any node.
+// largestGrant returns r with the most CPUs and the most memory that any node would give it.
 func largestGrant(r model.Resources, nodes []nodeState) *model.Resources {
 	largest := r
 	for i := range nodes {

@@ -8,12 +8,12 @@ import (
 	"berth/state"
 )
 
-// A blocker is a run on a node that must end before a waiting run fits there. berth get lists the blockers, and
-// their owners are told who waits. Nothing here stops a run. hold_gap.go says which runs are expected to end soon.
+// A blocker is a run that must finish before a waiting run fits on its node. berth get lists the blockers, and their
+// owners are told who is waiting. Nothing here stops a run. hold_gap.go decides which runs are expected to finish soon.
 
-// findBlockers returns the runs that must end before a request fits, on the node that is likely to get free first.
-// Resources that are only kept free for waiting runs count as free: lift removes these claims, and impose puts them
-// back. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
+// findBlockers returns the runs that must finish before request fits, on the node that is likely to free up first.
+// Reserved places count as free. The result is empty if no run is in the way, or if it wouldn't help for runs to
+// finish.
 func (r *round) findBlockers(request *Request) []*allocation {
 	lifted := r.lift(func(*reservedPlace) bool { return true })
 	defer r.impose(lifted...)
@@ -38,7 +38,8 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	return nil
 }
 
-// findGangBlockers returns the runs that must end before all ranks of a gang fit.
+// findGangBlockers returns the runs that must finish before the whole gang fits. It prefers nodes on which they're all
+// expected to finish soon.
 func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
@@ -50,8 +51,8 @@ func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 	return all
 }
 
-// isLikelySooner reports whether start e has fewer runs in the way that won't end soon than the other start. If the numbers
-// are equal, isBetterThan decides.
+// isLikelySooner reports whether e is likely to come before other, because fewer of its blockers are long-running. Ties
+// are broken by isBetterThan.
 func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
 	if c := cmp.Compare(r.countLasting(e.blockers, request), r.countLasting(other.blockers, request)); c != 0 {
 		return c < 0
@@ -59,7 +60,7 @@ func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
 	return e.isBetterThan(other)
 }
 
-// countLasting returns how many of the runs in the way of a request aren't expected to end soon.
+// countLasting returns how many of a request's blockers aren't expected to finish soon.
 func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
 	for _, a := range blockers {
 		n += boolToInt(!a.endsSoon(request, r.now))
@@ -67,11 +68,11 @@ func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
 	return n
 }
 
-// maxBlockedRequests is the number of different requests for which one pass over the queue looks for the runs in the way.
+// maxBlockedRequests limits the number of distinct requests for which a round looks up blockers.
 const maxBlockedRequests = 16
 
-// blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
-// belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
+// blockersToTell returns the IDs of the blockers whose owners should be told that run is waiting: interactive runs, and
+// other users' jobs that won't finish soon. Among identical waiting runs, only the first in the queue gets a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
 	waitsForEnds := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code)
 	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
@@ -98,5 +99,5 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	return ids[:min(len(ids), state.MaxBlockers)]
 }
 
-// shortfallWaits has the codes of runs that wait until other runs have ended.
+// shortfallWaits lists the codes that mean a run is waiting for other runs to finish.
 var shortfallWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}

@@ -52,7 +52,7 @@ func (c candidate) describeGPUs() string {
 	return text
 }
 
-// describeGPURequest returns the requested GPUs, such as "2 GPUs", "4 H100" or "25% of 1 GPU".
+// describeGPURequest describes the requested GPUs, such as "2 GPUs", "4 H100" or "25% of 1 GPU".
 func describeGPURequest(d *demand) string {
 	text := fmt.Sprint(d.count, " ", kindText(d, d.count))
 	if !d.wantsWholeDevices() {
@@ -61,14 +61,14 @@ func describeGPURequest(d *demand) string {
 	return text
 }
 
-// competesForGPUs reports whether a run on a device of the node may keep the requested GPUs busy. On a node
-// with MIG slices that is true for all devices, because a GPU and its slices can't be used at the same time.
+// competesForGPUs reports whether a run on the given device might be keeping the requested GPUs busy. On a node with
+// MIG slices, that's true of every device, because a GPU and its slices can't be used at the same time.
 func (c candidate) competesForGPUs(device int) bool {
 	return c.node.hasSlices || c.demand.matches(&c.node.info.Devices[device].Info)
 }
 
-// describeDrainsInTheWay returns describeDrains of the first node on which the run would fit if the node were empty and
-// none of its GPUs were drained.
+// describeDrainsInTheWay describes the drained GPUs on the first node where the run would fit if the node were idle and
+// nothing were drained. It returns "" if there is no such node.
 func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 	for i := range nodes {
 		n := &nodes[i]
@@ -82,7 +82,7 @@ func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 	return ""
 }
 
-// drainedGPUs returns the drained GPUs that the run could use otherwise.
+// drainedGPUs returns the drained GPUs that the run could otherwise use.
 func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i]
@@ -94,7 +94,7 @@ func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	return drained
 }
 
-// describeDrains returns a remark about drainedGPUs; empty: there are none.
+// describeDrains returns a parenthetical remark about the GPUs from drainedGPUs, or "" if there are none.
 func (c candidate) describeDrains() string {
 	drained := c.drainedGPUs()
 	switch len(drained) {

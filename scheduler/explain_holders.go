@@ -10,19 +10,19 @@ import (
 	"berth/state"
 )
 
-// holders is the list of the runs that use a resource.
+// holders lists the runs that are using a resource.
 type holders []holder
 
-// holder is a run that uses an amount of a resource: thousandths of GPUs or cores, or MiB of memory.
+// holder is a run together with how much of a resource it's using.
 type holder struct {
-	run, name, owner string // name is empty if the reader of the message isn't allowed to see the run
-	amount           int64
+	run, name, owner string // name is empty if the caller isn't allowed to see the run
+	amount           int64  // in thousandths for GPUs and CPUs, in MiB for memory
 }
 
-// maxNamedHolders limits the length of a message.
+// maxNamedHolders is the number of holders that a message lists by name.
 const maxNamedHolders = 5
 
-// add adds an amount that a run uses.
+// add adds amount to a run's total.
 func (all *holders) add(run string, amount int64) {
 	if i := slices.IndexFunc(*all, func(n holder) bool { return n.run == run }); i >= 0 {
 		(*all)[i].amount += amount
@@ -31,8 +31,8 @@ func (all *holders) add(run string, amount int64) {
 	*all = append(*all, holder{run: run, amount: amount})
 }
 
-// findHolders returns the runs that use the resource that f checks (GPUs, cores or memory) on the node. For storage
-// there are none, because most storage belongs to volumes, which may have no run.
+// findHolders returns the runs on the node that use the resource f checks: GPUs, CPUs or memory. It returns none for
+// storage, because most storage belongs to volumes, which may not have a run.
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
 		for i := range c.node.info.Devices {
@@ -57,7 +57,7 @@ func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	return all
 }
 
-// describeHolders names the holders with the largest amounts, as in "g8 (root, 7 GPUs), notebook (anna, 1 GPU)".
+// describeHolders names the largest holders, as in "g8 (root, 7 GPUs), notebook (anna, 1 GPU)".
 func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) string {
 	format := words.GPUs
 	switch f {

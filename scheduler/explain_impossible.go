@@ -14,21 +14,24 @@ import (
 	"berth/state"
 )
 
-// CheckPossible returns why the registered nodes could never run a number of equal runs at the same time; nil: they
-// could, or a node hasn't reported its resources.
+// CheckPossible returns an error if the cluster's nodes could never hold the given number of identical runs at once.
+// A node that hasn't reported its resources yet is assumed to be large enough.
 func (p *Planner) CheckPossible(view state.View, request Request, runs int) *model.Error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.cache.update(view, &p.scores)
-	request.volume.needsWorker = false // the run waits, and says what an admin can do
+
+	// Don't reject a run for lack of a worker. It can wait, with a message that says what an admin can do.
+	request.volume.needsWorker = false
 	if reason := explainImpossibleRuns(p.cache.nodes, newDemand(&request), runs); reason != nil {
 		return model.Errorf(model.Code(reason.Code), "%s", reason.Message)
 	}
 	return nil
 }
 
-// explainImpossibleRuns returns why a number of equal runs could never run at the same time, even on idle
-// nodes; nil: they could.
+// explainImpossibleRuns returns the reason why the given number of identical runs could never run at once, even on idle
+// nodes. It returns nil if they could.
 func explainImpossibleRuns(nodes []nodeState, d *demand, runs int) *Reason {
 	possible := 0
 	for i := range nodes {
@@ -48,14 +51,15 @@ func explainImpossibleRuns(nodes []nodeState, d *demand, runs int) *Reason {
 	return gangTooLarge(nodes, d, runs)
 }
 
-// explainImpossible returns why the run would fit on no node even if all nodes were idle and
-// took new runs; nil: the run would fit somewhere. Volumes don't count. name is what messages call the nodes.
+// explainImpossible returns the reason why the run wouldn't fit anywhere even if every node were idle and accepting
+// runs, or nil if it would fit. It ignores volumes. name is how the message refers to the nodes, such as "the cluster".
 func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 	candidates := make([]candidate, len(nodes))
 	for i := range nodes {
 		candidates[i] = d.candidateOn(&nodes[i])
 	}
 
+	// Narrow the candidates down one filter at a time. The filter that would leave none is the reason.
 	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
 		switch {
 		case slices.ContainsFunc(candidates, f.canEverPass):
@@ -75,10 +79,11 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 	return nil
 }
 
-// explainCapacity returns the reason for a run that needs more of a filter's resource than any candidate has.
+// explainCapacity returns the reason for a run that needs more of f's resource than any candidate has.
 func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candidates []candidate) *Reason {
 	c := slices.MaxFunc(candidates, func(a, b candidate) int { return cmp.Compare(f.capacityOf(a), f.capacityOf(b)) })
 	largest := f.capacityOf(c)
+
 	switch {
 	case f == kindFilter && largest == 0:
 		text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(nodes, name))
@@ -109,8 +114,8 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
 
-// needsMissingSlice reports whether a run requests a MIG profile that no node has a slice of. A slice that exists but
-// is unusable isn't missing, and the inventory says what's wrong with it.
+// needsMissingSlice reports whether the run requests a MIG profile that no node has. A slice that exists but is
+// unusable doesn't count as missing, because the inventory already says what's wrong with it.
 func needsMissingSlice(nodes []nodeState, d *demand) bool {
 	if !gpu.NamesMIG(d.request.Resources.GPUType) {
 		return false
@@ -126,7 +131,7 @@ func needsMissingSlice(nodes []nodeState, d *demand) bool {
 	return true
 }
 
-// inventory lists the devices of nodes by type.
+// inventory returns a sentence about subject that lists the nodes' devices by type.
 func inventory(hosts []nodeState, subject string) string {
 	devices := map[string]int{}
 	nodes := map[string]int{}
@@ -158,14 +163,13 @@ func inventory(hosts []nodeState, subject string) string {
 	for _, name := range slices.Sorted(maps.Keys(devices)) {
 		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodes[name], "node")))
 	}
-
 	for _, name := range slices.Sorted(maps.Keys(unusable)) {
 		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
 	}
 	return subject + " has " + strings.Join(parts, ", ")
 }
 
-// gangTooLarge says that only some ranks of a gang would fit on idle nodes; nil: all ranks would fit.
+// gangTooLarge returns the reason why a gang of the given size wouldn't fit even on idle nodes, or nil if it would.
 func gangTooLarge(nodes []nodeState, d *demand, size int) *Reason {
 	return explainOnAllowedNodes(nodes, d, func(nodes []nodeState, d *demand, name string) *Reason {
 		possible := 0
@@ -192,8 +196,7 @@ func gangTooLarge(nodes []nodeState, d *demand, size int) *Reason {
 	})
 }
 
-// maxRunsOn returns how many runs with this demand would fit on a node if the node were idle
-// and took new runs.
+// maxRunsOn returns how many runs with this demand would fit on node n if it were idle and accepting runs.
 func (d *demand) maxRunsOn(n *nodeState) int {
 	c := d.candidateOn(n)
 	if !canEverFit(c) {

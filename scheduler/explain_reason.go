@@ -5,22 +5,24 @@ import "berth/model"
 // Reason says why a run isn't placed: a code for programs, a message for people.
 type Reason struct {
 	Code Code
-	// Message has all the details. Dry runs and the placement section of `berth get` show it.
+
+	// Message gives all the details. It's shown by dry runs and in the placement section of `berth get`.
 	Message string
-	// Summary is the one line, about 100 characters at most, that the state stores and lists show; empty: Message is
-	// short enough. The summary has no numbers that change when other runs start or end, because each
-	// change of the stored text is a log entry and an event.
+
+	// Summary is the line of at most about 100 characters that the state stores and lists show. It's empty if Message
+	// is short enough. It must not contain numbers that change as other runs start or finish, because every change to
+	// the stored text costs a log entry and an event.
 	Summary string
-	// AdviceFormat is the end of the message, as a format for the name of the instance. Runs with equal requests share
-	// one Reason, so Message can't contain that name. round.refuse appends the advice for each run.
+
+	// AdviceFormat is a format string for the end of the message, and takes the instance's name. Runs with equal
+	// requests share one Reason, so Message can't include the name. Instead, round.refuse appends the advice per run.
 	AdviceFormat string
 }
 
-// Code names the reason why a run isn't placed. Codes are part of the API.
+// Code identifies why a run wasn't placed. Codes are part of the API.
 type Code string
 
-// The first six codes are final: no registered node can ever run the request. With the other
-// codes, the run waits.
+// These codes are final: no node in the cluster could ever run the request.
 const (
 	CodeKindAbsent               = Code(model.CodeGPUKindAbsent)
 	CodeCountImpossible          = Code(model.CodeGPUCountImpossible)
@@ -39,15 +41,15 @@ const (
 	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
 	// CodeWaitingForReservation: the run would overlap a reservation that an admin has made for somebody else.
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
-	// CodeWaitingForOtherPlace: the previous run has just failed on the free node or GPU.
+	// CodeWaitingForOtherPlace means that the instance's previous run has just failed on the node or GPU that is free.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
-	// CodeWaitingForBorrowedGPUs: runs on borrowed GPUs are warned or stopped to make room for the run.
+	// CodeWaitingForBorrowedGPUs means that runs on borrowed GPUs are being warned or stopped to make way for the run.
 	CodeWaitingForBorrowedGPUs = Code(model.ReasonWaitingForBorrowedGPUs)
-	// CodeGangUnreachable: the gang fits only on nodes that can't exchange its packets.
+	// CodeGangUnreachable means that the gang only fits on nodes that can't exchange gang traffic.
 	CodeGangUnreachable = Code(model.ReasonGangUnreachable)
-	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.
+	// CodeWaitingForAcceptance means that the run needs worker hardware that no cluster admin has accepted yet.
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )
 
-// Final reports whether the run fails, because no registered node can ever run it.
+// Final reports whether no node in the cluster could ever run the request, so that the run fails instead of waiting.
 func (r *Reason) Final() bool { return model.Code(r.Code).IsImpossible() }

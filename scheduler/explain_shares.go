@@ -9,7 +9,7 @@ import (
 	"berth/state/fit"
 )
 
-// shareFilter fails for nodes on which a shared directory of the run (a model.Share) is missing or unavailable.
+// shareFilter rejects nodes on which one of the run's shared directories (model.Share) is missing or unavailable.
 var shareFilter = &filter{
 	code:       CodeWaitingForShare,
 	problems:   fit.ShareMissing | fit.ShareUnavailable,
@@ -23,10 +23,10 @@ var shareFilter = &filter{
 	},
 }
 
-// explainMissingDirs returns the reason for a run whose shared directories aren't together on any node. The
-// message also says on which nodes the workspace can use which directories.
+// explainMissingDirs returns the reason for a run whose shared directories aren't all available on any one node. The
+// message also lists which directories the workspace can use on which nodes.
 func explainMissingDirs(nodes []nodeState, d *demand) *Reason {
-	nodesByDir := map[string][]string{} // node names
+	nodesByDir := map[string][]string{} // node names, keyed by share name
 	for i := range nodes {
 		for _, s := range d.request.Shares.Allowed(nodes[i].info.Shares) {
 			nodesByDir[s.Name] = append(nodesByDir[s.Name], nodes[i].info.Name)
@@ -56,10 +56,10 @@ func explainMissingDirs(nodes []nodeState, d *demand) *Reason {
 	}
 }
 
-// maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
+// maxListedNames limits how many shared directories a message lists, and how many nodes it lists for each.
 const maxListedNames = 8
 
-// sharesText lists the nodes of each named shared directory.
+// sharesText says which nodes each of the named shared directories is on.
 func sharesText(names []string, nodesByDir map[string][]string) string {
 	if len(names) == 0 {
 		return "the workspace has no shares"

@@ -9,11 +9,11 @@ import (
 	"berth/state/fit"
 )
 
-// New or changed hardware of a worker gets no runs until a cluster admin accepts it. Until then it is called waiting
-// hardware, and the node's new values are in Node.Offers. A run that could use waiting hardware must not fail as
-// impossible, and its message names the command for the admin.
+// A worker's new or changed hardware gets no runs until a cluster admin accepts it. Until then, the new values are in
+// Node.Offers. A run that could use such hardware must wait instead of failing as impossible, and its message gives the
+// command that the admin needs to run.
 
-// infoIfAccepted returns a node as it would be if a cluster admin accepted its waiting hardware; nil: no hardware waits.
+// infoIfAccepted returns node n as it would be if its new hardware were accepted, or nil if it has none.
 func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *NodeInfo {
 	if !n.HasWaitingHardware() {
 		return nil
@@ -33,7 +33,7 @@ func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *Nod
 	return new(newNodeInfo(&node, devices, used))
 }
 
-// ifAccepted returns the node with its waiting hardware. The result is only for explanations: no run is placed there.
+// ifAccepted returns the node as if its new hardware were accepted. Use it only for explanations, never to place runs.
 func (n *nodeState) ifAccepted() *nodeState {
 	if n.info.IfAccepted == nil {
 		return n
@@ -41,7 +41,8 @@ func (n *nodeState) ifAccepted() *nodeState {
 	return new(newNode(n.info.IfAccepted))
 }
 
-// describeUnaccepted returns a message about a node whose waiting hardware would help a run; empty: there is no such node.
+// describeUnaccepted returns a message about a node whose unaccepted hardware would help the run, or "" if there is no
+// such node.
 func describeUnaccepted(nodes []nodeState, d *demand) string {
 	for i := range nodes {
 		if nodes[i].info.IfAccepted == nil {
@@ -65,8 +66,8 @@ func unacceptedText(n *NodeInfo) string {
 	return "new hardware on " + n.Name + " needs admin approval. To accept it: berth admin node accept " + n.Name
 }
 
-// explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with
-// this hardware either. The gang must be too large for the accepted hardware.
+// explainUnacceptedGang returns the reason for a gang that would fit once new hardware is accepted, or nil if it still
+// wouldn't fit. Call it only for a gang that is too large for the accepted hardware.
 func explainUnacceptedGang(nodes []nodeState, d *demand, size int) *Reason {
 	possible := 0
 	text := ""
@@ -84,8 +85,8 @@ func explainUnacceptedGang(nodes []nodeState, d *demand, size int) *Reason {
 	return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 }
 
-// withUnaccepted extends the reason of a run if waiting hardware would help the run. If the run can fit only on that
-// hardware, the reason is replaced, so that the run waits and doesn't fail.
+// withUnaccepted extends reason if unaccepted hardware would help the run. If the run can only fit on that hardware, it
+// replaces the reason, so that the run waits instead of failing.
 func withUnaccepted(reason *Reason, nodes []nodeState, d *demand) *Reason {
 	text := describeUnaccepted(nodes, d)
 	switch {

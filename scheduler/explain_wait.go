@@ -10,12 +10,13 @@ import (
 	"berth/state"
 )
 
-// maxReasonLength is the length up to which DescribeWait adds optional details to a waiting reason.
+// maxReasonLength is the longest that DescribeWait lets a line grow by adding optional details.
 const maxReasonLength = 110
 
-// DescribeWait returns one line for a run that waits for resources: what is missing and, if the line has room, which
-// runs use it. The state stores only a summary, because these numbers change with each start and end of a run.
-// DescribeWait returns "" if the summary is the whole message. nameOf returns "" for runs that the reader may not see.
+// DescribeWait returns one line about a run that is waiting for resources: what it's missing and, if the line isn't too
+// long, which runs are using that. The state stores only a summary, because these details change whenever a run starts
+// or finishes. DescribeWait returns "" if it has nothing to add to the summary. nameOf must return "" for runs that the
+// caller isn't allowed to see.
 func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer) string {
 	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
@@ -61,21 +62,21 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	return text
 }
 
-// resourceWaits has the codes of runs that wait for resources.
+// resourceWaits lists the codes that mean a run is waiting for resources.
 var resourceWaits = append([]Code{CodeWaitingForTurn}, shortfallWaits...)
 
-// waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
+// waitCache caches results that DescribeWait needs for many runs. It's valid for one version of the state.
 type waitCache struct {
-	index   uint64
-	closest map[Request]int // index of the node that findClosest returned, by Request.fitKey
+	index   uint64          // log index of that version
+	closest map[Request]int // results of findClosest, keyed by Request.fitKey
 }
 
-// maxDescribedNodes limits how many comparisons of a node with a request DescribeWait makes for one version of the
-// state. The limit is enough for 100 different requests on 1 000 nodes.
+// maxDescribedNodes limits how many times DescribeWait checks a request against a node for one version of the state.
+// It's enough for 100 distinct requests on 1,000 nodes.
 const maxDescribedNodes = 100_000
 
-// closestNode returns the node on which the fewest resources are missing for a demand; nil: no node that
-// takes new runs could ever meet the demand, or maxDescribedNodes is reached.
+// closestNode is a cached version of findClosest. It returns nil if no node that accepts runs could ever meet the
+// demand, or if maxDescribedNodes has been reached.
 func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 	key := d.request.fitKey()
 	at, known := c.closest[key]
@@ -83,6 +84,7 @@ func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 		if (len(c.closest)+1)*len(nodes) > max(maxDescribedNodes, len(nodes)) {
 			return nil
 		}
+
 		at = findClosest(nodes, d)
 		c.closest[key] = at
 	}
@@ -93,8 +95,8 @@ func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 	return &nodes[at]
 }
 
-// findClosest returns the index of the node on which the fewest kinds of resources are missing, and among
-// equal nodes the node with the most free resources; -1: no node could run the demand if other runs ended.
+// findClosest returns the index of the node that is short of the fewest kinds of resources. Ties go to the node with
+// the most free. It returns -1 if no node could meet the demand even after other runs have finished.
 func findClosest(nodes []nodeState, d *demand) int {
 	closest := -1
 	missing := math.MaxInt
@@ -116,7 +118,7 @@ func findClosest(nodes []nodeState, d *demand) int {
 	return closest
 }
 
-// shortfalls returns the filters of the resources of which the node has too little free.
+// shortfalls returns the filters for the resources that the node is short of.
 func (c candidate) shortfalls() (short []*filter) {
 	for _, f := range []*filter{gpuFilter, cpuFilter, memoryFilter, storageFilter} {
 		if !f.passes(c) {
@@ -126,11 +128,12 @@ func (c candidate) shortfalls() (short []*filter) {
 	return short
 }
 
-// describeShortfall says how much of a filter's resource is free on the node, and how much the run needs.
+// describeShortfall says how much of f's resource the run needs and how much the node has free.
 func (c candidate) describeShortfall(f *filter) string {
 	if f == gpuFilter {
 		return c.describeGPUs()
 	}
+
 	free := max(0, f.available(c))
 	has, needs := formatAmounts(f, free, f.requested(c))
 	if free == 0 {

@@ -2,16 +2,15 @@ package scheduler
 
 import "berth/scheduler/score"
 
-// Fleet places requests one after another on a set of nodes, for simulations: it knows no queue. It
-// reads only changed nodes again. It isn't safe for concurrent use.
+// Fleet places requests one at a time on a set of nodes, without a queue. It's meant for simulations, and only rereads
+// nodes that have changed. It isn't safe for concurrent use.
 type Fleet struct {
 	nodes  []nodeState
 	mix    score.Mix
 	scores score.Scorer
 }
 
-// NewFleet returns a Fleet on these nodes. The caller may change a node later, and must call
-// Refresh then.
+// NewFleet returns a Fleet for the given nodes. A caller that changes a node later must call Refresh.
 func NewFleet(nodes []*NodeInfo) *Fleet {
 	f := &Fleet{nodes: make([]nodeState, len(nodes))}
 	f.scores.Mix = &f.mix
@@ -22,23 +21,24 @@ func NewFleet(nodes []*NodeInfo) *Fleet {
 	return f
 }
 
-// Place returns the node that a request gets, and the indexes of its devices; nil: the request fits on no node. The
-// caller must add the run to the node. Each request is added to f.mix, the statistics from which the scores of nodes
-// predict later requests.
+// Place returns the node and the device indexes for a request, or a nil node if the request fits nowhere. The caller
+// must add the run to the node's NodeInfo. Every request also goes into the statistics that predict later requests.
 func (f *Fleet) Place(request *Request) (on *NodeInfo, devices []int) {
 	f.mix.Add(request.Resources)
+
 	d := newDemand(request)
-	d.sizeFixed = true // in recorded requests, 0 cores means none
+	d.sizeFixed = true // in recorded requests, 0 CPUs really means none, not the default
 	n, chosen := findBest(f.nodes, &f.scores, d)
 	if n == nil {
 		return nil, nil
 	}
+
 	n.allocate(d, chosen)
 	f.scores.MarkChanged(n.index)
 	return n.info, chosen
 }
 
-// Refresh must be called after a change of a node, unless the change follows from Place.
+// Refresh rereads a node. Call it after any change to the node that didn't result from Place.
 func (f *Fleet) Refresh(node string) {
 	if i, ok := findNode(f.nodes, node); ok {
 		f.nodes[i].reset(f.nodes[i].info)

@@ -9,12 +9,11 @@ import (
 	"berth/state"
 )
 
-// A gang is a group of runs, its ranks, that start together or not at all. A round (one pass over the queue) places the
-// ranks one after another on its copies of the nodes, and restores the nodes if a rank doesn't fit. A gang that must
-// wait can get reserved places: resources that are kept free for it.
+// A gang is a group of runs, called ranks, that start together or not at all. A round places the ranks one at a time on
+// its copies of the nodes, and rolls the nodes back if a rank doesn't fit. A gang that has to wait can get reserved
+// places (gang_reserve.go).
 
-// placeRank returns the decision for a gang rank. The first request of a gang places all
-// ranks, or none of them.
+// placeRank returns the decision for one rank of a gang. The first call for a gang decides for all of its ranks.
 func (r *round) placeRank(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
 		// Some reserved places block only the other runs of the same user. They apply while this gang is placed.
@@ -31,7 +30,7 @@ func (r *round) placeRank(request *Request) Decision {
 	return r.gangDecisions[request.Run]
 }
 
-// placeOrReserveGang places all ranks of a gang. If only some ranks fit, it tries to
+// placeOrReserveGang places all ranks of a gang. If they don't all fit, it tries to preempt other runs, and then to
 // reserve places for the gang.
 func (r *round) placeOrReserveGang(request *Request) []Decision {
 	ranks := r.view.Gang(request.Gang)
@@ -44,7 +43,6 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		failure = r.placeGang(ranks, decisions)
 	}
 
-	// To reclaim is to stop runs whose GPUs are only borrowed.
 	preempting := r.preemptForGang(ranks, failure)
 	switch {
 	case preempting != nil && !preempting[0].HasReservedPlace: // a limit or a crash loop prevents the start
@@ -70,20 +68,23 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	return decisions
 }
 
-// gangShape is the request of one rank and the size of the gang.
+// gangShape identifies equivalent gangs by the request of one rank and the number of ranks.
 type gangShape struct {
 	rank Request
 	size int
 }
 
-// gangFailure says why a gang got no places, and how many ranks would fit. A nil reason means success.
+// gangFailure says why a gang wasn't placed. A nil reason means success.
 type gangFailure struct {
-	reason  *Reason
-	fitting int // the size of the gang if room isn't the problem, but for example a limit
+	reason *Reason
+
+	// fitting is the number of ranks that would fit. It equals the size of the gang if the obstacle isn't capacity but
+	// something else, such as a limit.
+	fitting int
 }
 
-// checkGangLimits returns a reason if the gang of a rank exceeds a limit only together with the runs that the round has
-// placed. If the gang exceeds a limit without these runs, the result is nil: checkGangAdmission then names the limit.
+// checkGangLimits returns a reason if the runs placed earlier in this round push rank's gang over a limit. It returns
+// nil if the gang exceeds a limit even without those runs, which leaves checkGangAdmission to name that limit.
 func (r *round) checkGangLimits(m *model.Run) *Reason {
 	others := map[state.RunScope]state.RunTotals{} // the other ranks
 	addTotals(others, m.Workspace, m.User, &m.Resources, m.Size-1)
@@ -95,8 +96,8 @@ func (r *round) checkGangLimits(m *model.Run) *Reason {
 	return r.checkLimits(&Request{Workspace: m.Workspace, User: m.User, Resources: m.Resources})
 }
 
-// placeGang writes the node and devices of each rank to decisions, or returns why the ranks don't fit. It caches
-// failures: during a round, nodes only fill up and limits don't change.
+// placeGang writes each rank's node and devices to decisions, or returns why the ranks don't fit. It caches failures,
+// which is safe because nodes only fill up during a round, and limits don't change.
 func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure {
 	if reason := r.checkVolumes(ranks); reason != nil {
 		return gangFailure{reason, len(ranks)}
@@ -125,14 +126,14 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 	case failure.reason == nil:
 	case failure.fitting == len(ranks):
 		r.gangFailures[withOwner] = failure
-	case !slices.ContainsFunc(ranks, r.hasFiles): // the ranks are equal
+	case !slices.ContainsFunc(ranks, r.hasFiles): // without volumes, the first rank's request stands for all
 		r.gangFailures[shape] = failure
 	}
 	return failure
 }
 
-// gangShapes returns two keys for round.gangFailures. withOwner includes workspace and user, and is the key for
-// exceeded limits. shape includes neither, and is the key for gangs that don't fit.
+// gangShapes returns the two keys for round.gangFailures. withOwner includes the workspace and user, and is for gangs
+// that exceed a limit. shape includes neither, and is for gangs that don't fit.
 func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
 	first := requestAt(r.view, ranks[0], r.now)
 	shape = gangShape{r.refusalKey(&first), len(ranks)}
@@ -142,8 +143,8 @@ func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
 	return withOwner, shape
 }
 
-// placeRanks writes the places of all ranks to decisions. If a rank doesn't fit, or the
-// gang exceeds a limit, placeRanks undoes all changes of nodes and returns the reason.
+// placeRanks writes the places of all ranks to decisions. If a rank doesn't fit or the gang exceeds a limit, it rolls
+// the nodes back and returns the reason.
 func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedNode
 	requests := r.rankRequests(ranks)
@@ -154,8 +155,8 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		d := newDemand(&requests[i])
 		n, chosen := findBest(r.nodes, r.scores, d)
 
-		// The node with the rank's volume has no room. In a restart, a rank may leave its volume if another rank
-		// does.
+		// The rank doesn't fit on the node with its volume. On a restart, it may leave the volume behind if another
+		// rank does.
 		if n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
 			order = append(order, i) // try the rank again, on all nodes
@@ -179,6 +180,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		return failure
 	}
 
+	// Roll back in reverse order, since a node may have been saved more than once.
 	for _, s := range slices.Backward(saved) {
 		if s.reservedPlace != nil {
 			*s.reservedPlace = s.original
@@ -189,11 +191,11 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 	return failure
 }
 
-// savedNode is the state of a node and its reserved place before a gang rank was placed there, for a rollback.
+// savedNode is a snapshot of a node and its reserved place, taken before a rank is placed there.
 type savedNode struct {
 	node          nodeState
-	reservedPlace *reservedPlace // nil: the node had none
-	original      reservedPlace  // copy of the reserved place
+	reservedPlace *reservedPlace // nil if the node had none
+	original      reservedPlace  // the saved value of *reservedPlace
 }
 
 func (r *round) saveNode(n *nodeState) savedNode {
@@ -205,7 +207,7 @@ func (r *round) saveNode(n *nodeState) savedNode {
 	return saved
 }
 
-// checkVolumes returns why a rank can't use its volume now; nil: all ranks can.
+// checkVolumes returns the reason why one of the ranks can't use its volume now, or nil if they all can.
 func (r *round) checkVolumes(ranks []*model.Run) *Reason {
 	for _, m := range ranks {
 		if reason, message := state.VolumeBlocker(r.view, m); reason != "" {
@@ -215,8 +217,8 @@ func (r *round) checkVolumes(ranks []*model.Run) *Reason {
 	return nil
 }
 
-// checkGangAdmission returns the limit that a gang would exceed with all its ranks; nil:
-// there is none. isLater is true for a reserved place or a simulated start, and false for a start now.
+// checkGangAdmission returns the reason why the state would refuse the gang as a whole, such as a limit, or nil if it
+// wouldn't. later is true for a reserved place or a simulated start, and false for a gang that starts now.
 func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	if reason, message := r.view.GangRefusal(placementsOf(all), r.now, isLater); reason != "" {
 		return &Reason{Code: Code(reason), Message: message}

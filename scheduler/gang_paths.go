@@ -5,14 +5,13 @@ import (
 	"berth/state/fit"
 )
 
-// The ranks of a gang talk to each other over the network. Two nodes are in conflict if they can't exchange these
-// packets, for example because one has no address. The searches for nodes don't know the network, so each search is
-// wrapped in searchConnected.
+// The ranks of a gang talk to each other over the network. Two nodes conflict if they can't exchange that traffic, for
+// example because one has no address. The node searches know nothing about the network, so each one is wrapped in
+// searchConnected.
 
-// searchConnected repeats a search until the nodes of the result can exchange the packets of a gang. After a conflict
-// between two nodes, the search runs without the first node, and then without the second. If no attempt succeeds,
-// searchConnected returns the first conflict, preferably of nodes with addresses, and the caller must ignore the
-// result of the last attempt.
+// searchConnected repeats search until it finds nodes that can all reach each other. When two nodes conflict, it
+// retries without the first, and then without the second. If every attempt fails, it returns the first conflict,
+// preferring one between nodes that have addresses. The caller must then ignore the result of the last attempt.
 func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
 	var try func() bool
@@ -42,10 +41,10 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	return unsolved
 }
 
-// maxPathAttempts limits how often one search for the nodes of a gang is repeated because of conflicts between nodes.
+// maxPathAttempts limits how many times searchConnected runs a search.
 const maxPathAttempts = 32
 
-// gangSearch looks for the nodes of a gang's ranks. nodes has the ids of the nodes that must reach each other.
+// gangSearch looks for nodes for a gang's ranks. It returns the IDs of the nodes that must be able to reach each other.
 type gangSearch func() (nodes []string, found bool)
 
 func (r *round) findConflict(nodes []string) *fit.GangConflict {
@@ -58,8 +57,8 @@ func (r *round) findConflict(nodes []string) *fit.GangConflict {
 	return fit.FindGangConflict(hosts, r.now)
 }
 
-// withoutNode calls try while a node takes no runs. If the node has no address, all nodes without an address are
-// excluded.
+// withoutNode calls try with the avoided node excluded from searches. If that node has no address, it excludes every
+// node that has none.
 func (r *round) withoutNode(avoided *fit.GangNode, try func() bool) bool {
 	var excluded []int
 	for i := range r.nodes {
@@ -77,7 +76,7 @@ func (r *round) withoutNode(avoided *fit.GangNode, try func() bool) bool {
 	return try()
 }
 
-// placeConnected is placeRanks on nodes with working network paths between all pairs.
+// placeConnected is like placeRanks, but only uses nodes that can all reach each other.
 func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		failure = r.placeRanks(ranks, decisions)
@@ -95,8 +94,7 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 	return failure
 }
 
-// connectedSlots is slotsForRanks (the earliest future places for all ranks) on nodes with working network paths
-// between all pairs.
+// connectedSlots is like slotsForRanks, but only uses nodes that can all reach each other.
 func (r *round) connectedSlots(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) (slots []gangSlot) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		slots = r.slotsForRanks(ranks, startOn)
@@ -111,8 +109,7 @@ func (r *round) connectedSlots(ranks []*model.Run, startOn func(*nodeState, *dem
 	return slots
 }
 
-// planConnectedPreemption is planPreemption (which runs to stop, to get borrowed GPUs back) on nodes with
-// working network paths between all pairs.
+// planConnectedPreemption is like planPreemption, but only uses nodes that can all reach each other.
 func (r *round) planConnectedPreemption(ranks []Request, c claim) (plans []*preemptionPlan) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		plans = r.planPreemption(ranks, c)

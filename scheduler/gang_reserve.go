@@ -11,13 +11,13 @@ import (
 	"berth/model"
 )
 
-// The ranks of a gang start together. If only some ranks fit now, the round (one pass over the queue) keeps resources
-// free on several nodes until all fit. gang_slots.go finds a slot (a node and an earliest start) for each rank; the
-// slots of one node become one reserved place.
+// The ranks of a gang start together. If only some of them fit now, the round keeps resources free on several nodes
+// until they all do. gang_slots.go finds a slot (a node and an earliest start) for each rank, and the slots on each
+// node become one reserved place.
 
-// reserveGang reserves resources for all ranks of a gang. fitting is the number of ranks that fit now. It returns false
-// if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
-// say how long the gang waits at most, or which limit it would exceed.
+// reserveGang tries to reserve places for all ranks of a gang, and reports whether it did. Only one gang at a time can
+// have reserved places. fitting is the number of ranks that fit now. reserveGang updates the reasons in decisions to
+// say when the gang will start at the latest, or which limit it would exceed.
 func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting int) bool {
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
@@ -38,7 +38,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	}
 
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
-		// Remember the refusal for equal gangs of the same user later in the queue.
+		// Remember the refusal for the same user's identical gangs later in the queue.
 		withOwner, _ := r.gangShapes(ranks)
 		r.gangFailures[withOwner] = gangFailure{reason, len(ranks)}
 		for i := range decisions {
@@ -66,11 +66,11 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	return true
 }
 
-// maxGangsChecked is the number of gangs for which a round tries to reserve places. On many
-// nodes that takes long.
+// maxGangsChecked limits the number of gangs for which a round tries to reserve places, because each attempt is slow in
+// a large cluster.
 const maxGangsChecked = 8
 
-// explainGangPlaces names the reserved nodes, and the latest start.
+// explainGangPlaces returns a reason that names the reserved nodes and the latest start.
 func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fitting int) *Reason {
 	var names []string
 	for _, res := range reservedPlaces {
@@ -90,8 +90,8 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
 }
 
-// placesForSlots returns one reserved place for each node with slots. All these places get the latest start time of
-// any slot.
+// placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place gets
+// the latest start of any slot, or an unknown start if any slot's is unknown.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
 	start := time.Time{}
 	known := true
@@ -101,11 +101,12 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		if s.earliest.start.After(start) {
 			start = s.earliest.start
 		}
+
 		if placeAt(reservedPlaces, s.node) != nil {
-			continue // the last slot of a node has the sum of all ranks there
+			continue // a node's last slot already covers all of its ranks
 		}
 
-		e := *s.earliest // a copy, because the node has the original in a cache
+		e := *s.earliest // copy it, because the node caches the original
 		s.earliest = &e
 		reservedPlaces = append(reservedPlaces, &reservedPlace{
 			request:    s.demand.request,
@@ -121,7 +122,6 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 	if !known {
 		start = time.Time{}
 	}
-
 	for _, res := range reservedPlaces {
 		res.earliest.start = start
 	}

@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// Where and when could all ranks of a waiting gang start? For each node, the search computes the earliest start of
-// one rank, of two ranks, and so on. Each result is a slot, and the gang takes the earliest slots.
+// This file finds where and when all ranks of a waiting gang could start. For each node, it computes the earliest start
+// of one rank, of two ranks, and so on. Each result is a slot, and the gang takes the earliest slots.
 
-// gangSlot is room for one more gang rank on a node, in addition to the ranks in the earlier slots of this node.
+// gangSlot is space for one more rank on a node, on top of the ranks in that node's earlier slots.
 type gangSlot struct {
-	rank        int // index among the gang's ranks
-	node        int
-	ranksOnNode int            // including this slot's rank
-	demand      *demand        // sum of all ranks on the node
-	earliest    *earliestStart // of demand
+	rank        int            // index into the gang's ranks
+	node        int            // index into round.nodes
+	ranksOnNode int            // number of ranks on the node, including this one
+	demand      *demand        // combined demand of those ranks
+	earliest    *earliestStart // earliest start for that demand
 }
 
 // missing returns what the ranks on the node need and the node doesn't have free yet.
@@ -24,15 +24,14 @@ func (s *gangSlot) missing() freeResources {
 	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
 }
 
-// expectedDecision returns the place of the slot's rank: its part of the devices for all
-// ranks on the node.
+// expectedDecision returns the expected place of the slot's rank, which gets its share of the devices in res.
 func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
 	each := s.demand.count / s.ranksOnNode
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.ranksOnNode-1)*each:s.ranksOnNode*each])
 }
 
-// onlySoon limits a search for earliest starts to the starts for which all runs in the way are expected to end soon.
-// Resources stay idle while they are reserved for the gang, so nothing is reserved behind a long run.
+// onlySoon wraps startOn so that it only finds starts whose blockers are all expected to finish soon. Resources sit
+// idle while they're reserved for a gang, so nothing is reserved behind a long run.
 func (r *round) onlySoon(startOn func(*nodeState, *demand) *earliestStart) func(*nodeState, *demand) *earliestStart {
 	return func(n *nodeState, d *demand) *earliestStart {
 		if e := startOn(n, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
@@ -42,7 +41,7 @@ func (r *round) onlySoon(startOn func(*nodeState, *demand) *earliestStart) func(
 	}
 }
 
-// slotsForRequests returns the earliest slots for the requests of all ranks; nil: there aren't enough.
+// slotsForRequests returns the earliest slot for each rank's request, or nil if there aren't enough slots.
 func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *demand) *earliestStart) (all []gangSlot) {
 	order := placementOrder(requests)
 	for len(order) > 0 {
@@ -60,7 +59,7 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *d
 			sums = append(sums, newDemand(&request))
 		}
 
-		// Skip the nodes on which earlier iterations have put ranks, because sums doesn't include those ranks.
+		// Skip the nodes that earlier batches have used, because sums doesn't include their ranks.
 		nodes := slices.DeleteFunc(r.slotsByNode(sums, startOn), func(onNode []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.node == onNode[0].node })
 		})
@@ -73,14 +72,13 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *d
 		for i := range found {
 			found[i].rank = order[i]
 		}
-
 		all = append(all, found...)
 		order = order[sameNode:]
 	}
 	return all
 }
 
-// sumRequests returns one request for the needs of two.
+// sumRequests combines two requests into one that needs the resources of both.
 func sumRequests(a, b *Request) Request {
 	sum := *a
 	x := &a.Resources
@@ -95,8 +93,8 @@ func sumRequests(a, b *Request) Request {
 	return sum
 }
 
-// slotsByNode returns, for each node, the slots for one rank, two ranks and so on. sums[n] is the total demand of
-// n+1 ranks; startOn returns the earliest start of a demand on a node.
+// slotsByNode returns each node's slots for one rank, two ranks, and so on. It omits nodes that have none. sums[i] is
+// the combined demand of i+1 ranks.
 func (r *round) slotsByNode(sums []*demand, startOn func(*nodeState, *demand) *earliestStart) (all [][]gangSlot) {
 	for i := range r.nodes {
 		h := &r.nodes[i]
@@ -124,8 +122,7 @@ func (r *round) slotsByNode(sums []*demand, startOn func(*nodeState, *demand) *e
 	return all
 }
 
-// earliestSlots returns the n slots that start first. If fewer slots have a known start, it returns slots on as few nodes
-// as possible, and prefers nodes that lack the least resources now; nil: there aren't enough slots.
+// earliestSlots returns the n slots that start first, or nil if there aren't n slots.
 func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 	for _, onNode := range nodes {
 		for _, s := range onNode {
@@ -140,6 +137,7 @@ func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 		return slots[:n]
 	}
 
+	// Too few slots have a known start. Use as few nodes as possible, preferring those that are missing the least.
 	slices.SortStableFunc(nodes, func(a, b []gangSlot) int {
 		return cmp.Or(cmp.Compare(len(b), len(a)), a[len(a)-1].missing().compare(b[len(b)-1].missing()))
 	})

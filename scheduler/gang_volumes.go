@@ -9,7 +9,8 @@ import (
 	"berth/state"
 )
 
-// rankRequests returns the requests of a gang's ranks after decideMove. All ranks wait for the longest transfer.
+// rankRequests returns a request for each rank, having decided which volumes move. The ranks start together, so they
+// all get the delay of the longest transfer.
 func (r *round) rankRequests(ranks []*model.Run) []Request {
 	requests := make([]Request, len(ranks))
 	decided := make([]*Request, len(ranks))
@@ -37,19 +38,20 @@ func placementOrder(requests []Request) []int {
 	return order
 }
 
-// compareChoices puts the ranks first whose volumes allow fewer nodes, so that other ranks don't take these nodes.
+// compareChoices sorts ranks whose volumes allow fewer nodes first, so that other ranks don't take those nodes.
 func compareChoices(a, b *Request) int {
 	return cmp.Or(cmp.Compare(boolToInt(b.isBound()), boolToInt(a.isBound())),
 		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
 }
 
-// hasFiles reports whether the instance of a run has a volume, or starts from a backup.
+// hasFiles reports whether run's instance has a volume or starts from a backup.
 func (r *round) hasFiles(run *model.Run) bool {
 	inst := r.view.Instance(run.Instance)
 	return inst != nil && (inst.Volume != "" || inst.FromBackup != "")
 }
 
-// slotsForRanks returns the earliest slots for all ranks, with or without moves of their volumes.
+// slotsForRanks returns the earliest slots for all ranks. It compares moving the ranks' volumes with leaving them where
+// they are, and picks the better option.
 func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) []gangSlot {
 	moving := r.rankRequests(ranks)
 	staying := slices.Clone(moving)
@@ -59,6 +61,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *dema
 		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
 			slowest = request
 		}
+
 		if !request.volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
 			moving[i] = request.withFailover()
 		} else if request.volume.mayMove {
@@ -76,7 +79,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *dema
 	return slots
 }
 
-// startOfAll returns when all ranks start in their slots, with the sum of the free GPUs.
+// startOfAll summarizes slots as a single start: when all ranks can start, and how many of their GPUs are free now.
 func (r *round) startOfAll(slots []gangSlot) *earliestStart {
 	all := &earliestStart{}
 	for _, res := range r.placesForSlots(slices.Clone(slots)) {

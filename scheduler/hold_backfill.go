@@ -2,11 +2,11 @@ package scheduler
 
 import "slices"
 
-// A reserved place keeps resources of a node free for a waiting run. Backfill lets another run use these resources
-// meanwhile, if that run has a time limit. The round (one pass over the queue) lifts the reserved place (the resources
-// look free again), places the run as usual, and imposes the reserved place again (the resources look taken).
+// A reserved place keeps part of a node free for a waiting run. Backfill lets another run use those resources in the
+// meantime, provided that it has a time limit. The round lifts the reserved place so that the resources look free,
+// places the run as usual, and then imposes the place again so that they look taken.
 
-// lift takes the reserved places for which isLifted is true off their nodes, and returns these places.
+// lift takes the reserved places for which isLifted returns true off their nodes, and returns them.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
 	r.reservedPlaces = slices.DeleteFunc(r.reservedPlaces, func(res *reservedPlace) bool {
 		if !isLifted(res) {
@@ -35,9 +35,9 @@ func (r *round) impose(all ...*reservedPlace) {
 	}
 }
 
-// liftForBackfill lifts the reserved places that a run with a time limit may use: places whose waiting run starts after
-// the end of the limit, or at an unknown time. A preemptible run gets no place from which a higher priority is kept: that
-// run would preempt it as soon as the reserved place moves.
+// liftForBackfill lifts the reserved places that a run with a time limit may use: those whose waiting run starts after
+// the limit expires, or at an unknown time. A preemptible run gets none while a reserved place is holding back a run
+// with a higher priority, because that run would preempt it as soon as the place moved.
 func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.keptOffPriority {
 		return nil
@@ -45,7 +45,7 @@ func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })
 }
 
-// backfill places a run on the reserved places that the run may use. ok is false if the run fits on none of them.
+// backfill tries to place a run on the reserved places that it may use. ok is false if it fits on none of them.
 func (r *round) backfill(d *demand) (decision Decision, ok bool) {
 	lifted := r.liftForBackfill(d.request)
 	if lifted == nil {

@@ -8,34 +8,46 @@ import (
 	"berth/state/fit"
 )
 
-// When could a waiting run start on a busy node? The search ends the node's runs one after another, on a copy of the
-// node, until the waiting run fits. The scheduler uses the result to keep resources free for the waiting run (a reserved
-// place), and to list the runs that it waits for.
+// This file finds when a waiting run could start on a busy node. It removes the node's runs one at a time from a copy
+// of the node until the waiting run fits. The scheduler uses the result to reserve a place for the run, and to list the
+// runs that it's waiting for.
 
 // earliestStart describes the earliest start of a run on a node.
 type earliestStart struct {
-	start        time.Time     // by this time the run fits at the latest; zero: unknown
-	reserved     []int         // indexes of the devices to hold back
-	expected     []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
-	needs        fit.Capacity  // of the run on this node
-	needsOfRest  fit.Capacity  // the part of needs that the GPUs of the run don't bring
-	free         freeResources // what the run needs and the node has free now
-	attained     freeResources // free, and the GPUs that runs have only because the place was reserved (backfill)
-	remaining    fit.Capacity  // free capacity of the node beside the run, once the run has started
-	usesRestOnly bool          // the run has no GPUs, so remaining is only what is left of node.freeRest
-	blockers     []*allocation // runs that must end by themselves first
+	// start is the time by which the run is sure to fit, or zero if that's unknown.
+	start time.Time
+	// reserved holds the indexes of the devices to keep free for the run.
+	reserved []int
+	// expected holds the indexes of the devices that the run will probably get. It equals reserved if start is known.
+	expected []int
+
+	// needs is what the run needs on this node.
+	needs fit.Capacity
+	// needsOfRest is the part of needs that doesn't come with the run's GPUs.
+	needsOfRest fit.Capacity
+	// free is the part of the run's needs that is free now.
+	free freeResources
+	// attained is free plus the GPUs that were freed for the run and then lent out for backfill.
+	attained freeResources
+	// remaining is the capacity that will still be free once the run has started.
+	remaining fit.Capacity
+	// usesRestOnly is true if the run has no GPUs, in which case remaining only covers nodeState.freeRest.
+	usesRestOnly bool
+
+	// blockers are the runs that must finish on their own first.
+	blockers []*allocation
 }
 
-// freeResources is the part of a run's needs that a node has free.
+// freeResources is how much of what a run needs is free on a node.
 type freeResources struct{ devices, cpu, memory int64 }
 
 func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// isBetterThan prefers the earlier known start, then the node that has more free
-// already. Only backfill takes the free GPUs of a reserved node, and these still count. So a later round (a pass over the queue) chooses the
-// same node again, or a better node, and the run starts in the end.
+// isBetterThan prefers the earlier known start, and then the node that already has more free. Only backfill can take a
+// reserved node's free GPUs, and those still count as free here. A later round therefore picks the same node or a
+// better one, and the run eventually starts.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known := !e.start.IsZero(); known != !other.start.IsZero() {
 		return known
@@ -43,20 +55,22 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	return cmp.Or(e.start.Compare(other.start), other.attained.compare(e.attained)) < 0
 }
 
-// releaseForecast has the runs of a node in the order in which they are expected to end. The forecast is valid until
-// the node changes, and at most for maxForecastAge, because the order depends on the time.
+// releaseForecast lists a node's runs in the order in which they're expected to finish. It's valid until the node
+// changes, and for no longer than maxForecastAge, because the order depends on the time.
 type releaseForecast struct {
 	at          time.Time
 	allocations []allocation
-	starts      map[Request]*earliestStart // cache by Request.fitKey; nil value: the run never fits
+
+	// starts caches earliest starts by Request.fitKey. A nil value means that the run will never fit.
+	starts map[Request]*earliestStart
 }
 
 const (
 	maxForecastAge  = 10 * time.Second
-	maxCachedStarts = 64 // size at which the cache of a node is cleared
+	maxCachedStarts = 64 // a forecast that has cached more starts than this is discarded
 )
 
-// forecastOf returns the forecast of a node, and stores it in h.forecast.
+// forecastOf returns the forecast for node n, and caches it in n.forecast.
 func (r *round) forecastOf(n *nodeState) *releaseForecast {
 	if f := n.forecast; f != nil && len(f.starts) <= maxCachedStarts && r.now.Sub(f.at).Abs() < maxForecastAge {
 		return f
@@ -64,15 +78,15 @@ func (r *round) forecastOf(n *nodeState) *releaseForecast {
 
 	allocations := r.allocationsOn(n)
 
-	// Resources that are kept for the restart of an ended run count as used.
+	// Resources that are kept for a restart count as used.
 	for _, k := range r.keptPlaces {
 		if k.nodeIndex == n.index {
 			allocations = append(allocations, k.allocation)
 		}
 	}
 
-	// Add the runs that this round has just placed. Otherwise their resources would never get free in the forecast: a
-	// large run would get no reserved place, and later runs would overtake it.
+	// Add the runs that this round has just placed. Otherwise the forecast would never free their resources, so a large
+	// run would get no reserved place and later runs would overtake it.
 	for _, d := range r.started[n.info.ID] {
 		if run := r.view.Run(d.Run); run != nil {
 			allocations = append(allocations, newAllocation(r.view, n, run, d.Devices, r.now, d.Delay))
@@ -87,15 +101,15 @@ func (r *round) forecastOf(n *nodeState) *releaseForecast {
 	return n.forecast
 }
 
-// isBlockedByRunsOnly reports whether a run would fit on the node if no other run were there.
-// It ignores faults and drains of GPUs, imported images and reservations.
+// isBlockedByRunsOnly reports whether the run would fit on the node if no other runs were there. It ignores GPU faults,
+// GPU drains, imported images and reservations.
 func (n *nodeState) isBlockedByRunsOnly(d *demand) bool {
 	c := d.candidateOn(n)
 	return canEverFit(c) && schedulableFilter.passes(c) && shareFilter.passes(c)
 }
 
-// earliestStartOn returns the earliest start after other runs have ended by themselves;
-// nil: there is none.
+// earliestStartOn returns the run's earliest start on node n if other runs are left to finish on their own. It returns
+// nil if the run will never fit. Results are cached.
 func (r *round) earliestStartOn(n *nodeState, d *demand) *earliestStart {
 	r.forecastOf(n)
 	key := d.request.fitKey()
@@ -107,13 +121,13 @@ func (r *round) earliestStartOn(n *nodeState, d *demand) *earliestStart {
 	return e
 }
 
-// findEarliestStart simulates the ends of the node's runs, one after another, until the new run fits; nil: it never
-// fits.
+// findEarliestStart simulates the node's runs finishing one at a time until the new run fits. It returns nil if the run
+// never fits. n.forecast must be set.
 func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 	later := n.afterTests()
-	if d.fitsOn(&later) { // the run waits only for a test of a GPU, or for the other ranks of its gang
+	if d.fitsOn(&later) { // the run is only waiting for a GPU health check or for the rest of its gang
 		e := n.newEarliestStart(&later, d)
-		e.start = time.Unix(0, 0) // a known start, before all others
+		e.start = time.Unix(0, 0) // a known start that sorts before all others
 		return e
 	}
 
@@ -141,7 +155,8 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 	return nil
 }
 
-// neededEnds returns the ended runs whose resources a waiting run needs. later is the node after the ends.
+// neededEnds returns those ended runs whose resources the waiting run really needs. later is the node with all of the
+// ended runs removed.
 func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allocation) {
 	for _, a := range slices.Backward(ended) {
 		later.occupy(a)
@@ -154,9 +169,8 @@ func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allo
 	return needed
 }
 
-// startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. The
-// expected devices that are partly free are held back too: otherwise runs that need a fraction of a GPU would fill these
-// devices again and again.
+// startAtUnknownTime is for when nobody knows which devices will free up first, so it reserves those that are free now.
+// It also reserves expected devices that are partly free. Otherwise, runs with GPU fractions would keep refilling them.
 func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 	present := n.clone()
 	e := n.newEarliestStart(&present, d)
@@ -169,7 +183,7 @@ func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart
 	return e
 }
 
-// newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
+// newEarliestStart chooses the run's devices on later, a copy of n in a future state, and allocates the run on that
 // copy. The caller sets the start time.
 func (n *nodeState) newEarliestStart(later *nodeState, d *demand) *earliestStart {
 	e := &earliestStart{
@@ -197,6 +211,7 @@ func (n *nodeState) newEarliestStart(later *nodeState, d *demand) *earliestStart
 	return e
 }
 
+// freeResourcesOn returns how much of what the run needs is free on node n.
 func (d *demand) freeResourcesOn(n *nodeState) freeResources {
 	r := d.needsOn(n)
 	free := n.freeFor(d)

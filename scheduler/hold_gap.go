@@ -8,31 +8,33 @@ import (
 	"berth/model"
 )
 
-// A reserved place keeps resources of a node idle for a waiting run, until the runs in its way have ended. So a place is
-// reserved only while each run in the way is expected to end soon. The gap is the longest running time that counts as
-// soon. The scheduler expects an end soon of each run
+// A reserved place keeps part of a node idle until the runs that block the waiting run have finished. A place is
+// therefore only reserved while every blocker is expected to finish soon. "Soon" is measured by the waiting run's gap,
+// which is half the time it has waited. A blocker is expected to finish soon if
 //
-//   - whose end is known and at most maxKnownWait away
-//   - whose whole running time is known and fits into the gap of the waiting run
-//   - without a known end that has run for less than the gap so far
+//   - its end is known and at most maxKnownWait away,
+//   - its total running time is known and fits in the gap, or
+//   - its end is unknown and it has run for less than the gap so far.
 //
-// The gap is half of the time that the waiting run has waited: after 4 hours, a place is reserved behind jobs that have
-// run for less than 2 hours. A run that started before the wait began is always older than the gap (except during
-// minGap). So if this run never ends, no resources stay idle beside it. If jobs on the node end and others follow, the
-// gap grows until it is longer than each job. Then the place is reserved, and the node gets empty. The gap depends on no
-// stored state, so a run that is submitted again gains nothing.
+// For example, after a 4-hour wait, a place is reserved behind jobs that have run for less than 2 hours. A run that
+// started before the wait began is always older than the gap (except during minGap), so if it never finishes, nothing
+// sits idle next to it. If jobs keep finishing and others replace them, the gap grows until it's longer than any of
+// them. The place is then reserved and the node empties. The gap doesn't depend on any stored state, so resubmitting a
+// run gains nothing.
 const (
-	maxKnownWait = 25 * time.Hour // a max duration of one day counts, with the time for the start
-	// minGap is the gap of a run that has just begun to wait. For interactive runs in the way the gap doesn't grow,
-	// because such runs don't end by themselves.
+	// maxKnownWait is long enough for a max duration of one day plus startup time.
+	maxKnownWait = 25 * time.Hour
+	// minGap is the gap of a run that has only just started waiting. The gap never grows for interactive blockers,
+	// because they don't finish on their own.
 	minGap = 3 * time.Minute
-	// maxGap limits how long resources are kept free beside a job that never ends.
+	// maxGap limits how long resources are kept idle next to a job that never finishes.
 	maxGap = 24 * time.Hour
-	// waitPerGap is the time that a run must wait for each unit of its gap.
+	// waitPerGap is the ratio of the time that a run has waited to its gap.
 	waitPerGap = 2
 )
 
-// neededWait returns how long a run must have waited, so that a place is reserved although the allocation is in the way.
+// neededWait returns how long a run must have waited before a place is reserved for it behind this allocation. It
+// returns math.MaxInt64 if no wait is long enough.
 func (a *allocation) neededWait(now time.Time) time.Duration {
 	began := a.run.Times.Assigned
 	switch age := now.Sub(began); {
@@ -43,17 +45,18 @@ func (a *allocation) neededWait(now time.Time) time.Duration {
 	case age < minGap:
 		return 0
 	case age < maxGap && a.run.Kind == model.KindJob:
-		return waitPerGap*age + 1
+		return waitPerGap*age + 1 // the gap must be strictly longer than the job's age
 	}
 	return math.MaxInt64
 }
 
-// endsSoon reports whether a place may be reserved for a request although the allocation is in the way.
+// endsSoon reports whether the allocation is expected to finish soon enough to reserve a place for request behind it.
 func (a *allocation) endsSoon(request *Request, now time.Time) bool {
 	return a.neededWait(now) <= request.waited(now)
 }
 
-// outgrowsGapAt returns the time from which an allocation without a known end is too old for the gap of a waiting run.
+// outgrowsGapAt returns when an allocation with no known end becomes older than the gap of a run that has been waiting
+// since waitsSince.
 func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	began := a.run.Times.Assigned
 	gap := minGap
@@ -64,12 +67,12 @@ func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	return began.Add(gap)
 }
 
-// allEndSoon reports whether a place may be reserved for a request behind these allocations.
+// allEndSoon reports whether all blockers are expected to finish soon enough to reserve a place for request.
 func allEndSoon(blockers []*allocation, request *Request, now time.Time) bool {
 	return !slices.ContainsFunc(blockers, func(a *allocation) bool { return !a.endsSoon(request, now) })
 }
 
-// lastEnd returns when all allocations have ended; zero: unknown.
+// lastEnd returns when the last of the allocations ends, or the zero time if any end is unknown.
 func lastEnd(all []*allocation) (end time.Time) {
 	for _, a := range all {
 		if !a.hasEnd() {

@@ -7,16 +7,15 @@ import (
 	"berth/state/fit"
 )
 
-// keptPlace has the node and the GPUs of an ended run, which stay with its instance during a restart (state.KeptPlaces).
-// Otherwise a waiting run would take the GPUs between the stop and the start. For all other runs, the round pretends
-// that the ended run is still active.
+// keptPlace is the node and GPUs of a finished run, which its instance keeps during a restart (state.KeptPlaces).
+// Otherwise, a waiting run would take the GPUs between the stop and the start. To all other runs, the finished run
+// appears to still be active.
 type keptPlace struct {
 	allocation
 	nodeIndex int
 }
 
-// holdKeptPlaces counts the kept places as used, on the nodes and for the limits. It is called at the beginning of a
-// round (one pass over the queue).
+// holdKeptPlaces counts the kept places as used, both on the nodes and toward limits. Call it at the start of a round.
 func (r *round) holdKeptPlaces() {
 	for _, ended := range r.view.KeptPlaces(r.now) {
 		i, known := findNode(r.nodes, ended.Node)
@@ -29,6 +28,7 @@ func (r *round) holdKeptPlaces() {
 			continue
 		}
 
+		// a.run is a copy, so it's safe to make it look active.
 		a.run.Desired = model.RunDesiredRunning
 		a.run.Times.Starting = r.now
 		a.endsBy = latestEnd(r.view, a.run)
@@ -42,6 +42,7 @@ func (r *round) holdKeptPlaces() {
 	}
 }
 
+// keptPlaceOf returns the place that is kept for run's instance, or nil if there is none.
 func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	if i := slices.IndexFunc(r.keptPlaces, func(k *keptPlace) bool { return k.run.Instance == run.Instance }); i >= 0 {
 		return r.keptPlaces[i]
@@ -49,9 +50,9 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	return nil
 }
 
-// placeRestart decides about a restart and the other ranks of its gang. ok is false unless all have kept places. If the
-// decision is to wait for another reason than ReasonWaitingForKeptPlace, the state gives the places up, and the next
-// round treats the runs like others.
+// placeRestart decides for a restarting run and the rest of its gang. ok is false unless they all have kept places. If
+// the decision is to wait for any reason other than ReasonWaitingForKeptPlace, the state gives up the places, and the
+// next round treats the runs like any others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
 		return decision, false
@@ -80,11 +81,13 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	return r.restartDecisions[request.Run], true
 }
 
-// fillKeptPlace gives a kept place to a run. If the run needs more cores, memory or storage than before, they must be
-// free. Resources that are reserved for a waiting run count as free only if the kept place is in that run's way anyway.
+// fillKeptPlace gives a kept place to a run. If the run needs more CPUs, memory or storage than before, the extra
+// must be free. Resources reserved for a waiting run count as free only if the kept place blocks that run anyway.
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	n := &r.nodes[k.nodeIndex]
-	trial := n.clone() // becomes the node as this run sees it
+
+	// Build the node as this run sees it.
+	trial := n.clone()
 	isKept := func(a *allocation) bool { return a.run == k.run }
 	if res := r.reservedPlaceOn(n); res != nil {
 		trial = res.unreserved.clone()

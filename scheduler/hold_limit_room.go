@@ -9,12 +9,12 @@ import (
 	"berth/state"
 )
 
-// Under the GPU limit of a workspace or of the cluster, small runs would take each GPU that gets free, and a larger run
-// would wait forever. So a round (one pass over the queue) keeps the room, the unused part of the limit, for such a run.
-// It does so only while the runs in the way are expected to end soon. Other runs may still use the room if their time
-// limit ends before the waiting run can start.
+// Under a workspace or cluster GPU limit, small runs would take each GPU as it frees up, and a larger run would wait
+// forever. To prevent that, a round keeps the headroom (the unused part of the limit) for the larger run, but only
+// while its blockers are expected to finish soon. Other runs can still use the headroom if their time limit expires
+// before the waiting run can start.
 
-// limitRooms has what a round knows about the room under GPU limits.
+// limitRooms tracks the headroom under GPU limits during a round.
 type limitRooms struct {
 	*round
 	shortfalls map[shortfallKey]*state.GPUShortfall
@@ -27,21 +27,23 @@ type shortfallKey struct {
 	gangSize int
 }
 
-// maxRoomTries is the number of runs for which a round tries to keep room. Each try reads all nodes.
+// maxRoomTries limits the number of runs for which a round tries to keep headroom. Each attempt reads every node.
 const maxRoomTries = 8
 
-// keptRoom is the room under a limit that a round keeps for a waiting run.
+// keptRoom is the headroom under one limit, which a round keeps for a waiting run.
 type keptRoom struct {
-	workspace string    // empty: the limit of the cluster
-	gang      string    // of the waiting run
-	start     time.Time // when the limit allows the run at the latest; zero: unknown
+	workspace string // empty for the cluster's limit
+	gang      string // the waiting run's gang, if any
+
+	// start is the time by which the limit will allow the run, or zero if that's unknown.
+	start time.Time
 }
 
-// waitForRoom tries to keep room for a run that a shortfall holds back: a GPU limit has some room, but too little for
-// this run. waitForRoom returns the limit that denies the run.
+// waitForRoom handles a run for which a GPU limit has some headroom, but not enough. It tries to keep that headroom for
+// the run, and returns the limit as the reason to wait.
 //
-// The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeRank finds the
-// reason of such a gang.
+// It returns nil if the limit allows the run by itself, even if its gang as a whole exceeds the limit. In that case,
+// placeRank finds the reason.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
@@ -71,7 +73,7 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	return nil
 }
 
-// keepRoom keeps the room under a limit for a run, if the run can be expected to start soon.
+// keepRoom keeps the headroom under a limit for run, if run can be expected to start soon.
 func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
 	kept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortfall.Workspace })
 	if kept || r.tries >= maxRoomTries {
@@ -83,8 +85,9 @@ func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state
 	}
 }
 
-// findLimitBlockers returns the runs whose end makes up for a shortfall; nil: too few runs are expected to end soon.
-// The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
+// findLimitBlockers returns the runs that must finish to cover the shortfall, or nil if too few are expected to finish
+// soon. The user's own runs don't count. Otherwise, a user could keep the whole limit idle for the price of one small
+// run.
 func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
 	var all []*allocation
 	for i := range r.nodes {
@@ -110,13 +113,13 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 	return nil
 }
 
-// hasPlaceSoon reports whether the nodes are expected to have a place for a run and its gang soon, at a price that the
-// budgets allow.
+// hasPlaceSoon reports whether run and its gang are expected to fit soon, at a price that their budgets allow.
 func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
 	if r.checkVolumes(ranks) != nil {
 		return false
 	}
+
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		return false
@@ -126,7 +129,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }
 
-// checkKept returns a reason if a run would take room that is kept for an earlier run in the queue.
+// checkKept returns a reason if the run would take headroom that is kept for a run ahead of it in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
 		underLimit := request.Resources.GPUCount != 0 && !request.calendarInput.confined && (k.workspace == "" || k.workspace == request.Workspace)
@@ -143,7 +146,7 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 	return nil
 }
 
-// isBackfill reports whether a run would be refused without its time limit, because room is kept for another run.
+// isBackfill reports whether it's only the run's time limit that lets it use headroom kept for another run.
 func (r *limitRooms) isBackfill(request Request) bool {
 	request.TimeLimit = 0
 	return r.checkKept(&request) != nil

@@ -2,20 +2,19 @@ package scheduler
 
 import "slices"
 
-// A reserved place keeps resources of a node free for a waiting run. Usually the place blocks all later runs of the
-// round (one pass over the queue). An "own place" blocks only the runs of the same user: the round applies (imposes) it
-// before it places such a run, and removes (lifts) it afterwards.
+// A reserved place normally blocks all later runs in the round. An "own place" is a reserved place that only blocks the
+// other runs of the same user. The round imposes it just before placing one of those runs, and lifts it afterward.
 
-// markOwnPlace marks new reserved places as own places if the waiting run waits for a run of the same user. Otherwise a
-// user could start one small run, queue a large run behind it, and so keep the rest of the node idle. When the user's
-// runs have ended, the place blocks everybody.
+// markOwnPlace marks new reserved places as own places if one of their blockers belongs to the waiting user. Otherwise,
+// a user could start one small run, queue a large run behind it, and keep the rest of the node idle. Once the user's
+// runs have finished, the place blocks everyone.
 //
-// goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
-// only the first user in the queue goes first. A run that replaces an equal run never goes first: a series of equal jobs
-// would pass its GPUs on from job to job.
+// goesFirst reports whether the waiting run moves ahead of runs that have no reserved place. Among users with own
+// places, only the first in the queue does. A run that just replaces one of the same size never does, because a series
+// of identical jobs would then hand its GPUs from one job to the next.
 //
-// But a run that already goes first keeps that right. Going first gets it a better place, so if that place took the right
-// away again, runs would swap places in each round, and each swap is a log entry.
+// However, a run that already goes first keeps doing so. Going first earns it a better place. If that place then cost
+// it its position, runs would swap places every round, and every swap is a log entry.
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
@@ -30,17 +29,18 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	if _, known := r.ownPlaces[user]; !known {
 		r.ownPlaces[user] = nil // imposeOwnPlaces stores the places when it lifts them
 	}
+
 	if reservedPlaces[0].request.HasReservedPlace {
 		return true
 	}
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
 
-// ignorePreemptibleOnOwnPlace returns a run's earliest start on a node without the runs that have started on its own place
-// and that it can preempt. e is the start with them, which is the result if there are none.
+// ignorePreemptibleOnOwnPlace recomputes e, a run's earliest start on node n, ignoring the runs that have started on
+// its own place and that it can preempt. It returns e itself if there are none.
 //
-// An own place lets other users' runs in. If a preemptible one made the place move to another node, the user's next small
-// run would preempt it, the place would move back, and all this would repeat for each GPU that gets free.
+// An own place lets other users' runs in. If a preemptible one made the place move to another node, the user's next
+// small run would preempt it and the place would move back. That would repeat for every GPU that frees up.
 func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliestStart) *earliestStart {
 	request := d.request
 	isOwn := func(a *allocation) bool { return a.run.User == request.User && !isEnding(a.run) }
@@ -63,7 +63,7 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 	}
 	rest.forecast = &releaseForecast{allocations: remaining}
 
-	// If no other run is in the way, something has kept the run from preempting them, so it has to wait for them.
+	// If nothing else is in the way, something must have kept the run from preempting those runs, so it waits for them.
 	without := rest.findEarliestStart(d)
 	if without == nil || len(without.blockers) == 0 {
 		return e
@@ -73,18 +73,17 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 	return without
 }
 
-// maxOwnPlaces is the number of users for whom a round keeps own places (see markOwnPlace). Each user costs a search on
-// all nodes.
+// maxOwnPlaces limits the number of users for whom a round keeps own places. Each user costs a search of every node.
 const maxOwnPlaces = 32
 
-// replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
-// run gets all its GPUs at once, so smaller runs can't take the GPUs one by one.
+// replacesEqualRun reports whether the waiting run's only blocker is a run with the same number of GPUs. It then gets
+// all of its GPUs at once, so smaller runs can't pick them off one by one.
 func (res *reservedPlace) replacesEqualRun() bool {
 	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
 	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli
 }
 
-// imposeOwnPlaces makes the own places of a user hold until the returned function is called.
+// imposeOwnPlaces puts a user's own places into effect until the returned function is called.
 func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	r.impose(r.ownPlaces[user]...)
 	return func() {
@@ -94,7 +93,7 @@ func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	}
 }
 
-// refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same nodes.
+// refusalKey returns the key under which a request's refusal is cached. Requests with equal keys fit on the same nodes.
 func (r *round) refusalKey(request *Request) Request {
 	key := request.fitKey()
 	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {

@@ -11,27 +11,30 @@ import (
 	"berth/state/fit"
 )
 
-// reservedPlace keeps resources of a node free for a run that fits nowhere now. Otherwise smaller runs would take
-// everything that becomes free, and the run would wait forever. While the place is in force ("imposed"), later runs of
-// the round (one pass over the queue) see the node without these resources. A place is reserved only if the runs in the
-// way end soon. hold_backfill.go says which other runs may use the place. The model.Reservation of an admin is something else
-// (calendar.go).
+// reservedPlace keeps part of a node free for a run that doesn't fit anywhere yet. Without it, smaller runs would take
+// everything that frees up, and the run would wait forever. While the place is in effect ("imposed"), later runs in the
+// round see the node without those resources. A place is only reserved if its blockers are expected to finish soon.
+// hold_backfill.go decides which other runs may use it in the meantime.
+//
+// Don't confuse it with model.Reservation, which an admin creates (calendar.go).
 type reservedPlace struct {
-	request    *Request  // of the waiting run
-	nodeIndex  int       // in round.nodes
-	unreserved nodeState // the node without the reserved place
+	request    *Request  // the waiting run's request
+	nodeIndex  int       // index into round.nodes
+	unreserved nodeState // the node as it is without the reserved place
 	earliest   *earliestStart
 	milli      int // thousandths of each reserved device
-	// spare is the capacity that runs without a known end may use: what will be free on the node after the waiting run
-	// has started.
-	spare  fit.Capacity
-	isOwn  bool // the place blocks only runs of the same user, because that user's runs are in the way
+
+	// spare is what will still be free on the node once the waiting run has started. Runs with no known end may use it.
+	spare fit.Capacity
+
+	// isOwn is true if the place only blocks the same user's runs, because that user's runs are in the way.
+	isOwn  bool
 	isGang bool
 }
 
-// reserve reserves a place for a run that fits nowhere now. ok is false if no place can be reserved; the decision then
-// has only the expected place, if this place is known. If the run would exceed a limit at the place, nothing is
-// reserved, and the decision has the limit as its reason.
+// reserve tries to reserve a place for a run that doesn't fit anywhere yet. If it can't, ok is false and the decision
+// holds only the expected place, if one is known. If the run would exceed a limit at that place, nothing is reserved,
+// but ok is true and the decision gives the limit as its reason.
 func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
 	res := r.findPlaceToReserve(d)
 	if res == nil {
@@ -65,28 +68,29 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		Expected:         expected,
 	}
 
-	if d.request.volume.hasFreeNode {
+	if d.request.volume.hasFreeNode { // keep the reason that offers to move the volume
 		waiting.Reason = reason
 	}
 	return waiting, true
 }
 
-// maxReservedPlaces returns how many runs may have a reserved place: one for each four nodes, at least 1 and at most 4.
-// While a node is reserved, on average half of it stays idle. With a reserved place for each waiting run, a long queue
-// would stop the cluster.
+// maxReservedPlaces returns how many runs may have a reserved place: one per four nodes, but at least 1 and at most 4.
+// On average, half of a reserved node sits idle, so reserving a place for every run in a long queue would stall the
+// cluster.
 func maxReservedPlaces(nodes int) int { return min(4, max(1, nodes/4)) }
 
-// maxFailedSearches limits how often a round searches all nodes for a place and then reserves nothing. If the active runs
-// have no known end, each different request in the queue would cause such a search.
+// maxFailedSearches limits how many times a round searches every node for a place without reserving one. If the active
+// runs have no known end, each distinct request in the queue would cause such a search.
 const maxFailedSearches = 64
 
-// findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
-// runs have a reserved place. The caller must check whether the runs in the way end soon.
+// findPlaceToReserve returns the best place to reserve for a run that doesn't fit anywhere yet. It returns nil if there
+// is none, or if too many runs already have one. The caller must check that the blockers will finish soon.
 func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.nodes)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
 		return nil
 	}
 
+	// Find the best start overall, and the start on the run's home, the node with its volume.
 	var bestNode, homeNode int
 	var best, home *earliestStart
 	for i := range r.nodes {
@@ -131,7 +135,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	}
 }
 
-// reservedPlaceOn returns the reserved place on a node, or nil.
+// reservedPlaceOn returns the reserved place on node n, or nil if there is none.
 func (r *round) reservedPlaceOn(n *nodeState) *reservedPlace {
 	return placeAt(r.reservedPlaces, n.index)
 }
@@ -145,7 +149,7 @@ func placeAt(reservedPlaces []*reservedPlace, node int) *reservedPlace {
 	return nil
 }
 
-// applyReservedPlace removes the reserved part from the node that other runs see.
+// applyReservedPlace rebuilds the node that other runs see by subtracting the place from res.unreserved.
 func (r *round) applyReservedPlace(res *reservedPlace) {
 	n := res.unreserved.clone()
 	for _, i := range res.earliest.reserved {
@@ -157,7 +161,7 @@ func (r *round) applyReservedPlace(res *reservedPlace) {
 	r.markChanged(&r.nodes[res.nodeIndex])
 }
 
-// findBlockingPlace returns a reserved place that alone keeps a run off a node; nil: no reserved place blocks the run.
+// findBlockingPlace returns a reserved place that is all that keeps the run off its node, or nil if there is none.
 func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	for _, res := range r.reservedPlaces {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.nodeIndex > blocking.nodeIndex) {
@@ -167,15 +171,15 @@ func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	return blocking
 }
 
-// holdsNoGPU reports whether the place keeps no GPU idle: the run needs one GPU, and the GPU that it expects is fully
-// used.
+// holdsNoGPU reports whether the place keeps no GPU idle, because the run needs just one and the one it's expected to
+// get is fully in use.
 func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
 	return d.count == 1 && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
 }
 
-// reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
-// run with the reserved place, which may be in another workspace. delay is Request.delay of the other run.
+// reasonForOthers returns the reason for another run that has to wait because of this place. It doesn't name the run
+// that holds the place, which may be in another workspace. delay is the other run's Request.delay.
 func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *Reason {
 	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.info.Name)
 	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
@@ -187,8 +191,8 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 	return reason
 }
 
-// reason returns the message for the owner of the run: the reserved node, the missing resource, and the
-// latest start.
+// reason returns the reason for the run that holds the place. It names the node, the missing resource and the latest
+// start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
 	is := "is"
@@ -216,8 +220,8 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	}
 }
 
-// missing returns the first resource of which a node has too little free: the code, the needed amount,
-// such as "2 GPUs", and the free amount, such as "; 1 free now".
+// missing describes the first resource that the node is short of. It returns the code, the amount needed, such as
+// "2 GPUs", and the amount free, such as "; 1 free now".
 func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, needed, now string) {
 	switch {
 	case free.devices < int64(d.count):

@@ -15,44 +15,45 @@ import (
 	"berth/state"
 )
 
-// Loop places pending runs. It runs on the leader, in rounds: each round is one pass over the queue. A round begins
-// when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily
-// budgets are reset at midnight UTC.
+// Loop places pending runs. It runs on the leader and works in rounds, each of which is one pass over the queue. A
+// round starts when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due,
+// and when daily budgets reset at midnight UTC.
 type Loop struct {
 	Cluster Cluster
 	Planner *Planner
 	Log     *slog.Logger
 	Now     func() time.Time
 
-	wholeAt time.Time // until then, rounds read only the front of the queue
+	// wholeAt is when a round next has to read the whole queue. Until then, rounds only read its front.
+	wholeAt time.Time
 }
 
 // Cluster is the part of the cluster that the loop needs.
 type Cluster interface {
 	View() state.View
-	// RenewLeases reserves money for the next period (lease) of each active run. It is called before a run with a budget
-	// is placed, so that active runs get the budget first.
+	// RenewLeases sets aside money for each active run's next lease period. The loop calls it before placing a run that
+	// has a budget, so that active runs get first claim on the budget.
 	RenewLeases(ctx context.Context) error
-	// ProposePlacements proposes one log entry. It returns when the position of the entry in the log is fixed. The
-	// returned function waits until the entry is applied.
+	// ProposePlacements proposes one log entry, and returns once the entry's position in the log is fixed. The returned
+	// function waits until the entry has been applied.
 	ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error)
 }
 
 const (
-	// maxEntryPlacements is the number of runs in one log entry. Only a gang may exceed it,
-	// since all its ranks go into one entry.
+	// maxEntryPlacements limits the number of runs in one log entry. Only a gang may exceed it, since all of its ranks
+	// go into the same entry.
 	maxEntryPlacements = 512
-	// maxRoundPlacements is the number of runs that one round places, in several entries.
-	// Reading a long queue takes longer than writing an entry. The next round places the rest.
+	// maxRoundPlacements limits the number of runs that one round places, leaving the rest to the next. It spans
+	// several entries, because reading a long queue takes longer than writing an entry.
 	maxRoundPlacements = 8192
-	// maxRoundReasons limits how many waiting runs get an updated reason (why they wait) in one round.
+	// maxRoundReasons limits how many runs get a new reason for waiting in one round.
 	maxRoundReasons = 4096
-	// wholeInterval is how often a round reads the whole of a long queue although nothing at its front has changed. Runs that
-	// queue.Front takes for equal can differ, for example in their volumes.
+	// wholeInterval is how often a round reads all of a long queue even if nothing at its front has changed. That's
+	// needed because runs that queue.Front treats as equal can still differ, for example in their volumes.
 	wholeInterval = time.Minute
 )
 
-// Run places runs until ctx ends. The end of ctx is no error.
+// Run places runs until ctx is canceled, and then returns nil. It returns an error if a round fails.
 func (l *Loop) Run(ctx context.Context) error {
 	var last []state.Placement
 	for repeats := 0; ; {
@@ -68,9 +69,11 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 
 		switch {
-		case len(proposed) == 0: // without pauses, frequent changes and a long queue would keep one core busy
+		case len(proposed) == 0:
+			// Without a pause, frequent changes and a long queue would keep one CPU busy.
 			retry.Sleep(ctx, min(time.Since(started), maxPause), nil)
-		case slices.EqualFunc(proposed, last, isSamePlacement): // the state has refused these placements and may refuse them again
+		case slices.EqualFunc(proposed, last, isSamePlacement):
+			// The state has refused these placements and may do so again, so back off.
 			retry.Sleep(ctx, min(time.Millisecond<<repeats, maxPause), nil)
 			repeats = min(repeats+1, 10)
 		default:
@@ -79,7 +82,7 @@ func (l *Loop) Run(ctx context.Context) error {
 
 		last = proposed
 		if l.waitForChange(ctx, view, now) != nil {
-			return nil
+			return nil // it only fails if ctx is canceled
 		}
 	}
 }
@@ -91,9 +94,9 @@ func isSamePlacement(a, b state.Placement) bool {
 // maxPause limits the pause between two rounds, because the pause delays the start of new runs.
 const maxPause = 100 * time.Millisecond
 
-// RunOnce runs one round and returns its proposals. The first log entries are written while later runs are being
-// placed. Updates of the reasons why runs wait come last. If any run was placed, RunOnce proposes only as many of these
-// updates as fit into the last entry.
+// RunOnce runs one round and returns what it proposed. It writes the first log entries while it's still placing later
+// runs. New reasons for waiting runs come last. If any run was placed, it only proposes as many of those as fit in the
+// last entry.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
 	pending := l.readQueue(view, now)
 	var reasons []state.Placement
@@ -105,11 +108,11 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 
 	waiting := queue.Sort(view, pending.Eligible(view, now, addReason))
 
-	// large enough for all entries, so that Suggest never waits for the log
+	// Propose entries in the background. The channel can hold all of them, so that Suggest never waits for the log.
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
 	proposing.Go(func() error { return l.proposeEntries(ctx, view.Costs(now), entries) })
-	defer func() { // also after a panic of the planner
+	defer func() { // deferred so that it also runs if the planner panics
 		close(entries)
 		err = proposing.Wait()
 	}()
@@ -137,18 +140,16 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		}
 
 		if s.Node != "" && pending.StandsForUnread(run) {
-			break // the unread runs may be next
+			break // runs that we haven't read may be next in line
 		}
 	}
 
 	if len(builder.all) > 0 {
 		reasons = reasons[:min(len(reasons), max(0, maxEntryPlacements-len(builder.entry)))]
 	}
-
 	for _, p := range reasons {
 		builder.add(p, "")
 	}
-
 	if len(builder.entry) > 0 {
 		entries <- builder.entry
 	}
@@ -157,7 +158,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	return builder.all, nil
 }
 
-// readQueue returns the runs for a round.
+// readQueue returns the pending runs for a round: usually the front of the queue, and now and then all of it.
 func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
 	if now.Before(l.wholeAt) && l.wholeAt.Sub(now) <= wholeInterval {
 		return queue.Front(view)
@@ -166,33 +167,35 @@ func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
 	return queue.Whole(view)
 }
 
-// noteProposals makes the next round read the whole queue, if the runs behind its front may change too.
+// noteProposals makes the next round read the whole queue if the proposals may also affect runs behind its front.
 func (l *Loop) noteProposals(view state.View, read queue.Pending, proposed []state.Placement) {
 	if len(proposed) >= maxEntryPlacements || slices.ContainsFunc(proposed, func(p state.Placement) bool { return read.StandsForUnread(view.Run(p.Run)) }) {
 		l.wholeAt = time.Time{}
 	}
 }
 
-// entryBuilder divides the proposals of a round into entries.
+// entryBuilder splits a round's proposals into log entries.
 type entryBuilder struct {
 	entries chan<- []state.Placement
-	entry   []state.Placement // not complete yet
-	gang    string            // of the last run in entry; empty: none
+	entry   []state.Placement // the entry being filled
+	gang    string            // the gang of the last run in entry, if any
 	all     []state.Placement
 }
 
+// add adds p to the current entry. If that is full, add sends it off first, unless doing so would split a gang.
 func (b *entryBuilder) add(p state.Placement, gang string) {
 	if len(b.entry) >= maxEntryPlacements && (gang == "" || gang != b.gang) {
 		b.entries <- b.entry
 		b.entry = nil
 	}
+
 	b.entry = append(b.entry, p)
 	b.all = append(b.all, p)
 	b.gang = gang
 }
 
-// proposeEntries proposes all entries in their order, and waits until they are applied. The
-// order matters where a limit leaves room for some of the runs only.
+// proposeEntries proposes the entries in order, and waits until they've been applied. The order matters when a limit
+// only allows some of the runs.
 func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
 	hasRenewed := false
@@ -217,6 +220,7 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 		pending = append(pending, applied)
 	}
 
+	// Wait for everything that was proposed, even after a failure. The first error wins.
 	for _, applied := range pending {
 		if applyErr := applied(); err == nil {
 			err = applyErr
@@ -229,7 +233,7 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 	return nil
 }
 
-// isKnownReason reports whether a suggestion would change nothing for a waiting run.
+// isKnownReason reports whether s would change nothing about a waiting run.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
 	return !s.FailsRun(run) && run.Reason == s.Reason && run.Message == s.Message &&
 		run.PlaceReserved == s.PlaceReserved && slices.Equal(run.Blockers, s.Blockers)

@@ -10,15 +10,16 @@ import (
 	"berth/state"
 )
 
-// wakeTopics are the changes after which a waiting run may get a place.
+// wakeTopics lists the kinds of state change that may let a waiting run start.
 var wakeTopics = []state.Topic{
 	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes, state.TopicBackups, state.TopicObsoleteFiles,
 	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 
-// waitForChange waits until a waiting run may get a place. view is the state of the last round.
+// waitForChange blocks until another round might be able to place a waiting run. view is the state that the last round
+// saw. It only returns an error if ctx is canceled.
 func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the queue
+	if view.Changed(wakeTopics...) { // saves calling timeUntilDue, which reads the queue
 		return ctx.Err()
 	}
 
@@ -39,17 +40,17 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 	return ctx.Err()
 }
 
-// overdueRetryDelay is the pause before the next round if a run is due by the loop's clock, but not yet by the
-// time in the log.
+// overdueRetryDelay is the pause before the next round when a run is due according to the loop's clock, but not yet
+// according to the time in the log.
 const overdueRetryDelay = time.Second
 
-// recheckInterval is the longest time between two rounds while runs wait for resources. Reserved places begin and end
-// as time passes (hold_gap.go), and the owners of the runs in the way are reminded.
+// recheckInterval is the longest time between rounds while runs are waiting for resources. Reserved places come and go
+// as time passes (hold_gap.go), and the owners of blocking runs get reminders.
 const recheckInterval = 20 * time.Second
 
-// timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace (borrowed GPUs), after
-// a failed move, or at the end of the UTC day, when budgets start again.
+// timeUntilDue returns how long it will be until a waiting run might get a place without any change to the state. That
+// can happen when a reserved place lapses, a delayed restart is due, borrowed GPUs must be given back, a failed volume
+// move may be retried, or budgets reset at the end of the UTC day. ok is false if nothing is due.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {
@@ -61,8 +62,9 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		}
 	}
 
-	// Messages of waiting runs suggest a max duration that ends before a reservation. That advice gets out of date.
+	// The max duration that messages suggest has to shrink as a reservation gets closer.
 	considerAdvice(view, now, consider)
+
 	for _, r := range queue.Front(view).Runs {
 		switch {
 		case r.Reason == model.ReasonRestartBackoff:

@@ -10,41 +10,46 @@ import (
 	"berth/state/fit"
 )
 
-// nodeState is the working copy of a node during a round (one pass over the queue). node stays unchanged; the other fields
-// include the runs that the round has placed so far.
+// nodeState is a round's working copy of a node. info never changes. The other fields reflect the runs that the round
+// has placed so far.
 type nodeState struct {
 	info        *NodeInfo
-	index       int // in the slice of nodes
+	index       int // position in the slice of nodes
 	free        fit.Capacity
-	freeRest    fit.Capacity // what is free of the rest of the node beside NodeInfo.GPUPart
+	freeRest    fit.Capacity // free capacity outside of NodeInfo.GPUPart
 	runs        int          // number of active runs
 	devices     []device
-	excluded    bool // the current search for the nodes of a gang skips the node
+	excluded    bool // the current search for a gang's nodes skips this one
 	hasSlices   bool // some devices are MIG slices
-	freeMilli   int  // free thousandths of all usable devices
+	freeMilli   int  // free thousandths, summed over all usable devices
 	idleDevices int  // number of usable devices that no run holds
 	calendar    nodeCalendar
-	// These fields describe a reserved place (holdBack).
-	heldBack     fit.Capacity // taken from free for a run with GPUs
-	restReserved bool         // a run without GPUs waits for the rest
-	// forecast is nil until a round needs the ends of the runs, and after each change of the node.
+
+	// holdBack sets these two fields when the node has a reserved place.
+	heldBack     fit.Capacity // subtracted from free for a waiting run that needs GPUs
+	restReserved bool         // a CPU-only run is waiting for freeRest
+
+	// forecast caches when the node's runs will finish. It's computed on demand, and reset whenever the node changes.
 	forecast *releaseForecast
 }
 
-// device is the part of a device that changes during a round.
+// device is the part of a device's state that changes during a round.
 type device struct {
-	status     fit.Problems // from fit.DeviceStatus, without DeviceFaulty on a node where runs may start on faulty devices
-	faulty     bool         // only runs that accept a fault may start on the device
+	// status comes from fit.DeviceStatus. If the node lets runs start on faulty devices, faulty is set in place of
+	// fit.DeviceFaulty, and only runs that accept faults may use the device.
+	status fit.Problems
+	faulty bool
+
 	heldMilli  int
 	exclusive  bool   // runs can't share the device
-	firstRun   string // id of the first run that holds the device; empty: none
-	parent     int    // index of the device that this slice belongs to; -1: not a slice
-	heldSlices int    // number of this device's slices that runs hold
+	firstRun   string // ID of the first run that holds the device, if any
+	parent     int    // index of the GPU that this MIG slice belongs to, or -1 if it isn't a slice
+	heldSlices int    // number of this GPU's MIG slices that are in use
 }
 
 func (d *device) isUsable() bool { return d.status == 0 }
 
-// sortNodes sorts nodes by node id, so that the order of the input doesn't matter.
+// sortNodes sorts nodes by ID, so that results don't depend on the order of the input.
 func sortNodes(nodes []nodeState) {
 	slices.SortFunc(nodes, func(a, b nodeState) int { return cmp.Compare(a.info.ID, b.info.ID) })
 	for i := range nodes {
@@ -52,7 +57,7 @@ func sortNodes(nodes []nodeState) {
 	}
 }
 
-// findNode returns the index of a node's node in sorted nodes.
+// findNode returns the index of the node with the given ID. nodes must be sorted.
 func findNode(nodes []nodeState, node string) (at int, found bool) {
 	return slices.BinarySearchFunc(nodes, node, func(n nodeState, id string) int { return cmp.Compare(n.info.ID, id) })
 }
@@ -92,19 +97,20 @@ func newNode(n *NodeInfo) nodeState {
 	return h
 }
 
-// reset drops the changes of earlier rounds.
+// reset rebuilds the node from info, discarding the changes made by earlier rounds.
 func (h *nodeState) reset(n *NodeInfo) {
 	at := h.index
 	*h = newNode(n)
 	h.index = at
 }
 
-// loadParents finds the GPU of each MIG slice.
+// loadParents links each MIG slice to its GPU.
 func (n *nodeState) loadParents() {
 	index := make(map[string]int, len(n.devices))
 	for i := range n.info.Devices {
 		index[n.info.Devices[i].UUID] = i
 	}
+
 	for i := range n.devices {
 		parent, ok := index[n.info.Devices[i].Parent]
 		if !ok {
@@ -114,7 +120,7 @@ func (n *nodeState) loadParents() {
 	}
 }
 
-// hasRoom reports whether a run can have that many thousandths of device i now.
+// hasRoom reports whether a run can have milli thousandths of device i now.
 func (n *nodeState) hasRoom(i, milli int) bool {
 	d := &n.devices[i]
 	state := fit.Device{
@@ -148,6 +154,7 @@ func (n *nodeState) allocate(d *demand, chosen []int) {
 	n.take(d.addsTo(n), d.ofGPUPart(n))
 	n.runs++
 	n.calendar.add(d)
+
 	for _, i := range chosen {
 		if n.devices[i].heldMilli == 0 {
 			if parent := n.devices[i].parent; parent >= 0 {
@@ -168,7 +175,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// clone returns a copy that can be changed without a change of the node.
+// clone returns a copy that can be modified without affecting n.
 func (n *nodeState) clone() nodeState {
 	c := *n
 	c.devices = slices.Clone(n.devices)
@@ -176,8 +183,8 @@ func (n *nodeState) clone() nodeState {
 	return c
 }
 
-// afterTests returns a copy of the node on which the tests of GPUs have ended. A test takes seconds, so a run should wait
-// for a GPU under test instead of preempting another run.
+// afterTests returns a copy of the node on which all GPU health checks have finished. A check only takes seconds, so a
+// run should wait for that GPU instead of preempting another run.
 func (n *nodeState) afterTests() nodeState {
 	later := n.clone()
 	for i := range later.devices {
@@ -189,7 +196,7 @@ func (n *nodeState) afterTests() nodeState {
 	return later
 }
 
-// endDrains ends the drains of GPUs that are over at a time.
+// endDrains removes the GPU drains that have expired by the given time.
 func (n *nodeState) endDrains(at time.Time) {
 	for i := range n.devices {
 		if n.devices[i].status&fit.DeviceDrained == 0 {
@@ -202,7 +209,7 @@ func (n *nodeState) endDrains(at time.Time) {
 	}
 }
 
-// updateTotals computes the sums over all devices.
+// updateTotals recomputes freeMilli, idleDevices and each device's heldSlices.
 func (n *nodeState) updateTotals() {
 	n.freeMilli = 0
 	n.idleDevices = 0
@@ -222,7 +229,7 @@ func (n *nodeState) updateTotals() {
 	}
 }
 
-// withoutRuns returns the node as if no run were there, and with only the GPUs that would then be usable for the demand.
+// withoutRuns returns the node as it would be with no runs on it, keeping only the GPUs that the demand could then use.
 func (n *nodeState) withoutRuns(demand *demand) nodeState {
 	node := *n.info
 	node.Used = fit.Capacity{}
@@ -230,7 +237,7 @@ func (n *nodeState) withoutRuns(demand *demand) nodeState {
 	node.Runs = 0
 	node.Devices = nil
 	for i, d := range n.info.Devices {
-		if d.IsBeingTested() { // a test ends soon, like a run
+		if d.IsBeingTested() { // a health check is temporary, like a run
 			d.Reason = ""
 		}
 		d.Holders = nil
@@ -246,7 +253,7 @@ func (n *nodeState) withoutRuns(demand *demand) nodeState {
 	return idle
 }
 
-// without returns the node after the end of some runs and of all tests.
+// without returns a copy of the node as it will be once the given runs and all health checks have finished.
 func (n *nodeState) without(ending, victims []*allocation) *nodeState {
 	later := n.afterTests()
 	for _, a := range slices.Concat(ending, victims) {

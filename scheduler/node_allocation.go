@@ -10,28 +10,28 @@ import (
 	"berth/state/fit"
 )
 
-// allocation has the resources that a run holds on a node, and the latest time at which the run ends.
+// allocation describes the resources that a run holds on a node, and how long it will hold them at most.
 type allocation struct {
 	run       *model.Run
-	usage     fit.Capacity // released at the end of the run
-	ofGPUPart fit.Capacity // what the run uses of NodeInfo.GPUPart
-	endsBy    time.Time    // latest end; zero: unknown
+	usage     fit.Capacity // what is freed when the run finishes
+	ofGPUPart fit.Capacity // how much of NodeInfo.GPUPart the run uses
+	endsBy    time.Time    // the latest time the run can end, or zero if that's unknown
 	devices   []heldDevice
 }
 
 func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
 
-// heldDevice is the index of a device, and the thousandths of the device that a run holds.
+// heldDevice is the index of a device and how many thousandths of it a run holds.
 type heldDevice struct{ index, milli int }
 
-// latestEnd returns the latest end of a run; zero: unknown. For a run that is stopping, or is
-// ended and not released yet, it returns a time in the past.
+// latestEnd returns the latest time that r can end, or the zero time if that's unknown. For a run that is stopping, or
+// that has finished but not yet released its devices, the result is in the past.
 func latestEnd(view state.View, r *model.Run) time.Time {
 	if isEnding(r) {
 		return r.Since
 	}
 
-	var displaced time.Time // when the run is stopped for a reservation; the owner can't postpone this
+	var displaced time.Time // when a reservation will stop the run, which the owner can't postpone
 	if w := r.Warnings.Of(model.ReasonReserved); w != nil {
 		displaced = w.EndsAt
 	}
@@ -54,18 +54,19 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	return earlierTime(end, displaced)
 }
 
-// LatestEnd returns the latest end of an active run; zero: unknown. Unlike the function latestEnd, which predicts the
-// starts of waiting runs, it also trusts an end that the owner has postponed before.
+// LatestEnd returns the latest time that an active run can end, or the zero time if that's unknown. Unlike the
+// scheduler's predictions for waiting runs, it trusts an end that the owner has already postponed once.
 func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
 	trusted := *run
 	trusted.IsEndPostponed = false
 	return latestEnd(view, &trusted)
 }
 
+// isEnding reports whether r has finished or has been told to stop.
 func isEnding(r *model.Run) bool { return r.Phase.IsTerminal() || r.Desired == model.RunDesiredStopped }
 
-// timeLimit returns the longest time from the placement of a run to its end; 0: unlimited. The
-// lifetime of an instance doesn't count, since its owner can extend it.
+// timeLimit returns the longest that a run can take from placement to finish, or 0 if there is no limit. The instance's
+// lifetime doesn't count, since its owner can extend it.
 func timeLimit(s *model.RunSpec) time.Duration {
 	if s.MaxDuration == 0 {
 		return 0
@@ -73,7 +74,7 @@ func timeLimit(s *model.RunSpec) time.Duration {
 	return model.ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second
 }
 
-// earlierTime returns the earlier of two times. If one time is zero (unknown), it returns the other time.
+// earlierTime returns the earlier of two times. If one is zero (unknown), it returns the other.
 func earlierTime(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -88,11 +89,11 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-// maxStopTime is the time after which a run that is still stopping, or still holds its GPUs, counts as stuck. It is
-// longer than the longest grace time.
+// maxStopTime is how long a run can keep stopping, or keep holding its GPUs afterward, before it counts as stuck. It
+// exceeds the longest grace period.
 const maxStopTime = 15 * time.Minute
 
-// allocationsOn returns the runs of a node.
+// allocationsOn returns an allocation for each run that the state has on node n.
 func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 	var allocations []allocation
 	for r := range view.NodeRuns(n.info.ID) {
@@ -121,7 +122,8 @@ func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 	return allocations
 }
 
-// newAllocation returns the allocation of a pending run that is placed on a node at a time, and starts after a delay.
+// newAllocation returns the allocation that a pending run would have if it were placed on node n at the given time and
+// started after delay. A device that the node doesn't have gets the index -1.
 func newAllocation(view state.View, n *nodeState, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
 	run, needs := *pending, n.info.GPUPart.Grant(pending.Resources)
 	run.Resources = needs
@@ -130,6 +132,7 @@ func newAllocation(view state.View, n *nodeState, pending *model.Run, devices []
 	run.Node = n.info.ID
 	run.Times.Assigned = at
 	run.Times.Running = at.Add(delay)
+
 	a := allocation{
 		run:    &run,
 		usage:  fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
@@ -152,6 +155,7 @@ func (n *nodeState) release(a *allocation) {
 	n.free, n.freeRest = n.free.Plus(a.usage), n.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
 	n.runs -= boolToInt(a.run.Phase.IsActive())
 	n.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
+
 	for _, held := range a.devices {
 		d := &n.devices[held.index]
 		d.heldMilli -= held.milli

@@ -7,21 +7,21 @@ import (
 	"berth/state"
 )
 
-// nodeCache keeps the nodes between two passes over the queue, and reads only changed nodes again. With a thousand nodes,
-// reading all of them took more than half of the time to start a run.
+// nodeCache keeps the nodes between rounds, and only rereads those that have changed. With a thousand nodes, reading
+// them all took more than half of the time to start a run.
 type nodeCache struct {
-	mark  state.ChangeCursor // version of the state that the nodes show, except stale nodes
+	mark  state.ChangeCursor // the version of the state that nodes reflects, apart from stale ones
 	nodes []nodeState
-	stale map[string]bool // ids of the nodes that the next update reads again
+	stale map[string]bool // IDs of the nodes that the next update must reread
 }
 
-// update reads the changed nodes from view, a snapshot of the cluster state. view may be older than in the previous
-// call; the next call corrects that.
+// update rereads the changed nodes from view. It's fine if view is older than in the previous call, because the next
+// call corrects that.
 func (c *nodeCache) update(view state.View, scores *score.Scorer) {
 	changed, mark, ok := view.ChangedNodes(c.mark)
 	c.mark = mark
-	// The changes since the mark are unknown, so all nodes are read again.
 	if !ok {
+		// We don't know what has changed since the mark, so reread every node.
 		c.nodes = nil
 		c.stale = map[string]bool{}
 		for n := range view.Nodes() {
@@ -32,7 +32,6 @@ func (c *nodeCache) update(view state.View, scores *score.Scorer) {
 	for _, node := range changed {
 		c.stale[node] = true
 	}
-
 	if len(c.stale) == 0 {
 		return
 	}

@@ -8,13 +8,12 @@ import (
 	"berth/scheduler/topology"
 )
 
-// Of the nodes on which a run fits, which one should the run get? Package score answers from statistics of earlier
-// requests; bestFit is the simple fallback. Package topology then chooses the GPUs within the node.
+// This file picks one of the nodes on which a run fits. Package score does that using statistics about earlier
+// requests, with bestFit as a simple fallback. Package topology then picks the GPUs within the node.
 
-// findCheapest returns the node where this run takes the least usable capacity from future runs, and the devices that
-// the run gets there; nil: the run fits on no node. If there are no statistics of requests yet, or the run is bound to
-// the node of its volume, bestFit chooses the node. If the run can use GPUs of a reservation, findPreferred chooses
-// first, whatever the costs are.
+// findCheapest returns the node where the run takes the least usable capacity from future runs, and the devices that it
+// gets there. best is nil if the run fits nowhere. If the run can use reserved GPUs, those win regardless of cost. If
+// there are no statistics yet, or the run is bound to its volume's node, bestFit picks the node.
 func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	best, chosen, _ = findPreferred(nodes, d)
 	if best != nil {
@@ -34,7 +33,7 @@ func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 	return best, chooseDevices(d.candidateOn(best))
 }
 
-// scoredNodes implements [score.Nodes] for the request (demand) of one run.
+// scoredNodes implements [score.Nodes] for one run.
 type scoredNodes struct {
 	nodes  []nodeState
 	demand *demand
@@ -50,7 +49,7 @@ func (s scoredNodes) Fits(i int) bool { return s.demand.fitsOn(&s.nodes[i]) }
 
 func (s scoredNodes) Describe(i int) (score.Node, bool) {
 	n := &s.nodes[i]
-	if n.info.Status != 0 { // a problem keeps all new runs off the node
+	if n.info.Status != 0 { // the node isn't accepting runs
 		return score.Node{}, false
 	}
 
@@ -73,12 +72,11 @@ func (s scoredNodes) Describe(i int) (score.Node, bool) {
 	return out, true
 }
 
-// bestFit returns the node with the best rank among the nodes on which the run fits. It checks
-// the fit only of nodes with a better rank than the best node so far, since that check takes
-// the most time.
+// bestFit returns the best-ranked node on which the run fits, or nil if there is none.
 func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
 	var bestRank rank
 	for i := range nodes {
+		// Checking the fit is the slow part, so first skip the nodes that can't win.
 		n := &nodes[i]
 		if d.wantsWholeDevices() && n.idleDevices < d.count || best != nil && !bestPossibleRank(n).before(bestRank) {
 			continue
@@ -97,9 +95,9 @@ func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
 	return best
 }
 
-// rank orders nodes for bestFit: first nodes where a GPU fraction needs no idle device, then nodes
-// with the least GPU left, then nodes with the least CPU left, then nodes with the image. So runs
-// without GPUs stay off nodes with free GPUs.
+// rank orders nodes for bestFit. It prefers nodes where a GPU fraction needs no idle device, then those with the least
+// GPU left, then those with the least CPU left, and then those that have the image. As a result, CPU-only runs stay off
+// nodes with free GPUs.
 type rank struct {
 	idleDevicesNeeded int
 	freeMilli         int
@@ -118,8 +116,8 @@ func (r rank) before(o rank) bool {
 	) < 0
 }
 
-// bestPossibleRank returns the rank of a node if the run needs no idle device for a GPU fraction, and if the node has the
-// image.
+// bestPossibleRank returns the rank that node n would have if it had the image and the run needed no idle device for a
+// GPU fraction.
 func bestPossibleRank(n *nodeState) rank {
 	return rank{freeMilli: n.freeMilli, freeCPU: n.free.CPUMilli, id: n.info.ID}
 }
@@ -135,8 +133,7 @@ func rankOf(c candidate) rank {
 	return r
 }
 
-// chooseDevices returns which of the free devices of a node a run gets, by index in
-// ascending order.
+// chooseDevices returns the indexes of the free devices that the run gets, in ascending order.
 func chooseDevices(c candidate) []int {
 	n := c.demand.count
 	if n == 0 || n == len(c.freeDevices) {
@@ -149,15 +146,14 @@ func chooseDevices(c candidate) []int {
 		Free:    c.freeDevices,
 		Held:    c.node.holderOf,
 	}
-
 	if c.demand.wantsWholeDevices() {
 		return h.ChooseWhole(n)
 	}
 	return h.ChooseForGPUFraction(n)
 }
 
-// holderOf returns the first run that holds a device, and the thousandths that all runs hold. Both results are zero for
-// a device that is broken or not released yet.
+// holderOf returns the first run that holds device i, and the thousandths held by all runs together. It returns zero
+// values for a device that is broken or hasn't been released yet.
 func (n *nodeState) holderOf(i int) (run string, milli int) {
 	if d := &n.devices[i]; d.isUsable() {
 		return d.firstRun, d.heldMilli

@@ -11,21 +11,22 @@ import (
 	"berth/state/fit"
 )
 
-// avoidance says which nodes and GPUs a search skips because runs have failed there. A GPU or node on which every
-// program fails at once is always free, so it would otherwise get most runs and all their restarts.
+// avoidance says which nodes and GPUs a search skips because runs have failed there. A GPU or node on which every run
+// fails immediately is always free, so it would otherwise attract most runs and all of their restarts.
 type avoidance int
 
 const (
 	avoidNothing avoidance = iota
-	// avoidGPUs skips GPUs on which earlier runs of the instance have failed. If the run won't be restarted after a
-	// failure, avoidGPUs also skips GPUs on which several runs in a row have failed. A run that will be restarted may use
-	// these GPUs: its restart elsewhere shows whether the GPU is the cause.
+	// avoidGPUs skips GPUs on which the instance's earlier runs have failed. If the run won't be retried, it also skips
+	// GPUs on which several runs in a row have failed. A run that will be retried may use those, because retrying it
+	// elsewhere shows whether the GPU is at fault.
 	avoidGPUs
-	avoidNodes // like avoidGPUs, and also skips nodes by the same rules
+	// avoidNodes is like avoidGPUs, but applies the same rules to whole nodes too.
+	avoidNodes
 )
 
-// findBest returns the best node and the devices that a run gets there; nil: the run fits on no node. Nodes and GPUs on
-// which runs have failed are the last choice, except for nodes on which a job would lose its volume.
+// findBest returns the best node for a run and the devices that it gets there. best is nil if the run fits nowhere.
+// Nodes and GPUs where runs have failed are a last resort, but still beat a node where a job would lose its volume.
 func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	if d.request.volume.prefersWorker {
 		onWorker := *d.request
@@ -39,8 +40,9 @@ func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeSta
 	if best == nil || !d.haveRunsFailed(best, chosen) {
 		return best, chosen
 	}
-	defer func() { d.avoids = avoidNothing }()
 
+	// Runs have failed at the best place. Look for an alternative, first on another node and then on other GPUs.
+	defer func() { d.avoids = avoidNothing }()
 	for _, avoids := range []avoidance{avoidNodes, avoidGPUs} {
 		d.avoids = avoids
 		if n, devices := findUnbroken(nodes, scores, d); n != nil {
@@ -50,7 +52,8 @@ func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeSta
 	return best, chosen
 }
 
-// haveRunsFailed reports whether runs have failed on a node or on some of its devices, so that a run prefers others.
+// haveRunsFailed reports whether the run should prefer another place because runs have failed on node n or on one of
+// the given devices.
 func (d *demand) haveRunsFailed(n *nodeState, devices []int) bool {
 	return d.haveRunsFailedOnNode(n) || slices.ContainsFunc(devices, func(i int) bool { return d.haveRunsFailedOnGPU(n, i) })
 }
@@ -63,15 +66,15 @@ func (d *demand) haveRunsFailedOnGPU(n *nodeState, i int) bool {
 	return n.info.Devices[i].RunFailures.AreSuspicious() && !d.request.HasRetry || d.hasInstanceFailedOnGPU(n, i)
 }
 
-// hasInstanceFailedOnGPU reports whether an earlier run of the instance has failed on a device of a node, or on a slice of the
-// same GPU.
+// hasInstanceFailedOnGPU reports whether one of the instance's earlier runs has failed on device i, or on a MIG slice
+// of the same GPU.
 func (d *demand) hasInstanceFailedOnGPU(n *nodeState, i int) bool {
 	failed := d.request.Failed
 	info := &n.info.Devices[i].Info
 	return failed != nil && (slices.Contains(failed.Devices, info.UUID) || info.Parent != "" && slices.Contains(failed.Devices, info.Parent))
 }
 
-// checkFailures makes a node that the current search avoids look cordoned, so that the search skips it.
+// checkFailures reports node n as cordoned if the current search avoids it, so that the search skips it.
 func (d *demand) checkFailures(n *nodeState) fit.Problems {
 	if d.avoids == avoidNodes && d.haveRunsFailedOnNode(n) {
 		return fit.NodeCordoned
@@ -79,12 +82,12 @@ func (d *demand) checkFailures(n *nodeState) fit.Problems {
 	return 0
 }
 
-// waitForOtherPlace returns the reason why a restart waits although it fits on h with the chosen devices: the instance
-// has just failed there, and the restart will fit on another node or GPU when other runs have ended. nil: the restart
-// doesn't wait.
+// waitForOtherPlace returns a reason if a restart should wait even though it fits on the chosen devices of node n. It
+// should if the instance has just failed there, and would fit on another node or GPU once other runs have finished.
 func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason {
+	// A run that is preempting others takes its place regardless, so that they weren't stopped for nothing.
 	failed := d.request.Failed
-	if failed == nil || r.claimantOf(d.request).IsPreempting() { // other runs must not have been stopped in vain
+	if failed == nil || r.claimantOf(d.request).IsPreempting() {
 		return nil
 	}
 
@@ -113,8 +116,8 @@ func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason
 	}
 }
 
-// fitsElsewhere reports whether a run would fit on a node or on GPUs where its instance hasn't failed, if no other runs
-// were there.
+// fitsElsewhere reports whether, in an idle cluster, the run would fit on a node or GPUs where its instance hasn't
+// failed.
 func (r *round) fitsElsewhere(d *demand) bool {
 	d.avoids = avoidGPUs
 	if d.count == 0 {
@@ -131,8 +134,8 @@ func (r *round) fitsElsewhere(d *demand) bool {
 	})
 }
 
-// timeUntilRetry returns the time until a run may again use one of the nodes or GPUs on which its instance has failed;
-// 0: none is blocked.
+// timeUntilRetry returns how long it will be until a run may again use one of the nodes or GPUs where its instance has
+// failed. It returns 0 if none is blocked.
 func timeUntilRetry(failed *state.FailedPlaces, now time.Time) (left time.Duration) {
 	if failed != nil {
 		for _, until := range failed.WaitUntil {

@@ -11,22 +11,26 @@ import (
 	"berth/state/fit"
 )
 
-// filter is one condition that a node must meet for a run. The filters of resources compare amounts, so that a
-// message can say how much is missing.
+// filter is one condition that a node must meet to take a run. Resource filters compare amounts, so that messages can
+// say how much is missing.
 type filter struct {
-	code     Code                     // of runs that wait because of this filter
-	problems fit.Problems             // a node with one of these fails; 0: the amounts or isPossible decide
-	describe func(c candidate) string // why a node fails, such as "is cordoned"; begins with "has" or "is"; nil: see describeLack
-	// isPossible reports whether the node can ever meet a condition that isn't an amount; nil: each node can.
+	// code is the reason code for runs that wait because of this filter.
+	code Code
+	// problems lists the problems that make a node fail. If it's 0, the amounts or isPossible decide.
+	problems fit.Problems
+	// describe says why a node fails, in a phrase that starts with "has" or "is", such as "is cordoned". If it's nil,
+	// describeLack is used.
+	describe func(c candidate) string
+	// isPossible reports whether the node could ever meet a condition that isn't an amount. If it's nil, any node can.
 	isPossible func(c candidate) bool
 
-	// These fields are nil if the condition isn't an amount.
-	requested func(c candidate) int64 // amount that the run needs on the node
-	available func(c candidate) int64 // amount that the node has free now
-	capacity  func(c candidate) int64 // amount that the node has when it is idle and takes new runs
-	format    func(int64) string      // writes an amount with its unit; nil for GPUs
-	noun      string                  // what the amount measures; empty for GPUs
-	flag      string                  // the flag that sets the amount; empty for GPUs
+	// The remaining fields are only set for amounts. The last three aren't set for GPUs.
+	requested func(c candidate) int64 // how much the run needs on the node
+	available func(c candidate) int64 // how much the node has free now
+	capacity  func(c candidate) int64 // how much the node has when it's idle and accepting runs
+	format    func(int64) string      // formats an amount with its unit
+	noun      string                  // the name of the resource
+	flag      string                  // the command-line flag that sets the amount
 }
 
 // passes reports whether a node meets the condition now.
@@ -48,8 +52,8 @@ func (f *filter) canEverPass(c candidate) bool {
 	return f.isPossible == nil || f.isPossible(c)
 }
 
-// capacityOf returns the capacity of a node. Before the first report of the node, the capacity is unlimited: a new node
-// has 0 cores until then, and a request must not fail permanently because of that.
+// capacityOf returns the node's capacity, which counts as unlimited until the node's first report. A new node shows 0
+// CPUs until then, and that must not make a request fail permanently.
 func (f *filter) capacityOf(c candidate) int64 {
 	if !c.node.info.HasReportedDevices {
 		return math.MaxInt64
@@ -57,8 +61,8 @@ func (f *filter) capacityOf(c candidate) int64 {
 	return f.capacity(c)
 }
 
-// filters has all filters. The order matters: the message that says why a run waits names only the first failed filter
-// of each node.
+// filters lists all filters. The order matters, because a waiting run's message only mentions the first filter that
+// each node fails.
 var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, shareFilter, kindFilter, gpuSharingFilter,
 	multiGPUFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter}
 
@@ -85,12 +89,12 @@ var schedulableFilter = &filter{
 	},
 }
 
-// kindFilter fails for nodes with too few devices of the requested kind, busy devices included.
+// kindFilter rejects nodes that have too few devices of the requested kind, even counting busy ones.
 var kindFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: func(c candidate) int64 { return int64(c.demand.count) },
 	available: func(c candidate) int64 { return int64(c.matching) },
-	// Missing GPUs count: the driver may list them again, or `berth admin device forget` removes them.
+	// Missing GPUs count until `berth admin device forget` removes them, because the driver may list them again.
 	capacity: func(c candidate) int64 { return int64(c.matching + c.missing) },
 	describe: func(c candidate) string {
 		switch {
@@ -108,7 +112,7 @@ var kindFilter = &filter{
 	},
 }
 
-// gpuSharingFilter fails if the run wants a fraction of a GPU, on nodes that give runs whole GPUs only.
+// gpuSharingFilter rejects nodes that only hand out whole GPUs if the run wants a fraction of one.
 var gpuSharingFilter = &filter{
 	code:       CodeSharingOff,
 	problems:   fit.SharingOff,
@@ -116,8 +120,8 @@ var gpuSharingFilter = &filter{
 	describe:   func(candidate) string { return "has GPU sharing disabled" },
 }
 
-// multiGPUFilter fails for nodes with too few devices that work together, busy devices included. The run waits for a
-// repair.
+// multiGPUFilter rejects nodes on which faults leave too few devices that can work together, even counting busy ones.
+// The run then waits for a repair.
 var multiGPUFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: kindFilter.requested,
@@ -179,14 +183,14 @@ var fullFilter = &filter{
 	describe: func(candidate) string { return fmt.Sprintf("is at the per-node run limit (%d)", fit.MaxRuns) },
 }
 
-// reservedFilter describes nodes on which the run would fit if no resources were reserved for other runs. It isn't in
-// filters: only explainBusy sees the nodes without their reserved places.
+// reservedFilter describes nodes where the run would fit if nothing were reserved for other runs. It isn't in filters,
+// because only explainBusy sees the nodes without their reserved places.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "has free resources that are reserved for another run" },
 }
 
-// firstFailedFilter returns the first filter that fails; nil: the run fits on the node.
+// firstFailedFilter returns the first filter that the candidate fails, or nil if the run fits on the node.
 func firstFailedFilter(c candidate) *filter {
 	for _, f := range filters {
 		if !f.passes(c) {
@@ -196,14 +200,13 @@ func firstFailedFilter(c candidate) *filter {
 	return nil
 }
 
-// canEverFit reports whether the run would fit on the node if the node were idle and took new
-// runs.
+// canEverFit reports whether the run would fit on the node if it were idle and accepting runs.
 func canEverFit(c candidate) bool {
 	return !slices.ContainsFunc(filters, func(f *filter) bool { return !f.canEverPass(c) })
 }
 
-// kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GiB" or "GPUs". n
-// is the number in front of it, for the plural; 0: no number.
+// kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GiB" or "GPUs". n is the number that
+// will precede the text, which decides between singular and plural. Pass 0 if no number does.
 func kindText(d *demand, n int) string {
 	r := &d.request.Resources
 	text := strings.Join(slices.Collect(gpu.Alternatives(r.GPUType)), " or ")

@@ -7,10 +7,11 @@ import (
 	"berth/state/fit"
 )
 
-// A part of each node belongs to its GPUs (fit.GPUPart). So the size of a run can depend on the node, and runs without GPUs
-// can use only "the rest": the capacity beside this part.
+// Part of each node's CPUs, memory and storage is set aside for its GPUs (fit.GPUPart). The size of a run can therefore
+// depend on the node, and CPU-only runs can use only "the rest", meaning the capacity outside of that part.
 
-// grant returns the resources that the run gets on a node whose GPUs have the given part.
+// grant returns the resources that the run gets on a node with the given GPU part. Unless the request specifies CPUs
+// and memory, it gets the node's defaults.
 func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	r := &d.request.Resources
 	if d.sizeFixed {
@@ -34,15 +35,15 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	return d.lastGrant
 }
 
-// needsOn returns the cores, the memory and the storage that the run gets on a node.
+// needsOn returns the CPUs, memory and storage that the run gets on node n.
 func (d *demand) needsOn(n *nodeState) fit.Capacity { return fit.CapacityOf(d.grant(n.info.GPUPart)) }
 
-// ofGPUPart returns how much of the run's needs its GPUs bring on a node.
+// ofGPUPart returns how much of the run's needs comes out of node n's GPU part.
 func (d *demand) ofGPUPart(n *nodeState) fit.Capacity {
 	return n.info.GPUPart.UsedBy(d.grant(n.info.GPUPart))
 }
 
-// withholdsFrom reports whether the run may not use a part of the node, because the part belongs to the GPUs.
+// withholdsFrom reports whether the node has a GPU part that is off limits to the run because it uses no GPUs.
 func (n *nodeState) withholdsFrom(d *demand) bool { return d.count == 0 && n.info.GPUPart.GPUs > 0 }
 
 // freeFor returns the free capacity that the run may use.
@@ -64,7 +65,7 @@ func (n *nodeState) totalFor(d *demand) fit.Capacity {
 	return n.info.Total
 }
 
-// take subtracts an amount from the free capacity. ofGPUPart is how much of the amount the GPUs of the run bring.
+// take subtracts amount from the free capacity. ofGPUPart is how much of it comes out of the GPU part.
 func (n *nodeState) take(amount, ofGPUPart fit.Capacity) {
 	n.free, n.freeRest = n.free.Minus(amount), n.freeRest.Minus(amount).Plus(ofGPUPart)
 }
@@ -76,6 +77,7 @@ func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
 		n.restReserved = true
 		return
 	}
+
 	n.heldBack = n.free.Minus(spare).AtLeastZero()
 	n.free, n.freeRest = n.free.Minus(n.heldBack), n.freeRest.Minus(e.needsOfRest)
 }

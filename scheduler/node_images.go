@@ -10,23 +10,25 @@ import (
 	"berth/state/fit"
 )
 
-// importedImage is the image of a run that only some nodes have or can get, because the image was imported there.
-// The zero value stands for an image that all nodes can get from a registry or from another node.
+// importedImage is an imported image that only some nodes have or can get. The zero value stands for an image that
+// every node can get, from a registry or from another node.
 type importedImage struct {
-	name      string // as in the request of the user
+	name      string // as the user wrote it
 	digest    string
-	workspace string // id of the run's workspace
-	// copyable is true if a node can get the image from another node, unless the node is configured to refuse images
-	// that members of workspaces have imported.
+	workspace string // ID of the run's workspace
+
+	// copyable is true if nodes can copy the image from each other, except for those that are configured to refuse
+	// images imported by workspace members.
 	copyable bool
 }
 
-// importedImageOf returns the image of a run if the image was imported from an archive and the owner of the instance may
-// use it. The result is the zero value if every node can get the image. owner is empty if the owner isn't known yet.
+// importedImageOf returns a run's image if it was imported from an archive and the instance's owner may use it. It
+// returns the zero value if every node can get the image. owner is empty if it isn't known yet.
 func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
 	if spec.ImageDigest == "" || !view.IsImportedImage(spec.ImageDigest, workspace, owner) {
 		return importedImage{}
 	}
+
 	copyable := view.CanCopyImage(oci.Scope{Workspace: workspace, Owner: owner}, spec)
 	if copyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
 		return importedImage{}
@@ -34,8 +36,7 @@ func importedImageOf(view state.View, workspace, owner string, spec *model.RunSp
 	return importedImage{spec.Image, spec.ImageDigest, workspace, copyable}
 }
 
-// check returns ImageMissing if a node neither has the image nor can get the image. Images of other workspaces
-// don't count.
+// check returns fit.ImageMissing if node doesn't have the image and can't get it. Other workspaces' images don't count.
 func (i *importedImage) check(node *NodeInfo) fit.Problems {
 	if i.digest == "" || i.copyable && !node.RefusesMemberImages {
 		return 0
@@ -52,21 +53,21 @@ func (i *importedImage) check(node *NodeInfo) fit.Problems {
 	return fit.ImageMissing
 }
 
-// hasImage reports whether a node has the image of a request, so that the run needs no pull there.
+// hasImage reports whether node already has the requested image, so that the run wouldn't have to pull it.
 func (r *Request) hasImage(node *NodeInfo) bool {
 	return r.ImageDigest != "" && slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
 }
 
-// maxImageNodes is how many nodes preferImage looks at, so that the time of a placement doesn't depend on the size
-// of the cluster.
+// maxImageNodes limits how many nodes preferImage looks at, so that placements don't get slower as the cluster grows.
 const maxImageNodes = 64
 
-// preferImage returns a node that has the same score as best and already has the image of the run; best if there is no
-// such node.
+// preferImage returns a node that scores the same as best and already has the run's image. If there is none, it returns
+// best.
 func (s scoredNodes) preferImage(best int, scores *score.Scorer) int {
 	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.nodes[best].info) {
 		return best
 	}
+
 	equal := scores.EqualNodes(best)
 	for _, i := range equal[:min(len(equal), maxImageNodes)] {
 		if s.demand.request.hasImage(s.nodes[i].info) && s.Fits(i) {
@@ -76,8 +77,8 @@ func (s scoredNodes) preferImage(best int, scores *score.Scorer) int {
 	return best
 }
 
-// imageFilter fails for nodes without the imported image of the run. The run waits, because users can import the
-// image to each node.
+// imageFilter rejects nodes that lack the run's imported image. The run waits instead of failing, because users can
+// import the image on any node.
 var imageFilter = &filter{
 	code:     CodeWaitingForImage,
 	problems: fit.ImageMissing,

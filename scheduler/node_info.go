@@ -7,19 +7,20 @@ import (
 	"berth/state/fit"
 )
 
-// NodeInfo is the state of a node, as placement needs it.
+// NodeInfo is what the scheduler needs to know about a node to place runs on it.
 type NodeInfo struct {
 	ID       string
 	Name     string
 	IsWorker bool
 	Labels   map[string]string
-	// Status has the problems that keep all new runs off the node ([fit.NodeStatus]).
+	// Status holds the problems that keep all new runs off the node ([fit.NodeStatus]).
 	Status fit.Problems
-	Reason string // why the node isn't ready; valid only with fit.NodeNotReady in Status
-	// HasReportedDevices is false until the node has sent its first list of devices. Before
-	// that, no GPU type counts as missing.
+	// Reason says why the node isn't ready. It's only valid if Status includes fit.NodeNotReady.
+	Reason string
+	// HasReportedDevices is false until the node has sent its first list of devices. Until then, no GPU type counts as
+	// missing.
 	HasReportedDevices bool
-	// AllowsSharing is true if several runs may use one GPU together, each with a GPU fraction.
+	// AllowsSharing is true if several runs may share a GPU, each using a fraction of it.
 	AllowsSharing bool
 	// RunsFail is true if several runs in a row have failed on the node.
 	RunsFail bool
@@ -28,19 +29,19 @@ type NodeInfo struct {
 	// DetachedVolumesMiB is the part of Used that belongs to detached volumes.
 	DetachedVolumesMiB int64
 	Total              fit.Capacity
-	Used               fit.Capacity // by active runs and by volumes
+	Used               fit.Capacity // what active runs and volumes use
 	GPUPart            fit.GPUPart
 	UsedOfGPUPart      fit.Capacity // the part of Used that comes out of GPUPart
 	Runs               int          // number of active runs
 	Devices            []gpu.Device
 	Links              []gpu.Link
-	Shares             []model.Share // shared directories of the node
+	Shares             []model.Share // the node's shared directories
 	Images             []model.NodeImage
-	// RefusesMemberImages is true if images that members of workspaces have imported can't be copied to the node.
+	// RefusesMemberImages is true if images imported by workspace members can't be copied to the node.
 	RefusesMemberImages bool
 	Gang                fit.GangNode
 	calendar            nodeCalendar
-	// IfAccepted is this node as it would be if a cluster admin accepted its new hardware; nil: it has no new hardware.
+	// IfAccepted is the node as it would be if a cluster admin accepted its new hardware, or nil if it has none.
 	IfAccepted *NodeInfo
 }
 
@@ -50,6 +51,8 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 		devices = append(devices, *d)
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n))
+
+	// Any of the GPU part that isn't still kept free counts as used.
 	active := state.ActiveResources(view, n.ID)
 	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
 	node.Runs, node.UsedOfGPUPart = len(active), node.GPUPart.Total.Minus(kept)
@@ -58,7 +61,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	return node
 }
 
-// newNodeInfo returns the state of a node. used is what its runs and volumes use.
+// newNodeInfo builds the NodeInfo for n. used is the capacity taken up by its runs and volumes.
 func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInfo {
 	pointers := make([]*gpu.Device, len(devices))
 	for i := range devices {
@@ -89,8 +92,8 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 	}
 }
 
-// statusText names the problem that an operator must solve first before a node takes new runs;
-// empty: there is no problem.
+// statusText names the first problem that an operator must fix before a node accepts runs, or returns "" if there is
+// none.
 func statusText(status fit.Problems) string {
 	switch {
 	case status&fit.NodeFenced != 0:

@@ -8,10 +8,10 @@ import (
 	"berth/state/fit"
 )
 
-// A pool is the set of nodes with the same value of the label pool, and a workspace can be limited to some pools. A run
-// can also select nodes by their labels or names. Both together are the rule of the run (Request.Nodes).
+// A pool is a set of nodes with the same value for the "pool" label, and a workspace can be restricted to certain
+// pools. A run can also select nodes by label or name. Together, these make up the run's node rule (Request.Nodes).
 
-// ruleFilter fails for nodes that a run doesn't select, that its workspace may not use, or that take no runs at all.
+// ruleFilter rejects nodes that the run doesn't select, that its workspace may not use, or that take no runs at all.
 var ruleFilter = &filter{
 	code:       CodeWaitingForNode,
 	problems:   fit.RuleProblems,
@@ -23,14 +23,15 @@ func (n *NodeInfo) settings() fit.NodeSettings {
 	return fit.NodeSettings{Name: n.Name, Labels: n.Labels, NoRuns: n.Status&fit.NodeWithoutRuns != 0}
 }
 
-// mayUse reports whether the labels and the pool of a node allow the run.
+// mayUse reports whether the run's node rule allows node n.
 func (d *demand) mayUse(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
 
-// explainOnAllowedNodes returns why runs could never start on the nodes that they may use; nil: they could. check
-// returns such a reason for a list of nodes, which the message calls by the given name.
+// explainOnAllowedNodes calls check with the nodes that the run may use, and adds to its result how those nodes are
+// restricted. check returns the reason why the run could never start on the given nodes, or nil if it could. Its
+// message refers to them by name.
 //
-// If other nodes would be large enough, the code is CodeNoMatchingNode. With this code a new run is refused, but a run
-// that already waits stays in the queue: a change of labels must not end waiting runs.
+// If other nodes would be large enough, the code is CodeNoMatchingNode. That code rejects a new run but leaves a
+// waiting one in the queue, because relabeling nodes must not fail waiting runs.
 func explainOnAllowedNodes(nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason) *Reason {
 	if !slices.ContainsFunc(nodes, func(n nodeState) bool { return !d.mayUse(&n) }) {
 		return check(nodes, d, "the cluster")

@@ -14,27 +14,26 @@ import (
 	"berth/state"
 )
 
-// berth queue and berth get say when and where each waiting run will probably start. The answers come from a
-// simulation of future rounds (outlook_simulation.go). The reader is the user who asks, and may not see the runs of all
-// workspaces.
+// berth queue and berth get show when and where each waiting run will probably start. The answers come from simulating
+// future rounds (outlook_simulation.go). The user who asks may not be allowed to see the runs of every workspace.
 
-// outlook has the expected starts of the waiting runs, from a simulation.
+// outlook predicts the starts of the waiting runs.
 type outlook struct {
-	present *simulation         // before the first step, without a queue
-	queue   []*model.Run        // in order; of a long queue only the beginning
-	rest    func() []*model.Run // returns the runs behind queue
-	future  *simulation         // goes on only as far as an entry needs it
-	mu      *sync.Mutex         // for future, which the copies of an outlook share
-	final   *round              // on the nodes of future; nil: not needed so far
+	present *simulation         // the starting point, with no queue and no steps taken
+	queue   []*model.Run        // the sorted queue, or only its beginning if it's long
+	rest    func() []*model.Run // returns the runs that follow queue
+	future  *simulation         // advanced on demand, only as far as an entry needs
+	mu      *sync.Mutex         // guards future, which copies of the outlook share
+	final   *round              // a round on the nodes of future, created on first use
 	nameOf  RunNamer
-	causes  map[Request]string // cache of explainUnknownStart
+	causes  map[Request]string // cached results of explainUnknownStart
 }
 
-// RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run's
-// workspace.
+// RunNamer returns the name and owner of a run's instance. Both are empty if the user who asks isn't allowed to see the
+// run's workspace.
 type RunNamer = func(*model.Run) (name, owner string)
 
-// maxSimulatedRuns is the length of the part of the queue that gets expected starts.
+// maxSimulatedRuns is how many runs at the front of the queue get an expected start.
 const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
@@ -58,7 +57,7 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 	return o
 }
 
-// without removes some runs from a slice.
+// without removes some from all, in place, and returns the shortened slice.
 func without(all, some []*model.Run) []*model.Run {
 	isRemoved := make(map[*model.Run]bool, len(some))
 	for _, run := range some {
@@ -67,7 +66,8 @@ func without(all, some []*model.Run) []*model.Run {
 	return slices.DeleteFunc(all, func(run *model.Run) bool { return isRemoved[run] })
 }
 
-// positions yields the pending runs with their positions in the queue, and then those with the position 0.
+// positions yields the queued runs with their positions, starting at 1. It then yields the pending runs that aren't in
+// the queue, with position 0.
 func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
 	for i, run := range o.queue {
 		if !yield(run, i+1) {
@@ -90,13 +90,13 @@ func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
 
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
-// simulateUntilStart simulates until a run starts, or until it is clear that it doesn't. complete is false if the run
-// is too far back in the queue for that.
+// simulateUntilStart advances the simulation until run starts or it's clear that it won't. complete is false if the run
+// is too far back in the queue to tell.
 func (o *outlook) simulateUntilStart(run *model.Run, position int) (complete bool) {
 	return position > 0 && position <= maxSimulatedRuns && o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
 }
 
-// sharedOutlook returns the outlook of the previous call, if that had the same view and the same time.
+// sharedOutlook returns an outlook, reusing the previous one if it was for the same view and time.
 func (p *Planner) sharedOutlook(view state.View, now time.Time) *outlook {
 	o := p.latestOutlook.Load()
 	if o == nil || o.present.view != view || !o.present.now.Equal(now) {
@@ -106,9 +106,9 @@ func (p *Planner) sharedOutlook(view state.View, now time.Time) *outlook {
 	return o
 }
 
-// Queue returns the waiting runs: first the queue in its order, then the pending runs that aren't eligible, for example
-// because of a limit, oldest first. A run that the reader may not see has a hidden row if the run is in the queue, and
-// else no row.
+// Queue returns the waiting runs. The queue comes first, in order. It's followed by the pending runs that aren't
+// eligible, for example because of a limit, oldest first. A run that the user isn't allowed to see gets a hidden row if
+// it's in the queue, and no row otherwise.
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Seq[*model.QueueRow] {
 	o := *p.sharedOutlook(view, now)
 	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
@@ -135,7 +135,7 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 	}
 }
 
-// QueueEntry returns the entry of a pending run, with the runs in its way and with advice.
+// QueueEntry returns the full entry for a pending run, including its blockers and advice on how to start sooner.
 func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nameOf RunNamer) *model.QueueEntry {
 	o := p.newOutlook(view, now, nameOf)
 	at := -1
@@ -160,9 +160,10 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 	return entry
 }
 
-// entryOf returns the entry of a run for a list. position is 0 for a run that isn't in the queue.
+// entryOf returns a run's entry as it appears in a list. position is 0 for a run that isn't in the queue.
 func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	e := o.hiddenEntryOf(run, position)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -199,7 +200,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	return e
 }
 
-// hiddenEntryOf returns the part of a run's entry that all readers may see.
+// hiddenEntryOf returns the part of a run's entry that anyone may see.
 func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -223,6 +224,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 		e.NodeName = n.Name
 	}
 
+	// List the index of each GPU once, counting a MIG slice as its GPU.
 	for _, held := range place.Devices {
 		d := view.Device(held.UUID)
 		if d != nil && d.Parent != "" {
@@ -232,13 +234,12 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 			e.GPUs = append(e.GPUs, d.Index)
 		}
 	}
-
 	slices.Sort(e.GPUs)
 	e.GPUs = slices.Compact(e.GPUs)
 	return e
 }
 
-// explainUnknownStart says why a run still waits when all runs with a known end have ended.
+// explainUnknownStart says why a run is still waiting after every run with a known end has finished.
 func (o *outlook) explainUnknownStart(run *model.Run) string {
 	w := o.future.waiting[slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })]
 	if !slices.Contains(shortfallWaits, w.reason.Code) {
@@ -256,7 +257,7 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 	return cmp.Or(o.causes[key], w.reason.Summary, w.reason.Message)
 }
 
-// describeEndlessDrain returns a message if a run waits for a GPU whose drain has no end; otherwise the result is empty.
+// describeEndlessDrain returns a message if the run is waiting for a GPU that is drained indefinitely, or "" otherwise.
 func (o *outlook) describeEndlessDrain(w *waitingRun) string {
 	if drains := describeDrainsInTheWay(o.future.nodes, newDemand(&w.request)); drains != "" && w.reason.Code == CodeWaitingForGPU {
 		return cmp.Or(w.reason.Summary, w.reason.Message) + drains
@@ -264,7 +265,8 @@ func (o *outlook) describeEndlessDrain(w *waitingRun) string {
 	return ""
 }
 
-// describeEndless says that runs have no known end, as in "nb (anna) has no time limit"; empty: there are no such runs.
+// describeEndless says that the blockers have no known end, as in "nb (anna) has no time limit". It returns "" if there
+// are no blockers.
 func (o *outlook) describeEndless(blockers []*allocation) string {
 	if len(blockers) == 0 {
 		return ""
@@ -297,8 +299,8 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	return who + comma + " has no time limit"
 }
 
-// listBlockers returns the active runs that must end before the run at an index of the queue fits. If the run would fit
-// now, but the resources are kept free for a run before it in the queue, the result has that run.
+// listBlockers returns the active runs that must finish before the run at the given queue index fits. If the run would
+// fit now, but the resources are reserved for a run ahead of it, the result is that run instead.
 func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	view, r := o.present.view, o.present.newRound()
 	add := func(run *model.Run, node, holds string, end time.Time) {
@@ -317,16 +319,16 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	for _, a := range r.findBlockers(&request) {
 		add(a.run, view.Node(a.run.Node).Name, describeNeeds(&a.run.Resources), a.endsBy)
 	}
-
 	if list != nil {
 		return list[:min(len(list), state.MaxBlockers)]
 	}
 
+	// No active run is in the way, so replay the queue to see whether an earlier run reserves the place.
 	for _, earlier := range o.queue[:at] {
 		r.placeNext(new(requestAt(view, earlier, r.now)))
 	}
 
-	// "Own places" are reserved resources that block only the other runs of the same user.
+	// Apply the reserved places that only block this user's runs.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 
@@ -336,6 +338,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	return list
 }
 
+// describeNeeds describes the GPUs in r, or its CPUs and memory if it has no GPUs.
 func describeNeeds(r *model.Resources) string {
 	switch {
 	case r.IsShared():

@@ -9,27 +9,27 @@ import (
 	"berth/state"
 )
 
-// To predict starts, a simulation runs the scheduler into the future (outlook_simulation.go). For each simulated start it
-// records the place and the cause, from which the entries of the queue get texts such as "when train ends on gpu-1".
+// For each start that it predicts, a simulation (outlook_simulation.go) records the place and the cause. This file
+// turns those into text for queue entries, such as "when train finishes on gpu-1".
 
-// expectedPlace says where a simulation has started a run, and why not earlier.
+// expectedPlace records where a simulation started a run, and what the run had been waiting for.
 type expectedPlace struct {
 	model.Place
-	endsBy   time.Time     // zero: unknown
-	delay    time.Duration // Request.delay
-	borrowed bool          // other runs are stopped for the run
-	after    *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
+	endsBy   time.Time     // zero if the end is unknown
+	delay    time.Duration // time needed to transfer the run's volume
+	borrowed bool          // other runs are preempted for this one
+	after    *endedRun     // the run that made way for this one, or nil if none ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.
 type endedRun struct {
 	*allocation
-	stopped bool // before its time was over, to make room
+	stopped bool // it was stopped early to make way for another run
 }
 
-// findPredecessor returns the run whose end lets another run start now on devices of a node. Of the runs that have just
-// ended, a run on the same devices is the best cause, and then a run on the same node. A run on another node can be the
-// cause too: its end has made room under a limit, or for another rank of a gang.
+// findPredecessor returns the run that made way for a new run on the given node and devices. Among the runs that have
+// just ended, it prefers one on the same devices, and then one on the same node. A run on another node can be the cause
+// too, by freeing up headroom under a limit or a place for another rank of a gang.
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
 	bestScore := -1
 	for i := range s.ended {
@@ -49,7 +49,7 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 	return best
 }
 
-// explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
+// explainStart says why a run starts at its expected time, as in "when train finishes on gpu-1".
 func (o *outlook) explainStart(run *model.Run) string {
 	view := o.present.view
 	place := o.future.places[run.ID]
@@ -92,6 +92,7 @@ func (o *outlook) describeEnd(ended *endedRun) string {
 	} else if array != nil {
 		name = "a task in " + array.Name
 	}
+
 	if ended.stopped {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)
 	}

@@ -11,9 +11,9 @@ import (
 	"berth/state/fit"
 )
 
-// simulation predicts when waiting runs start. It plays the scheduler's future rounds (passes over the queue), and
-// assumes that each run uses its whole time limit and that no new run arrives. It uses the real code of a round, so all
-// rules apply: backfill, preemption, and reserved places (resources kept free for a run that fits nowhere yet).
+// simulation predicts when waiting runs will start by playing out the scheduler's future rounds. It assumes that every
+// run uses its full time limit and that no new runs arrive. It uses the real code for each round, so all the rules
+// apply, including backfill, preemption and reserved places.
 type simulation struct {
 	view   state.View
 	now    time.Time
@@ -32,27 +32,28 @@ type simulation struct {
 	version   int                      // rises with each step, and each place or reserved place
 }
 
-// waitingRun is a run in the queue of a simulation.
+// waitingRun is a run in a simulation's queue.
 type waitingRun struct {
 	run     *model.Run
-	stored  *model.Run // as the state has it; for advice, run has other settings
+	stored  *model.Run // the run in the state, which differs from run when advice is being tested
 	request Request
-	reason  *Reason // from the latest step
+	reason  *Reason // why it had to wait in the latest step
 	group   *equalRuns
 }
 
-// equalRuns are the waiting runs of a queue group (state.QueueGroupOf) that fit on the same nodes. When one of them is
-// refused, the younger ones are refused too, until the round places or reserves something.
+// equalRuns stands for the waiting runs in a queue group (state.QueueGroupOf) that fit on the same nodes. Once one of
+// them is refused, so are the younger ones, until the round places or reserves something.
 type equalRuns struct {
 	refused *waitingRun
 	reason  *Reason
-	version int // of the simulation at the refusal
+	version int // simulation.version at the time of the refusal
 }
 
-// maxWork limits the time of a simulation. The unit is one look at a waiting run, about a microsecond; nodeWork is one
-// look at a node. The limit is enough for a queue of 400 equal runs on a few nodes.
 const (
-	maxWork  = 120_000
+	// maxWork limits how long a simulation takes. One unit is the cost of looking at a waiting run, which is about a
+	// microsecond. The limit is enough for a queue of 400 identical runs on a few nodes.
+	maxWork = 120_000
+	// nodeWork is the cost of looking at a node, in the same unit.
 	nodeWork = 4
 )
 
@@ -62,6 +63,7 @@ func (p *Planner) newSimulation(view state.View, now time.Time) *simulation {
 	p.cache.update(view, &p.scores)
 	s := &simulation{view: view, now: now, nodes: cloneNodes(p.cache.nodes)}
 	p.mu.Unlock()
+
 	for i := range s.nodes {
 		s.runs = append(s.runs, allocationsOn(view, &s.nodes[i], now))
 	}
@@ -76,7 +78,7 @@ func cloneNodes(nodes []nodeState) []nodeState {
 	return clones
 }
 
-// withQueue returns a copy of a new simulation, with waiting runs.
+// withQueue returns a copy of s with the given waiting runs. s must not have taken any steps.
 func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{
 		view:      s.view,
@@ -118,8 +120,8 @@ func (s *simulation) newRound() *round {
 	return r
 }
 
-// run makes steps until isDone returns true for the time of the next step, or nothing changes any more. complete is
-// false if the simulation has stopped earlier, at maxWork. A further call goes on from there.
+// run takes steps until isDone returns true for the time of the next step, or nothing else changes. complete is false
+// if it had to stop early because of maxWork. Calling it again continues where it left off.
 func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 	if s.last == nil {
 		s.next = s.step()
@@ -144,7 +146,7 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 	return true
 }
 
-// drainEnds yields the devices that are drained in the simulation and whose drains end by themselves.
+// drainEnds yields the devices that are still drained in the simulation and whose drains have an end time.
 func (s *simulation) drainEnds(yield func(n *nodeState, device int) bool) {
 	for i := range s.nodes {
 		n := &s.nodes[i]
@@ -156,8 +158,7 @@ func (s *simulation) drainEnds(yield func(n *nodeState, device int) bool) {
 	}
 }
 
-// isOnReservedGPU reports whether a run of the state holds a GPU that is reserved for somebody else now. Such a run is
-// stopped.
+// isOnReservedGPU reports whether run holds a GPU that is now reserved for someone else, which means that it's stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 	index, _ := findNode(s.nodes, run.Node)
 	stop := s.nodes[index].calendar.findStop(run, s.now)
@@ -171,7 +172,7 @@ func (s *simulation) waitingRuns() (runs []*model.Run) {
 	return runs
 }
 
-// step runs one round, and returns the time of the next change; zero: nothing changes by itself.
+// step runs one round. It returns the time of the next change, or the zero time if nothing will change on its own.
 func (s *simulation) step() (next time.Time) {
 	r := s.newRound()
 	decisions := s.decisions[:len(s.waiting)]
@@ -199,6 +200,7 @@ func (s *simulation) step() (next time.Time) {
 		next = s.now
 	}
 
+	// Start the runs that got a place, and keep the rest in the queue.
 	rest := s.waiting[:0]
 	for i, w := range s.waiting {
 		switch d := &decisions[i]; {
@@ -217,7 +219,8 @@ func (s *simulation) step() (next time.Time) {
 	return earlierTime(next, s.nextChange())
 }
 
-// decide is placeNext with a shortcut for equal runs, without which a forecast would cost the square of the queue's length.
+// decide is like round.placeNext, with a shortcut for identical runs. Without it, a simulation would take time
+// quadratic in the length of the queue.
 func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	if g := w.group; g.version == s.version && !w.request.HasReservedPlace && !w.request.WaitsSince.Before(g.refused.request.WaitsSince) {
 		d := Decision{Run: w.run.ID, Reason: g.reason}
@@ -236,8 +239,8 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	return d
 }
 
-// nextChange returns when the next run ends, a reserved place is given up, a reservation begins or ends, or the drain of
-// a GPU ends; zero: never.
+// nextChange returns the next time that a run ends, a reserved place lapses, a reservation starts or ends, or a GPU
+// drain expires. It returns the zero time if none of those will happen.
 func (s *simulation) nextChange() (next time.Time) {
 	next = s.last.preemptions.sparedUntil
 	for _, onNode := range s.runs {
@@ -272,7 +275,7 @@ func (s *simulation) nextChange() (next time.Time) {
 	return next
 }
 
-// start makes a waiting run active at a place. The run holds the place from now on, also if it starts later.
+// start makes a waiting run active at the given place. The run holds the place from now on, even if at is later.
 func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *Decision) {
 	index, _ := findNode(s.nodes, place.Node)
 	n := &s.nodes[index]
@@ -286,6 +289,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	w.request.delay = d.Delay
 	n.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
+
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
 	s.places[w.run.ID] = expectedPlace{
@@ -297,9 +301,10 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	}
 }
 
-// end ends the active runs for which isOver returns true, and reports whether a run has ended.
+// end ends the active runs for which isOver returns true, and reports whether there were any.
 func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 	for i, onNode := range s.runs {
+		// onNode is shared. Keep the runs before the first one that ends, clipped so that appending makes a copy.
 		first := 0
 		for first < len(onNode) && !isOver(&onNode[first]) {
 			first++

@@ -16,18 +16,19 @@ type Planner struct {
 	mu       sync.Mutex
 	cache    nodeCache
 	scores   score.Scorer
-	mixIndex uint64 // log index at which scores.Mix (the statistics of requests) was computed
+	mixIndex uint64 // log index at which scores.Mix was computed
 	waits    waitCache
 
-	latestOutlook atomic.Pointer[outlook] // cache of Queue; shared by all users, so each call works on a copy
+	// latestOutlook caches the simulation behind Queue. All users share it, so each call works on a copy.
+	latestOutlook atomic.Pointer[outlook]
 }
 
+// NewPlanner returns a Planner with empty caches.
 func NewPlanner() *Planner { return &Planner{} }
 
-// Suggest returns suggestions for the waiting runs, in the order of the queue. It stops after maxRoundPlacements placed
-// runs. The view of the next call must include the log entries with these suggestions; otherwise that call suggests the
-// same nodes and GPUs again. The planner is locked during the iteration, so the loop's body must not wait for a log
-// entry.
+// Suggest yields a suggestion for each waiting run, in queue order. It stops after placing maxRoundPlacements runs.
+// The view passed to the next call must include the log entries for these suggestions, or that call will suggest the
+// same nodes and GPUs again. The planner is locked during the iteration, so the loop body must not wait for the log.
 func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) iter.Seq2[*model.Run, state.Suggestion] {
 	return func(yield func(*model.Run, state.Suggestion) bool) {
 		if len(waiting) == 0 {
@@ -42,15 +43,16 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		r := newRound(view, now, p.cache.nodes, &p.scores)
 		defer p.resetNodes(r)
 
-		// A round is one pass over the queue. Two kinds of runs go before the queue: an instance that restarts keeps its
-		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
+		// Two kinds of runs go ahead of the queue: a restarting instance keeps its node and GPUs, and the holder of a
+		// reservation gets the reserved GPUs.
 		r.holdKeptPlaces()
 		r.placeReservationHolders(waiting)
+
 		placed := 0
 		placedRanks := map[string]int{}
 		lowest := model.MinPriority
 		for i, run := range waiting {
-			// Never stop between the ranks of a gang (Group).
+			// Never stop in the middle of a gang.
 			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
@@ -67,8 +69,6 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			}
 
 			s := newSuggestion(d)
-
-			// Blockers are runs in the way of this run. Their owners learn that somebody waits.
 			s.Blockers = r.blockersToTell(run, &request, &d)
 			if !yield(run, s) {
 				return
@@ -77,7 +77,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 	}
 }
 
-// resetNodes marks the nodes that a round has changed as stale, so that the next update of the cache drops the round's
+// resetNodes marks the nodes that round r has changed as stale, so that the next cache update discards the round's
 // placements and reserved places.
 func (p *Planner) resetNodes(r *round) {
 	for _, node := range r.changedNodes {
@@ -85,8 +85,8 @@ func (p *Planner) resetNodes(r *round) {
 	}
 }
 
-// updateMix counts the requests of all runs again, once the log has grown by about as many
-// entries as there are requests.
+// updateMix recomputes the request statistics that scoring uses, once the log has grown by about as many entries as
+// there are requests.
 func (p *Planner) updateMix(view state.View) {
 	index := view.Index()
 	recent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
@@ -98,8 +98,8 @@ func (p *Planner) updateMix(view state.View) {
 	p.mixIndex = index
 }
 
-// countRequests counts the resource requests of all active and pending runs. A long run is seen by more calls than a
-// short run, which matches their use of the nodes.
+// countRequests counts the resource requests of all active and pending runs. A long run shows up in more calls than a
+// short one, which matches how much each uses the nodes.
 func countRequests(view state.View) *score.Mix {
 	m := &score.Mix{}
 	for n := range view.Nodes() {
@@ -116,9 +116,9 @@ func countRequests(view state.View) *score.Mix {
 	return m
 }
 
-// CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty GPUs
-// and nodes that take no new runs don't count. Nor do nodes that can't get the volume of a run, unless the run may restart
-// without its volume (failover).
+// CanMove reports whether the cluster could hold run, or its whole gang, once other runs have finished. Faulty GPUs and
+// nodes that aren't accepting runs don't count. Neither do nodes that can't get a run's volume, unless the run may fail
+// over without it.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	ranks := view.StartsWith(run)
 	byRequest := map[Request]int{} // ranks of a gang differ only in their volumes

@@ -9,25 +9,28 @@ import (
 	"berth/state"
 )
 
-// A run that fits nowhere, or that a limit holds back, may have a ground (model.Ground) to reclaim resources: the runs in
-// its way, the victims, are warned and then stopped. Each round (one pass of the scheduler over the queue) chooses the
-// victims again, and prefers the runs that are warned already.
+// A run that doesn't fit anywhere, or that a limit holds back, may have a reason (model.PreemptReason) to preempt the
+// runs in its way. Those runs, the victims, are warned and then stopped. Each round chooses the victims afresh, but
+// prefers runs that have already been warned.
 
-// claim is the right of a waiting run to stop other runs.
+// claim is a waiting run's right to preempt other runs.
 type claim struct {
 	preemptReason model.PreemptReason
 	waiting       *model.Run
-	limited       bool            // a limit holds the run back
-	overBudget    bool            // the run fits, but a budget holds it back
-	among         map[string]bool // ids of the only runs that a search considers; nil: all
+	limited       bool // a concurrency limit holds the run back
+	overBudget    bool // the run fits, but a budget holds it back
+
+	// among restricts the victims to the runs with these IDs. If it's nil, any run is considered.
+	among map[string]bool
 }
 
+// mayStop reports whether the claim allows run to be preempted.
 func (c claim) mayStop(run *model.Run) bool {
 	g := c.preemptReason.Against(run, c.waiting)
 	return g != 0 && (g != model.PreemptOwnArray || c.limited) && (c.among == nil || c.among[run.ID])
 }
 
-// claimantOf is runOf, but returns a stand-in without an ID for a dry run.
+// claimantOf is like runOf, but for a dry run it returns a stand-in that has no ID.
 func (r *round) claimantOf(request *Request) *model.Run {
 	if run := r.runOf(request); run != nil {
 		return run
@@ -35,7 +38,7 @@ func (r *round) claimantOf(request *Request) *model.Run {
 	return &model.Run{Workspace: request.Workspace, Priority: request.Priority}
 }
 
-// only returns the claim with no other victims than some runs.
+// only returns a copy of the claim that is restricted to the given victims.
 func (c claim) only(victims []*model.Run) claim {
 	c.among = map[string]bool{}
 	for _, v := range victims {
@@ -44,16 +47,16 @@ func (c claim) only(victims []*model.Run) claim {
 	return c
 }
 
-// preemptions has what a round knows about borrowed GPUs.
+// preemptions is the preemption state of a round.
 type preemptions struct {
-	left        map[string]int64            // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
-	victims     map[string]bool             // ids of the runs that the round has chosen, with their gangs
-	failed      map[claimShape]bool         // claims for which no victims exist
-	count       int                         // number of runs and gangs that reclaim GPUs
-	spared      map[claimShape][]*model.Run // victims that a run in a crash loop had to leave alone
-	sparedUntil time.Time                   // when the first such wait ends
-	ofBudget    []*model.Run                // runs that are waiting for their victims' money
-	needless    int                         // searches that found that no run has to be stopped
+	left        map[string]int64            // unused guarantee in thousandths of a GPU, keyed by workspace
+	victims     map[string]bool             // IDs of the victims chosen so far, including the rest of their gangs
+	failed      map[claimShape]bool         // claims for which no victims were found
+	count       int                         // number of runs and gangs that are preempting others
+	spared      map[claimShape][]*model.Run // victims that a crash-looping run has to leave alone for now
+	sparedUntil time.Time                   // the earliest time that such victims can be preempted
+	ofBudget    []*model.Run                // runs that are waiting for their victims to free up budget
+	needless    int                         // number of searches that found that no run has to be stopped
 }
 
 func newPreemptions() preemptions {
@@ -65,8 +68,8 @@ func newPreemptions() preemptions {
 	}
 }
 
-// preempt finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
-// or stopping other runs doesn't help.
+// preempt finds victims for a run, or for all ranks of a gang, and holds the places that they will free. It returns nil
+// if the run has no reason to preempt, or if preempting wouldn't help. limited is true if a limit holds the run back.
 func (r *round) preempt(ranks []Request, limited bool) []Decision {
 	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
 		c := claim{preemptReason: g, waiting: r.claimantOf(&ranks[0]), limited: limited}
@@ -80,14 +83,14 @@ func (r *round) preempt(ranks []Request, limited bool) []Decision {
 	return nil
 }
 
-// minTurnTime is how long a run must be able to stay before a reservation stops it, so that other runs are stopped for its
-// turn. A run that ends earlier needs only its own time.
+// minTurnTime is how long a run must be able to stay, before a reservation stops it, to justify preempting the runs
+// that overtook it. A shorter run only needs enough time to finish.
 const minTurnTime = 4 * time.Hour
 
-// maxWaitWithoutPreemption is how long a run with a reserved place waits for a known start, rather than stop other runs.
+// maxWaitWithoutPreemption is how long a run with a reserved place waits for a known start instead of preempting.
 const maxWaitWithoutPreemption = time.Hour
 
-// startsSoon reports whether a run has a reserved place that gets free soon by itself.
+// startsSoon reports whether the run has a reserved place that will soon free up on its own.
 func (r *round) startsSoon(request *Request) bool {
 	if !request.HasReservedPlace || r.runOf(request).IsPreempting() {
 		return false
@@ -96,10 +99,10 @@ func (r *round) startsSoon(request *Request) bool {
 	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutPreemption
 }
 
-// maxNeedlessSearches limits the searches of a round that only find runs that are ending anyway.
+// maxNeedlessSearches limits how many of a round's searches may find only runs that are finishing anyway.
 const maxNeedlessSearches = 8
 
-// findPlans returns a plan for each rank; nil: the claim is of no use.
+// findPlans returns a preemption plan for each rank, or nil if the claim doesn't help.
 func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	plans := r.planConnectedPreemption(ranks, c)
 	shape := r.shapeOf(&ranks[0], len(ranks), c)
@@ -118,7 +121,8 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	return plans
 }
 
-// spare returns the decisions to wait if a run's job has crashed too recently to stop victims, or else nil.
+// spare returns decisions to wait if the run's job has crashed too recently to preempt victims. Otherwise, it returns
+// nil.
 func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
 	until := state.SparedUntil(r.view, c.waiting, victims, r.now)
 	if until.IsZero() {
@@ -137,9 +141,11 @@ func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions
 	return decisions
 }
 
+// preemptFor is like preempt for a single claim.
 func (r *round) preemptFor(ranks []Request, c claim) []Decision {
+	// If an identical run has just had to spare its victims, skip the search.
 	shape := r.shapeOf(&ranks[0], len(ranks), c)
-	if waits := r.spare(ranks, c, r.preemptions.spared[shape]); waits != nil { // saves a search for each equal run
+	if waits := r.spare(ranks, c, r.preemptions.spared[shape]); waits != nil {
 		return waits
 	}
 
@@ -153,6 +159,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 		decisions[i] = newDecision(p.demand, &r.nodes[p.node], p.devices)
 	}
 
+	// A budget may deny the run at these places. A higher priority can preempt more runs to free up the money.
 	limit := r.checkPreemptionAdmission(decisions)
 	freesBudget := limit.isOfBudget() && c.preemptReason == model.PreemptForPriority && r.addBudgetVictims(plans, decisions, c)
 	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
@@ -166,16 +173,20 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	case c.overBudget:
 		return nil
 	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
+		// The run couldn't start even without the victims, so leave them alone.
 		for i := range decisions {
 			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
 		}
 		return decisions
 	}
 
+	// Hold the places, and record the victims so that later runs know that they're leaving.
 	for _, p := range plans {
 		r.allocate(&r.nodes[p.node], p.demand, p.devices)
-		r.nodes[p.node].updateTotals()                              // the devices may still be held
-		for _, v := range append(runsOf(p.victims), p.stopped...) { // stopped lacks the runs that a forecast has started
+		r.nodes[p.node].updateTotals() // the victims may still hold the devices
+
+		// p.stopped isn't enough, because it omits runs that only a simulation has started.
+		for _, v := range append(runsOf(p.victims), p.stopped...) {
 			r.preemptions.victims[v.ID] = true
 		}
 	}
@@ -184,12 +195,13 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	return r.awaitVictims(decisions, plans, c)
 }
 
-// preemptForGang is reclaim for a gang that placeGang couldn't place.
+// preemptForGang is like preempt for a gang that placeGang couldn't place.
 func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decision {
 	first := requestAt(r.view, ranks[0], r.now)
 	if failure.reason.isOfBudget() && r.canPreempt(&first, len(ranks)) {
 		return r.preemptionBudget(r.rankRequests(ranks))
 	}
+
 	// If all ranks fit, the obstacle isn't a lack of GPUs but, for example, a limit.
 	if failure.fitting == len(ranks) || failure.reason.Final() || !r.canPreempt(&first, len(ranks)) {
 		return nil
@@ -197,10 +209,11 @@ func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decisi
 	return r.preempt(r.rankRequests(ranks), false)
 }
 
-// maxPreemptions is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all nodes in each
-// round.
+// maxPreemptions limits how many runs or gangs can preempt others at a time. Each one costs a search of every node in
+// every round.
 const maxPreemptions = 64
 
+// guaranteeLeft returns how much of a workspace's guarantee is still unused in this round, in thousandths of a GPU.
 func (r *round) guaranteeLeft(workspace string) int64 {
 	left, known := r.preemptions.left[workspace]
 	if !known {
@@ -210,15 +223,16 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 	return left
 }
 
-// useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
-// skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
+// useGuarantee counts a run's GPUs against its workspace's guarantee if the run starts or preempts for the guarantee.
+// It skips a run that already preempted for the guarantee in an earlier round.
 func (r *round) useGuarantee(request *Request, d *Decision) {
 	if !request.IsGuaranteed && (d.Reason == nil || d.HasReservedPlace && d.PreemptReason == model.PreemptForGuarantee) {
 		r.preemptions.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
 	}
 }
 
-// canPreempt reports whether a run has any ground to stop others. size is the number of equal runs that start together.
+// canPreempt reports whether the run has any reason to preempt others. size is the number of identical runs that start
+// together.
 func (r *round) canPreempt(request *Request, size int) bool {
 	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
 		if r.isWorthSearching(request, size, claim{preemptReason: g, waiting: r.claimantOf(request)}) {
@@ -246,9 +260,9 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 type claimShape struct {
 	gangShape
 	preemptReason model.PreemptReason
-	claimed       bool // by an earlier round
+	claimed       bool // the run already preempted for this reason in an earlier round
 	overBudget    bool
-	budget        string // the job, if it has its own budget
+	budget        string // the job's ID, if it has its own budget
 }
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
@@ -261,6 +275,7 @@ func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
 	return shape
 }
 
+// checkPreemptionAdmission returns the limit or budget that would deny a run or gang at the given places, if any.
 func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 	if len(places) > 1 {
 		return r.checkGangAdmission(places, true)
@@ -268,8 +283,8 @@ func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 	return r.admit(places[0]).Reason
 }
 
-// awaitVictims returns a decision for each reclaiming run: wait until the victims are gone. The decisions name the
-// victims only if the state must change: to warn the victims, to stop them, or to update the waiting run.
+// awaitVictims returns a decision for each preempting run to wait until its victims are gone. The decisions only name
+// the victims if the state has to change, which is to warn them, to stop them, or to update the waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim) []Decision {
 	victims := victimsOf(plans)
 	end, areWarned := state.PreemptionEnd(c.preemptReason, victims, r.now)

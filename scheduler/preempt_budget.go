@@ -7,18 +7,19 @@ import (
 	"berth/state"
 )
 
-// A run that a budget holds back can preempt the runs that the money is set aside for. The money only changes hands when
-// they've ended, so their commitments and leases hold until then.
+// A run that a budget holds back can preempt the runs for which the money is set aside. The money only changes hands
+// once they've finished, so their commitments and leases hold until then.
 
 // isOfBudget reports whether a budget is the reason. r may be nil.
 func (r *Reason) isOfBudget() bool { return r != nil && model.Code(r.Code).IsOfBudget() }
 
-// preemptionBudget is reclaim for a run or gang that fits, but that a budget denies.
+// preemptionBudget is like preempt for a run or gang that fits but is denied by a budget.
 func (r *round) preemptionBudget(ranks []Request) []Decision {
 	c := claim{preemptReason: model.PreemptForPriority, waiting: r.claimantOf(&ranks[0]), overBudget: true}
 	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
 		return nil
 	}
+
 	decisions := r.preemptFor(ranks, c)
 	if decisions == nil {
 		r.preemptions.failed[r.shapeOf(&ranks[0], len(ranks), c)] = true
@@ -26,14 +27,15 @@ func (r *round) preemptionBudget(ranks []Request) []Decision {
 	return decisions
 }
 
-// addBudgetVictims adds the victims whose money is needed to the first plan, and reports whether there are enough.
+// addBudgetVictims adds victims to the first plan until they free up enough budget, and reports whether that worked.
 func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c claim) bool {
 	ranks := placementsOf(places)
 	isEnough := func(leaving []*allocation) bool { return r.view.IsAdmittedWithout(ranks, runsOf(leaving), r.now) }
 	return r.addVictims(plans, c, isEnough) && (len(victimsOf(plans)) > 0 || c.waiting.IsPreempting())
 }
 
-// checkClaimedBudget keeps preemptible work from taking back the first victims' money while others are still stopping.
+// checkClaimedBudget returns a reason if the run must wait for a higher-priority run to get its budget. Otherwise,
+// preemptible runs would take back the money freed by the first victims while the others are still stopping.
 func (r *round) checkClaimedBudget(request *Request) *Reason {
 	isOutranked := func(waiting *model.Run) bool {
 		run := r.claimantOf(request)

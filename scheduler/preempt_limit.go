@@ -8,11 +8,11 @@ import (
 	"berth/state"
 )
 
-// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit, on any ground.
-// These victims can be on any node.
+// A run that is held back by a limit on concurrent runs or GPUs can preempt other runs under that limit, for any of the
+// preemption reasons. Such victims can be on any node.
 
-// preemptUnderLimit decides about a run or a gang that a limit holds back, and for which other runs would make room. ok is
-// false for all other runs.
+// preemptUnderLimit decides for a run or gang that a limit holds back and that may preempt other runs. ok is false for
+// all other runs.
 func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool) {
 	if decision, ok = r.gangDecisions[request.Run]; ok {
 		return decision, decision.PreemptReason.IsValid()
@@ -47,7 +47,8 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	return r.gangDecisions[run.ID], true
 }
 
-// waitUnderLimit decides about such a run if no victims are enough. ok is false if no limit denies the single run.
+// waitUnderLimit decides for a run that can't find enough victims to get under a limit. ok is false if no limit denies
+// the run by itself, without its gang.
 func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decision, ok bool) {
 	denial := r.view.CheckAdmission(run, nil, r.now)
 	if denial == nil {
@@ -55,7 +56,9 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 	}
 
 	r.limitRooms.waitForRoom(request)
-	if run.Kind == model.KindInteractive { // the user's jobs leave the room under the user's own limits free
+
+	// Count an interactive run toward its user's own limits, so that the user's jobs leave that headroom free.
+	if run.Kind == model.KindInteractive {
 		for _, scope := range []state.RunScope{{Workspace: run.Workspace, User: run.User}, {User: run.User}} {
 			totals := r.placed[scope]
 			totals.Add(&run.Resources, 1)
@@ -66,8 +69,8 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 	return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
 }
 
-// exceedsLimits reports whether a run, or the ranks of a gang, would exceed a limit beside the active and the placed
-// runs, once some of the active runs have left.
+// exceedsLimits reports whether a run or gang would exceed a limit, given the active runs plus those in placed, minus
+// those that are leaving.
 func (r *round) exceedsLimits(ranks []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation) bool {
 	totals := map[state.RunScope]state.RunTotals{}
 	maps.Copy(totals, placed)
@@ -80,8 +83,8 @@ func (r *round) exceedsLimits(ranks []*model.Run, placed map[state.RunScope]stat
 	return r.view.WouldExceedLimits(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, totals)
 }
 
-// withLimitVictims returns plans whose victims also make enough room under the limits; nil: there are none. The victims for
-// the limits may leave a place too, so that the runs on the first choice of nodes can stay.
+// withLimitVictims returns plans whose victims also free up enough headroom under the limits, or nil if there are no
+// such plans.
 func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c claim) []*preemptionPlan {
 	planned := len(plans[0].victims)
 	if !r.addLimitVictims(plans, c) {
@@ -96,16 +99,15 @@ func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c cla
 	return plans
 }
 
-// addLimitVictims adds to the first plan the further victims without which the limits wouldn't allow the start, and
-// reports whether there are enough.
+// addLimitVictims adds victims to the first plan until the limits allow the run, and reports whether that worked.
 func (r *round) addLimitVictims(plans []*preemptionPlan, c claim) bool {
 	ranks := r.view.StartsWith(c.waiting)
 	isEnough := func(leaving []*allocation) bool { return !r.exceedsLimits(ranks, r.placed, leaving) }
 	return isEnough(nil) || r.addVictims(plans, c, isEnough)
 }
 
-// addVictims adds victims on any node to the first plan until canStart holds, and reports whether there are enough. A run
-// in its own reservation is no victim, because it would start again at once.
+// addVictims adds victims from any node to the first plan until canStart returns true, and reports whether that worked.
+// It never picks a run that is in its own reservation, because that would restart immediately.
 func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leaving []*allocation) bool) bool {
 	planned := victimsOf(plans)
 	var leaving, candidates []*allocation
@@ -124,7 +126,6 @@ func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leavi
 	isEnough := func(victims []*allocation) bool {
 		return canStart(append(withGangs(candidates, victims), leaving...))
 	}
-
 	if !isEnough(candidates) {
 		return false
 	}

@@ -9,20 +9,20 @@ import (
 	"berth/state"
 )
 
-// To reclaim borrowed GPUs, the cluster warns some runs, the victims, and then stops them. A plan chooses the node and the
-// victims with the least harm. A single run is planned like a gang with one rank.
+// To preempt, the cluster warns some runs, the victims, and then stops them. A plan picks the node and the victims that
+// cause the least harm. A single run is planned like a gang with one rank.
 
-// preemptionPlan is the place of a run after the stop of victims.
+// preemptionPlan is the place that a run gets once its victims have stopped.
 type preemptionPlan struct {
 	demand  *demand
-	node    int
+	node    int // index into round.nodes
 	devices []int
-	victims []*allocation // on the node, or under a limit
-	stopped []*model.Run  // the victims, with their gangs
+	victims []*allocation // runs that are in the way on the node or under a limit
+	stopped []*model.Run  // the victims and the rest of their gangs
 	cost    victimCost
 }
 
-// victimsOf returns the runs that plans stop.
+// victimsOf returns all the runs that the plans stop.
 func victimsOf(plans []*preemptionPlan) (victims []*model.Run) {
 	for _, p := range plans {
 		victims = append(victims, p.stopped...)
@@ -30,12 +30,14 @@ func victimsOf(plans []*preemptionPlan) (victims []*model.Run) {
 	return victims
 }
 
+// reason returns the reason that the preempting run shows while it waits. node is the name of the plan's node.
 func (p *preemptionPlan) reason(node string, c claim) *Reason {
 	action := "preempting"
 	rule := c.preemptReason.Rule()
 	if p.demand.request.Run == "" { // a dry run
 		action = "would preempt"
 	}
+
 	text := fmt.Sprintf("waiting for node %s: %s %s", node, action, rule.Victims)
 	if rule.WarningTime > 0 {
 		text += " (" + words.Duration(rule.WarningTime) + " warning, then a grace period)"
@@ -43,15 +45,16 @@ func (p *preemptionPlan) reason(node string, c claim) *Reason {
 	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: text}
 }
 
-// planPreemption returns a plan for each rank; nil: a rank has none. The victims of a later rank may leave room for
-// an earlier rank too, so planPreemption then tries to do without the victims of each rank.
+// planPreemption returns a plan for each rank, or nil if any rank has none.
 func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 	plans := r.planRanks(ranks, c)
+
+	// A later rank's victims may free enough for an earlier rank too, so try to do without each rank's victims.
 	for i := 0; i < len(plans)-1; i++ {
-		// This plan warns no further run, so it is left as it is.
 		if plans[i].cost.unwarnedWork == 0 {
-			continue
+			continue // this plan doesn't warn any new runs, so leave it alone
 		}
+
 		others := victimsOf(slices.Concat(plans[:i], plans[i+1:]))
 		if fewer := r.planRanks(ranks, c.only(others)); fewer != nil {
 			plans = fewer
@@ -60,7 +63,7 @@ func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 	return plans
 }
 
-// planRanks returns the cheapest plan for one rank after another; nil: a rank has none.
+// planRanks greedily picks the cheapest plan for each rank in order. It returns nil if any rank has none.
 func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 	leaving := map[string]bool{}
 	for i := range ranks {
@@ -82,6 +85,7 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 				n.calendar.start = r.now.Add(c.preemptReason.Rule().WarningTime + maxStopTime)
 			}
 
+			// Account for the earlier ranks that are planned on this node.
 			for _, p := range plans {
 				if p.node == at {
 					n.allocate(p.demand, p.devices)
@@ -105,14 +109,14 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 	return plans
 }
 
-// isLeaving reports whether a run is stopping, or is the victim of an earlier run. A stopping run with no expected end is
-// stuck.
+// isLeaving reports whether a run is stopping or is already another run's victim. A stopping run with no expected end
+// is stuck, and doesn't count.
 func (r *round) isLeaving(a *allocation) bool {
 	return isEnding(a.run) && a.hasEnd() || r.preemptions.victims[a.run.ID]
 }
 
-// planOnNode returns the cheapest victims on a node; nil: there are none. leaving has the ids of the victims of earlier
-// ranks.
+// planOnNode returns the cheapest plan on node n, or nil if there is none. leaving holds the IDs of the victims of
+// earlier ranks.
 func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]bool) *preemptionPlan {
 	var ending, borrowed []*allocation
 	isOffLimits := d.request.volume.hasFreeNode || c.preemptReason.Rule().FollowsQueue && r.reservedPlaceOn(n) != nil

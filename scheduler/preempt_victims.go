@@ -9,23 +9,30 @@ import (
 	"berth/model"
 )
 
-// A victim is an active run that is stopped to make room for a waiting run. Victims are chosen to lose as little
-// work as possible.
+// A victim is an active run that is stopped to make way for a waiting run. Victims are chosen so that as little work as
+// possible is lost.
 
-// victimCost is the harm of stopping some runs. Earlier fields matter more. A rank of a gang counts as the whole gang.
+// victimCost is the harm done by stopping a set of runs. Earlier fields matter more. A rank counts as its whole gang.
 type victimCost struct {
-	topPriority    int   // the highest priority, counted from 1; 0 unless the ground follows the queue
-	unwarnedWork   int64 // the part of work of the runs that have no warning yet, so that a choice is stable
-	work           int64 // sum of model.Run.LostWork
-	runs           int
-	warnedUntil    time.Time // the latest end of a warning
-	notPreemptible int       // runs that aren't preemptible
-	interactive    int
-	priority       int
-	moves          int       // 0 on the node with the volume of the waiting run
-	assigned       time.Time // of the oldest run: a younger run loses less work
+	// topPriority is the victims' highest priority, shifted so that it starts at 1. It's 0 unless the preemption reason
+	// follows the queue.
+	topPriority int
+
+	// unwarnedWork is the part of work that comes from runs that haven't been warned yet. Minimizing it first keeps the
+	// choice of victims stable from one round to the next.
+	unwarnedWork int64
+
+	work           int64     // sum of model.Run.LostWork
+	runs           int       // number of runs stopped
+	warnedUntil    time.Time // when the last warning period ends
+	notPreemptible int       // number of victims that aren't preemptible
+	interactive    int       // number of interactive victims
+	priority       int       // sum of the victims' priorities
+	moves          int       // 0 on the node with the waiting run's volume, and 1 elsewhere
+	assigned       time.Time // when the oldest victim was placed, since younger runs lose less work
 }
 
+// harmOf returns the parts of the victims' cost that don't depend on the claim.
 func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	for _, a := range victims {
 		run, work := a.run, a.run.LostWork(now)
@@ -44,6 +51,7 @@ func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	return c
 }
 
+// costOf returns the cost of stopping victims for this claim.
 func (c claim) costOf(now time.Time, victims ...*allocation) victimCost {
 	cost := harmOf(now, victims)
 	if c.preemptReason.Rule().FollowsQueue {
@@ -63,13 +71,14 @@ func (c victimCost) compare(o victimCost) int {
 		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
 }
 
-// maxComparedVictims limits the time of a choice among many runs, as under the limit of a large workspace.
+// maxComparedVictims is the number of candidates above which chooseVictims takes a shortcut to save time. There can be
+// many, for example under a large workspace's limit.
 const maxComparedVictims = 32
 
-// chooseVictims returns cheap runs whose end is enough. The end of all candidates must be enough.
+// chooseVictims returns a cheap subset of candidates that satisfies isEnough. The full set must satisfy it.
 //
-// It makes two attempts: one spares the most expensive runs first, and one the smallest runs, because one large run can be
-// cheaper than the small runs that would be needed instead.
+// It makes two attempts. One spares the most expensive runs first. The other spares the smallest runs first, because
+// stopping one large run can be cheaper than stopping the many small ones that it would take otherwise.
 func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
 	compare := func(a, b []*allocation) int { return c.costOf(now, a...).compare(c.costOf(now, b...)) }
 	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return c.costOf(now, b).compare(c.costOf(now, a)) })
@@ -89,7 +98,7 @@ func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough f
 	return slices.MinFunc([][]*allocation{victims, spareVictims(bySize, isEnough)}, compare)
 }
 
-// spareVictims removes each victim whose end isn't needed. Earlier victims in the slice are spared first.
+// spareVictims drops every victim that doesn't have to be stopped, trying them in order.
 func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
 	for i := 0; i < len(victims); {
 		if fewer := slices.Delete(slices.Clone(victims), i, i+1); isEnough(fewer) {
@@ -101,7 +110,7 @@ func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bo
 	return victims
 }
 
-// withGangs returns the runs among all that end with the victims: the ranks of a gang end together.
+// withGangs returns the runs in all that are victims or are in a victim's gang, since a gang stops as a whole.
 func withGangs(all, victims []*allocation) []*allocation {
 	isVictim := map[string]bool{} // by gang or run
 	for _, v := range victims {

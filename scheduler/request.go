@@ -10,37 +10,53 @@ import (
 
 // Request asks for a node and devices for one run.
 type Request struct {
-	Run               string
-	Workspace         string
-	User              string // empty: unknown
-	Priority          int
-	Resources         model.Resources
-	Node              string // id of the node with the run's volume; empty: it has none
-	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
-	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
-	TimeLimit        time.Duration
-	WaitsSince       time.Time    // zero: the run is new
-	HasReservedPlace bool         // an earlier pass over the queue has reserved resources for the run
-	IsGuaranteed     bool         // for this run, an earlier pass has taken back guaranteed GPUs from other workspaces
-	Gang             string       // group id of the run's gang; empty: none
-	IsGangRank       bool         // Gang isn't empty; fitKey removes Gang, but keeps this field
-	Nodes            fit.NodeRule // which nodes the run may use
-	Shares           fit.Shares   // shared directories that the run mounts
-	Image            importedImage
-	ImageDigest      string // of equally good nodes, one with this image is chosen
-	OnFault          model.FaultPolicy
-	Failed           *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
-	// HasRetry is true if the run is restarted after a failure. Such a run may use a node or GPU on which other runs
-	// have failed: its restart elsewhere shows whether that node or GPU is the cause.
-	HasRetry      bool
+	Run       string
+	Workspace string
+	User      string // empty if unknown
+	Priority  int
+	Resources model.Resources
+
+	// Node is the ID of the node that stores the run's volume, or empty if it has no volume.
+	Node string
+	// ExistingVolumeMiB is how much of that node's storage the volume already takes up.
+	ExistingVolumeMiB int64
+
+	// TimeLimit is the longest that the run can take from placement to finish, or 0 if there is no limit.
+	TimeLimit time.Duration
+	// WaitsSince is when the run started waiting, or zero for a new run.
+	WaitsSince time.Time
+	// HasReservedPlace is true if an earlier round has reserved resources for the run.
+	HasReservedPlace bool
+	// IsGuaranteed is true if an earlier round has preempted other workspaces' runs to give this run guaranteed GPUs.
+	IsGuaranteed bool
+
+	// Gang is the group ID of the run's gang, or empty if it isn't in one.
+	Gang string
+	// IsGangRank is true if the run is in a gang. Unlike Gang, it's part of fitKey.
+	IsGangRank bool
+
+	Nodes       fit.NodeRule // which nodes the run may use
+	Shares      fit.Shares   // shared directories that the run mounts
+	Image       importedImage
+	ImageDigest string // breaks ties in favor of nodes that have this image
+	OnFault     model.FaultPolicy
+
+	// Failed lists where the instance's earlier runs have failed, or is nil if none has.
+	Failed *state.FailedPlaces
+	// HasRetry is true if the run will be retried if it fails. Such a run may use a node or GPU on which other runs
+	// have failed, because retrying it elsewhere shows whether that node or GPU is at fault.
+	HasRetry bool
+
 	calendarInput calendarInput
 	volume        volumeInput
-	delay         time.Duration // from the placement until the volumes of the run and its gang have arrived; set by decideMove
-	addedRanks    int           // number of further gang ranks whose resources sumRequests has added
+
+	// delay is the time from placement until the volumes of the run and its gang have arrived. decideMove sets it.
+	delay time.Duration
+	// addedRanks is the number of other ranks whose resources sumRequests has added to this request.
+	addedRanks int
 }
 
-// RequestForRun returns the request of a run. The run may be missing in the state, but its
-// instance must be there.
+// RequestForRun returns the request for run. The run doesn't have to be in the state, but its instance does.
 func RequestForRun(view state.View, run *model.Run) Request { return requestAt(view, run, view.At()) }
 
 func requestAt(view state.View, run *model.Run, now time.Time) Request {
@@ -78,7 +94,8 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	return r
 }
 
-// withSpec adds what the spec and the workspace of a run say about its place. owner is the owner of the instance; empty: not known yet.
+// withSpec returns r with the constraints that come from the run's spec and workspace. owner is the instance's owner,
+// or empty if that isn't known yet.
 func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Request {
 	r.TimeLimit = timeLimit(spec)
 	r.OnFault = spec.OnFault
@@ -88,7 +105,7 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 	return r
 }
 
-// fitKey returns the request without the fields that don't decide where it fits, as a key for caches. Requests with
+// fitKey returns a cache key for the request by clearing the fields that don't affect where it fits. Requests with
 // equal keys fit on the same nodes.
 func (r *Request) fitKey() Request {
 	key := *r
@@ -97,21 +114,21 @@ func (r *Request) fitKey() Request {
 	key.Workspace = ""
 	key.User = ""
 
-	// These fields decide only about the order of runs.
+	// These fields only affect the order of runs.
 	key.Priority = 0
 	key.WaitsSince = time.Time{}
 	key.HasReservedPlace = false
 	key.IsGuaranteed = false
 
-	// These fields choose only among the nodes on which the run fits.
+	// These fields only affect the choice among the nodes where the run fits.
 	key.ImageDigest = ""
 	key.Failed = nil
 	key.HasRetry = false
 	return key
 }
 
-// endsBefore reports whether a run that is placed now has a time limit, and ends by the start of another run. Each
-// limit is short enough for an unknown (zero) start.
+// endsBefore reports whether the run, if placed now, has a time limit that expires by start. Any time limit will do if
+// start is zero (unknown).
 func (r *Request) endsBefore(start, now time.Time) bool {
 	return r.TimeLimit > 0 && (start.IsZero() || !now.Add(r.delay+r.TimeLimit).After(start))
 }
@@ -124,8 +141,8 @@ func (r *Request) waited(now time.Time) time.Duration {
 	return max(0, now.Sub(r.WaitsSince))
 }
 
-// RequestForNewInstance returns the request of the first run of a new instance. If the command
-// names a volume or a copy that doesn't exist, the state refuses the command later.
+// RequestForNewInstance returns the request for a new instance's first run. It doesn't check that the volume or backup
+// named in the command exists, because the state rejects such a command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
 		Run:       c.Run,

@@ -11,63 +11,66 @@ import (
 	"berth/state"
 )
 
-// round is one pass over the queue: it places requests one after another. A place is a node with the devices that a run
-// gets there. For the first requests that don't fit, the round reserves a place. A round reads one snapshot of the
-// state, and changes only its working copies of the nodes.
+// round is one pass over the queue. It places requests one at a time, where a place is a node and the devices that the
+// run gets there. For the first few requests that don't fit, it reserves a place. A round reads a single snapshot of
+// the state, and only modifies its own working copies of the nodes.
 //
 // A request goes through placeNext, placeWithinLimits, place and findPlace. Dry runs and explanations enter at place.
 type round struct {
 	view   state.View
 	now    time.Time
-	nodes  []nodeState // with the placements and reserved places of the round so far
+	nodes  []nodeState // includes the round's placements and reserved places so far
 	scores *score.Scorer
-	// allocationsOn returns the runs that were on a node before the round. The caller may change the slice.
+
+	// allocationsOn returns the runs that were on a node before the round. The caller may modify the slice.
 	allocationsOn func(*nodeState) []allocation
-	simulated     bool       // the nodes are in a future state, so the state can't check a place
-	cachedRun     *model.Run // see runOf
+	// simulated is true if the nodes are in a future state, in which case the real state can't check placements.
+	simulated bool
+	// cachedRun is the latest result of runOf.
+	cachedRun *model.Run
 
-	calendar         roundCalendar       // reservations of GPUs for a period
-	keptPlaces       []*keptPlace        // places of ended runs, kept for their restarts
-	restartDecisions map[string]Decision // by run: the decisions of placeRestart
+	calendar         roundCalendar       // the GPU reservations that admins have made
+	keptPlaces       []*keptPlace        // places that are kept for restarting runs
+	restartDecisions map[string]Decision // decisions made by placeRestart, keyed by run ID
 
-	// The placements and reserved places of the round so far.
+	// These fields record what the round has placed and reserved so far.
 	reservedPlaces  []*reservedPlace
-	ownPlaces       map[string][]*reservedPlace        // by user: places that block only this user's other runs
-	placed          map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
-	started         map[string][]Decision              // by node: the runs with a place
-	runsAhead       []*Request                         // the first runs that wait for resources
-	changedNodes    []string                           // ids of the nodes of changed nodes
-	gangDecisions   map[string]Decision                // by run; for gangs that the round has already handled
+	ownPlaces       map[string][]*reservedPlace        // places that only block one user's runs, keyed by that user
+	placed          map[state.RunScope]state.RunTotals // totals of the runs that got a place or a reserved place
+	started         map[string][]Decision              // the runs that got a place, keyed by node ID
+	runsAhead       []*Request                         // the first runs that are waiting for resources
+	changedNodes    []string                           // IDs of the nodes that the round has modified
+	gangDecisions   map[string]Decision                // decisions for gangs already handled, keyed by run ID
 	gangsChecked    int                                // number of gangs for which the round tried to reserve places
-	keptOffPriority int                                // the highest priority of a run that only a reserved place keeps waiting
-	failedSearches  int                                // searches of all nodes that have reserved nothing
-	preemptions     preemptions                        // borrowed GPUs that waiting runs take back
-	limitRooms      limitRooms                         // parts of GPU limits that are kept for large runs
+	keptOffPriority int                                // highest priority among runs blocked only by a reserved place
+	failedSearches  int                                // number of searches of every node that reserved nothing
+	preemptions     preemptions
+	limitRooms      limitRooms // headroom under GPU limits that is kept for large runs
 
-	// Caches of refusals. A refused request stays refused during a round, since nodes only fill up.
-	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no node
-	deniedRequests map[denialKey]*Reason // requests, with workspace and user, that fit but exceed a limit
-	limitReasons   map[limitKey]*Reason  // for runs that exceed a limit together with placed; nil: no limit
+	// These maps cache refusals. A refused request stays refused for the rest of the round, since nodes only fill up.
+	unplaceable    map[Request]refusal   // requests that fit on no node, keyed by refusalKey
+	deniedRequests map[denialKey]*Reason // requests that fit but exceed a limit or budget
+	limitReasons   map[limitKey]*Reason  // results of checkLimits, including nil ones
 	gangFailures   map[gangShape]gangFailure
 
-	blockedRequests map[Request]bool // requests for which the runs in the way are known
+	blockedRequests map[Request]bool // requests whose blockers have already been looked up
 }
 
-// refusal says why a request fits on no node. An equal request that has waited longer may still get a reserved place.
+// refusal records why a request fits on no node, and how long it had waited. An identical request that has waited
+// longer may still get a reserved place.
 type refusal struct {
 	reason *Reason
 	waited time.Duration
 }
 
-// denialKey has the properties of a run that decide whether admission (the check of limits and budgets) denies the run
-// at a place.
+// denialKey holds the properties of a run that decide whether limits and budgets admit it at a place.
 type denialKey struct {
 	Request
 	kind  model.RunKind
 	array string
 }
 
-// limitKey has the properties of a run that decide whether the run exceeds a limit on concurrent runs or GPUs.
+// limitKey holds the properties of a run that decide whether it exceeds a limit on concurrent runs or GPUs.
 type limitKey struct {
 	workspace, user string
 	gpuMilli        int64
@@ -99,7 +102,7 @@ func newRound(view state.View, now time.Time, nodes []nodeState, scores *score.S
 	return r
 }
 
-// runOf returns the run of a request; nil for a dry run. It keeps the result, for which several rules ask in turn.
+// runOf returns the run for a request, or nil for a dry run. It caches the result, because several rules ask in a row.
 func (r *round) runOf(request *Request) *model.Run {
 	if r.cachedRun == nil || r.cachedRun.ID != request.Run {
 		r.cachedRun = r.view.Run(request.Run)
@@ -107,8 +110,8 @@ func (r *round) runOf(request *Request) *model.Run {
 	return r.cachedRun
 }
 
-// placeNext places the next run of the queue. A run that will exceed a limit as soon as the
-// earlier runs have started gets neither a place nor a reserved place.
+// placeNext decides for the next run in the queue. A run that will exceed a limit once the earlier runs have started
+// gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
 	// Runs that fit on the GPUs of their own reservation were placed before all other runs.
 	if decision, ok := r.calendar.holders[request.Run]; ok {
@@ -126,6 +129,7 @@ func (r *round) placeNext(request *Request) Decision {
 	return r.withMoveObstacle(request, withConfinement(request, decision))
 }
 
+// placeWithinLimits applies limits and budgets to a run, and calls place if they allow it.
 func (r *round) placeWithinLimits(request *Request) Decision {
 	if reason := r.checkClaimedBudget(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -144,6 +148,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 
+	// Skip the search if an identical run has already been denied.
 	key := denialKey{Request: request.fitKey()}
 	if run := r.runOf(request); run != nil {
 		key.kind, key.array = run.Kind, cmp.Or(run.Array, run.BudgetID())
@@ -166,7 +171,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	return decision
 }
 
-// place decides about a run. If the run waits because of a reservation, the reason names the reservation.
+// place decides for a run. If the run has to wait because of a reservation, the reason names that reservation.
 func (r *round) place(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
@@ -181,11 +186,13 @@ func (r *round) place(request *Request) Decision {
 	request = r.decideOwnMove(request)
 	decision := r.findPlace(request)
 	r.addRunAhead(request, &decision)
+
+	// The rest only refines the reason for a waiting run in a cluster with reservations.
 	if len(r.calendar.nodes) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision
 	}
 
-	// A run that waits for its turn would fit now, so no reservation is the cause.
+	// A run that is only waiting in line would fit now, so no reservation can be the cause.
 	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortfallWaits, code) {
 		return decision
 	}
@@ -201,13 +208,14 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), stopping other runs (preempt.go),
-// and a new reserved place.
+// findPlace tries, in order, free resources, reserved resources (backfill), preempting other runs, and reserving a new
+// place.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 
+	// Reuse the refusal of an identical request, unless this one has waited longer or can preempt.
 	waited := request.waited(r.now)
 	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.canPreempt(request, 1) {
 		return r.refuse(request, known.reason)
@@ -241,6 +249,7 @@ func (r *round) findPlace(request *Request) Decision {
 		if ok {
 			return decision
 		}
+
 		expected = decision.Expected
 		if blocking := r.findBlockingPlace(d); blocking != nil {
 			reason = blocking.reasonForOthers(r.now, request.delay)
@@ -271,13 +280,13 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	return decision, true
 }
 
-// countPlaced counts equal runs that got places or reserved places.
+// countPlaced counts identical runs that got places or reserved places toward the limits. runs may be negative.
 func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
 	addTotals(r.placed, workspace, user, each, runs)
 	clear(r.limitReasons)
 }
 
-// addTotals adds equal runs of a user to the totals that limits are checked against. runs may be negative.
+// addTotals adds a user's identical runs to the totals that limits are checked against. runs may be negative.
 func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, each *model.Resources, runs int) {
 	for _, scope := range state.ScopesOf(workspace, user) {
 		totals := all[scope]
@@ -286,7 +295,7 @@ func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, e
 	}
 }
 
-// checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
+// checkLimits returns a reason if the run would exceed a limit once the runs placed in this round are counted.
 func (r *round) checkLimits(request *Request) *Reason {
 	if len(r.placed) == 0 || request.calendarInput.confined {
 		return nil
@@ -306,7 +315,7 @@ func (r *round) checkLimits(request *Request) *Reason {
 	return reason
 }
 
-// refuse returns the decision that a run waits, with the advice for the run's instance in the message.
+// refuse returns the decision that the run has to wait. It appends the reason's advice, if any, to the message.
 func (r *round) refuse(request *Request, reason *Reason) Decision {
 	if reason.AdviceFormat != "" {
 		if run := r.runOf(request); run != nil && r.view.Instance(run.Instance) != nil {
@@ -319,8 +328,8 @@ func (r *round) refuse(request *Request, reason *Reason) Decision {
 	return Decision{Run: request.Run, Reason: reason}
 }
 
-// explain returns why a run fits on no node. Reserved places count as free: otherwise the reason for a run
-// that waits for cores would be the GPUs that are reserved for other runs.
+// explain returns the reason why a run doesn't fit on any node. It counts reserved places as free. Otherwise, a run
+// that is waiting for CPUs would be told that it's waiting for the GPUs reserved for other runs.
 func (r *round) explain(d *demand) *Reason {
 	swap := func() {
 		for _, res := range r.reservedPlaces {
@@ -332,7 +341,7 @@ func (r *round) explain(d *demand) *Reason {
 	return explain(r.nodes, d)
 }
 
-// allocate gives devices of a node to a run.
+// allocate gives the chosen devices of node n to a run, and keeps the node's reserved place up to date.
 func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	n.allocate(d, chosen)
 	r.markChanged(n)
@@ -346,13 +355,14 @@ func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	}
 }
 
-// changeNode changes a node so that the change stays when the reserved place of the node is removed.
+// changeNode applies change to a node in such a way that it survives lifting the node's reserved place.
 func (r *round) changeNode(index int, change func(*nodeState)) {
 	n := &r.nodes[index]
 	res := placeAt(r.reservedPlaces, index)
 	if res != nil {
 		n = &res.unreserved
 	}
+
 	change(n)
 	n.updateTotals()
 	r.markChanged(n)
@@ -361,20 +371,21 @@ func (r *round) changeNode(index int, change func(*nodeState)) {
 	}
 }
 
-// markChanged must be called after each change of a node.
+// markChanged invalidates what is cached about node n. Call it after every change to a node.
 func (r *round) markChanged(n *nodeState) {
 	n.forecast = nil
 	r.changedNodes = append(r.changedNodes, n.info.ID)
 	r.scores.MarkChanged(n.index)
 }
 
-// admit checks limits and budgets for the node and devices of a decision; the price of a run depends on them.
-// If the run would exceed a limit, admit returns a decision with only that reason. Otherwise it returns d.
+// admit checks limits and budgets for a decision's node and devices, which determine the run's price. If the run is
+// denied, admit returns a decision that holds only the reason. Otherwise, it returns d.
 func (r *round) admit(d Decision) Decision {
 	run := r.view.Run(d.Run)
 	if run == nil { // a dry run
 		return d
 	}
+
 	s := state.Suggestion{Node: d.Node, Devices: d.Devices}
 	if denial := r.view.CheckAdmission(run, &s, r.now); denial != nil {
 		return Decision{Run: d.Run, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}

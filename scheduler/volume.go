@@ -9,31 +9,39 @@ import (
 	"berth/state"
 )
 
-// volumeInput says where the state lets the volume of a run go. In the zero value, a run with Request.Node is bound to
-// that node. volume_move.go decides whether a move is worth its time.
+// volumeInput says where the state allows a run's volume to go. With the zero value, a run that has a Request.Node is
+// bound to that node. volume_move.go decides whether a move is worth the time it takes.
 type volumeInput struct {
-	mayMove       bool
-	transferTime  time.Duration // of the move or the restore that comes before a start on another node than Request.Node
-	needsWorker   bool          // servers refuse the volume or the backup
-	prefersWorker bool          // on a server, the run would get an empty volume
-	retryAt       time.Time     // a move has failed, and the next may begin at this time; zero: no failure prevents a move
-	whyBound      string        // sentence that ends the detailed message of a run that waits for Request.Node
-	whyNoServer   string        // see needsWorker; empty: state.ServerRefusesDisk
-	hasFreeNode   bool          // the run waits for Request.Node although it fits elsewhere, so no run is stopped for it
+	mayMove bool
+	// transferTime is how long it takes to move or restore the volume if the run starts anywhere but on Request.Node.
+	transferTime time.Duration
+	// needsWorker is true if servers refuse the volume or backup.
+	needsWorker bool
+	// prefersWorker is true if the run would get an empty volume on a server.
+	prefersWorker bool
+	// retryAt is when a failed move may be tried again, or zero if no failure is holding up a move.
+	retryAt time.Time
+	// whyBound is the closing sentence of the detailed message for a run that is waiting for Request.Node.
+	whyBound string
+	// whyNoServer explains needsWorker. If it's empty, state.ServerRefusesDisk is used.
+	whyNoServer string
+	// hasFreeNode is true if the run is waiting for Request.Node although it would fit elsewhere. Nothing is preempted
+	// for such a run.
+	hasFreeNode bool
 }
 
-// The expected time of a transfer is that of a link with 1 Gbit/s, plus the check of the file system.
+// Transfer times assume a 1 Gbit/s link, plus time to check the file system.
 const (
 	transferTimePerMiB = 10 * time.Millisecond
 	minTransferTime    = 30 * time.Second
 )
 
-// TransferTime returns the expected time of a move or a restore.
+// TransferTime returns how long it's expected to take to move or restore a volume of the given size.
 func TransferTime(mib int64) time.Duration {
 	return minTransferTime + time.Duration(mib)*transferTimePerMiB
 }
 
-// withVolume adds the volume of an instance to a request, or the backup that the instance starts from.
+// withVolume returns r with the constraints of inst's volume, or of the backup that inst starts from.
 func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time) Request {
 	v := view.Volume(inst.Volume)
 	if v == nil {
@@ -68,10 +76,10 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 	return r
 }
 
-// isBound reports whether the run can start only on the node of its volume.
+// isBound reports whether the run can only start on the node that stores its volume.
 func (r *Request) isBound() bool { return r.Node != "" && !r.volume.mayMove }
 
-// boundToNode returns the request for a run that stays on the node of its volume, if it has a volume.
+// boundToNode returns a copy of r that must stay on its volume's node, if it has a volume.
 func (r Request) boundToNode() Request {
 	if r.volume.mayMove {
 		r.volume = volumeInput{}
@@ -79,7 +87,7 @@ func (r Request) boundToNode() Request {
 	return r
 }
 
-// withoutNode returns the request for a run to which the node of its volume is a node like others.
+// withoutNode returns a copy of r that treats its volume's node like any other.
 func (r Request) withoutNode() Request {
 	r.Node = ""
 	r.ExistingVolumeMiB = 0
@@ -87,7 +95,7 @@ func (r Request) withoutNode() Request {
 	return r
 }
 
-// withFailover returns the request for a job that takes its volume along where it can, and gets a new volume elsewhere.
+// withFailover returns a copy of r for a job that takes its volume along where it can, and gets a new one elsewhere.
 func (r Request) withFailover() Request {
 	r.volume = volumeInput{
 		transferTime:  r.volume.transferTime,
@@ -96,12 +104,12 @@ func (r Request) withFailover() Request {
 	return r.withoutNode()
 }
 
-// acceptsNode reports whether the run can have its volume on the node.
+// acceptsNode reports whether the run's volume is on node n or may go there.
 func (d *demand) acceptsNode(n *nodeState) bool {
 	return d.request.Node == n.info.ID || !d.request.isBound() && (n.info.IsWorker || !d.request.volume.needsWorker)
 }
 
-// timeToMove returns the expected time of the transfer that a placed run waits for; 0: there is none.
+// timeToMove returns the expected duration of the transfer that a placed run is waiting for, or 0 if there is none.
 func timeToMove(view state.View, run *model.Run) time.Duration {
 	if v := view.Volume(run.Volume); v != nil && v.Incoming != nil {
 		return TransferTime(v.Incoming.DataMiB)

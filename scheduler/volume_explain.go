@@ -9,8 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// explainVolume returns why a run waits for the node with its volume; nil: the run only waits for resources, or may
-// use other nodes.
+// explainVolume returns the reason for a run that is waiting for the node that stores its volume. It returns nil if the
+// run is only waiting for resources, or can use other nodes.
 func explainVolume(nodes []nodeState, d *demand) *Reason {
 	request := d.request
 	isOtherChoice := func(n nodeState) bool { return n.info.ID != request.Node && canEverFit(d.candidateOn(&n)) }
@@ -35,7 +35,8 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 	}
 }
 
-// describeHome says why a run doesn't start on the node with its volume; empty: the node is only busy.
+// describeHome says why a run can't start on the node that stores its volume. It returns "" if the node is just busy
+// and no other node is free.
 func (c candidate) describeHome() string {
 	for _, f := range filters {
 		switch {
@@ -57,7 +58,8 @@ func (c candidate) describeHome() string {
 	return ""
 }
 
-// describeMoveObstacle says what keeps the volume of a run off nodes that the run could use otherwise; empty: nothing.
+// describeMoveObstacle says what keeps a run's volume from moving to nodes that the run could otherwise use. It returns
+// "" if nothing does.
 func describeMoveObstacle(nodes []nodeState, request *Request) string {
 	if !request.volume.retryAt.IsZero() {
 		return request.volume.whyBound
@@ -70,10 +72,10 @@ func describeMoveObstacle(nodes []nodeState, request *Request) string {
 	return ""
 }
 
-// nodeWaits has the codes of runs that another node could help.
+// nodeWaits lists the codes that mean a run might start sooner on another node.
 var nodeWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
 
-// withMoveObstacle adds describeMoveObstacle to the details of a decision's reason.
+// withMoveObstacle appends the result of describeMoveObstacle to the reason in d.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	if d.Reason == nil || !slices.Contains(nodeWaits, d.Reason.Code) {
 		return d

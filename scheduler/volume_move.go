@@ -9,21 +9,22 @@ import (
 	"berth/state/fit"
 )
 
-// The home of a run is the node with its volume. A run stays at home if it is expected to start there within twice the
-// time of a move. Otherwise it competes for all nodes like a new run, and its placement moves the volume. Each round
-// (one pass over the queue) decides again.
+// A run's home is the node that stores its volume. A run stays at home if it's expected to start there within twice the
+// time that a move would take. Otherwise, it competes for all nodes like a new run, and placing it moves the volume.
+// Each round decides this afresh.
 const (
+	// waitPerMove is how long a run will wait at home, as a multiple of the time that a move would take.
 	waitPerMove = 2
-	// restartTime is how long a reachable node that isn't ready is expected to get ready, as after a restart of berthd.
+	// restartTime is how long a reachable node is given to become ready again, for example after berthd restarts.
 	restartTime = 3 * time.Minute
-	// maxRunsAhead is the number of waiting runs that count for the expected wait at home.
+	// maxRunsAhead limits how many earlier runs in the queue count toward the expected wait at home.
 	maxRunsAhead = 256
 )
 
-// maxHomeWait returns how much later than elsewhere a run may start at home.
+// maxHomeWait returns how much longer the run will wait to start at home instead of elsewhere.
 func (r *Request) maxHomeWait() time.Duration { return waitPerMove * r.volume.transferTime }
 
-// decideOwnMove is decideMove for a single run, with the places that are reserved only against its user.
+// decideOwnMove calls decideMove for a single run, taking into account the reserved places that only block its user.
 func (r *round) decideOwnMove(request *Request) *Request {
 	if request.volume.mayMove {
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
@@ -32,8 +33,8 @@ func (r *round) decideOwnMove(request *Request) *Request {
 	return r.decideMove(request)
 }
 
-// decideMove returns a request that is bound to its home, or else has the delay of the transfer. ranks has the results
-// for the earlier ranks of the run's gang.
+// decideMove decides whether a run stays at home. It returns a request that is either bound to the home or delayed by
+// the transfer. ranks holds the results for the earlier ranks of the run's gang.
 func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
@@ -61,6 +62,7 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	return d.request
 }
 
+// adviseMove says how long it would take to move the run's volume, and gives the command that moves it to another node.
 func (r *round) adviseMove(request *Request, to *nodeState) string {
 	text := fmt.Sprintf("Moving the volume (%s) would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
 	if run := r.runOf(request); run != nil {
@@ -71,11 +73,12 @@ func (r *round) adviseMove(request *Request, to *nodeState) string {
 
 func describeTransfer(d time.Duration) string { return words.Duration(d.Round(time.Minute)) }
 
+// isRestarting reports whether node n stopped being ready less than restartTime ago and has no other problems.
 func (r *round) isRestarting(n *nodeState) bool {
 	return n.info.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(n.info.ID).Since) < restartTime
 }
 
-// fitsAtHome reports whether a bound run fits now, also by backfill.
+// fitsAtHome reports whether a bound run fits at home now, possibly as backfill.
 func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
@@ -83,11 +86,11 @@ func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	return d.fitsBehind(ranks, home)
 }
 
-// fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.
+// fitsAtHomeBy reports whether a bound run is sure to fit at home by end, even though the runs ahead of it go first.
 func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []*Request) bool {
 	allocations := r.forecastOf(home).allocations
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
-		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
+		home = &res.unreserved // the run that holds the place is in runsAhead, and must not count twice
 	}
 
 	later := home.afterTests()
@@ -101,11 +104,12 @@ func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []
 	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, ranks), &later)
 }
 
-// fitsBehind reports whether a run fits on a node after other runs have taken what they can get there.
+// fitsBehind reports whether the run still fits on node n after those of the others that fit there have been placed.
 func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 	if len(others) > 0 {
 		n = new(n.clone())
 	}
+
 	for i := 0; i < len(others) && d.fitsOn(n); i++ {
 		if c := newDemand(others[i]).candidateOn(n); firstFailedFilter(c) == nil {
 			n.allocate(c.demand, c.freeDevices[:c.demand.count])
@@ -114,14 +118,14 @@ func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 	return d.fitsOn(n)
 }
 
-// addRunAhead notes a run that waits for resources, and will take them before the later runs of the queue.
+// addRunAhead records request if it's waiting for resources, since it will take them before later runs in the queue.
 func (r *round) addRunAhead(request *Request, d *Decision) {
 	if len(r.runsAhead) < maxRunsAhead && d.Reason != nil && (d.Reason.Code == CodeWaitingForVolume || slices.Contains(resourceWaits, d.Reason.Code)) {
 		r.runsAhead = append(r.runsAhead, request)
 	}
 }
 
-// isWorthStaying reports whether a future start at home is better than a start after a move.
+// isWorthStaying reports whether a future start at home is better than moving the volume for the other start.
 func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
 	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
 		return !r.isLikelySooner(other, home, request)

@@ -8,50 +8,62 @@ import (
 	"berth/state"
 )
 
-// fairShare gives turns to users: a turn is the next position in the queue. A score measures recent GPU time and held
-// resources. In each group of users, the user with the lowest score is next. Among the groups, the group whose next user
-// has the account with the lowest score is next. Each turn raises the scores by the resources of the run, so the runs of
-// different users alternate.
+// fairShare orders the queue by letting users take turns, where a turn is the next position in the queue. A user's
+// score measures their recent GPU time and the resources that they hold. Within a group, the user with the lowest score
+// is next. Groups compete using the account score of their next user. Each turn adds the run's resources to the scores,
+// so the runs of different users alternate.
 //
-// A person's use follows the person into all workspaces, and to the person's service keys (state.PersonOf). A member is
-// confirmed if a cluster admin or the identity provider has added the member to the workspace. Confirmed members have an
-// account of their own, so only their own score counts. The other users of a group also share one account, so that
-// nobody gets more turns by adding users or by creating workspaces.
+// A person's usage follows them into every workspace and includes their service keys (state.PersonOf). A member is
+// confirmed if a cluster admin or the identity provider added them to the workspace. Confirmed members have their own
+// account, so only their own score counts. A group's other users also share one account, so that nobody can get more
+// turns by adding users or creating workspaces.
 type fairShare struct {
-	view         state.View
-	capacity     state.ResourceTotals // of the cluster
-	attainable   map[string]int64     // by node: thousandths of GPUs that no interactive run or old job holds
-	largestMilli int64                // the largest value of attainable, at least one GPU
-	hasBrokenGPU map[string]bool      // by run
-	fractions    map[string]float64   // cache of gpuFraction
+	view     state.View
+	capacity state.ResourceTotals // the cluster's total capacity
+
+	// attainable holds, for each node ID, the thousandths of GPUs that aren't held by interactive runs or old jobs.
+	attainable map[string]int64
+	// largestMilli is the largest value in attainable, but at least one GPU.
+	largestMilli int64
+
+	hasBrokenGPU map[string]bool    // keyed by run ID
+	fractions    map[string]float64 // cached results of gpuFraction
 	users        map[state.RunScope]*user
 	accounts     map[state.RunScope]*account
 	groups       map[state.RunScope]*group
 	waiting      turnHeap[*group]             // groups with waiting runs
-	ranks        map[*model.Run]guaranteeRank // of the sorted runs
+	ranks        map[*model.Run]guaranteeRank // set by sort
 }
 
-// user is a person in one workspace, with the person's service keys.
+// user is a person in one workspace, together with their service keys.
 type user struct {
 	turnKey
-	scope   state.RunScope
-	use     *use // counts within the group: person.use for a confirmed member, otherwise person.own
-	person  *account
-	account *account // person, or the account that the unconfirmed users of the group share
-	group   *group
-	first   turn // the first turn that the user has got
+	scope state.RunScope
 
-	// The waiting runs, oldest first. The user's turns go to the interactive runs first, because a person waits for each.
+	// use is what counts within the group. It points to person.use for a confirmed member, and to person.own otherwise.
+	use *use
+
+	person  *account
+	account *account // the same as person, or the account shared by the group's unconfirmed users
+	group   *group
+	first   turn // the first turn that the user got
+
+	// interactive and jobs are the user's waiting runs, oldest first. Interactive runs get the user's turns first,
+	// because a person is waiting for each of them.
 	interactive, jobs []*model.Run
-	ages              []int // of all these runs: the indexes among the runs of all users, oldest first
+
+	// ages holds the indexes of those runs among the runs of all users, oldest first.
+	ages []int
 }
 
-// takeNext removes the run that gets the user's next turn. The turn has the age of the user's oldest run.
+// takeNext removes and returns the run that gets the user's next turn. The turn uses up the age of the user's oldest
+// run, even if it goes to a younger interactive run.
 func (u *user) takeNext() (run *model.Run) {
 	from := &u.jobs
 	if len(u.interactive) > 0 {
 		from = &u.interactive
 	}
+
 	run = (*from)[0]
 	*from = (*from)[1:]
 	u.ages = u.ages[1:]
@@ -64,13 +76,13 @@ type turn struct {
 	score, accountScore float64
 }
 
-// account has the use that counts against other groups. An account belongs to a person (and includes the
-// workspaces that the person has created), or to all unconfirmed users of a workspace.
+// account tracks the usage that counts against other groups. It belongs either to a person, in which case it includes
+// the workspaces that they created, or to all unconfirmed users of a workspace.
 type account struct {
 	use
-	own     use     // of the members alone
-	members []*user // the same person in several workspaces
-	group   *group  // has the unconfirmed users of the account; nil: there are none
+	own     use     // the usage of members only
+	members []*user // the same person in each of their workspaces
+	group   *group  // the group of the account's unconfirmed users, or nil if there are none
 }
 
 // group is a workspace, or all workspaces that one user has created.
@@ -91,28 +103,31 @@ func newFairShare(view state.View) *fairShare {
 	}
 }
 
-// read reads the hardware and the use on which the scores depend.
+// read loads the hardware and usage that the scores depend on.
 func (f *fairShare) read(now time.Time) {
 	f.readHardware()
 	f.readUse(now)
+
 	f.largestMilli = gpu.MilliPerDevice
 	for _, milli := range f.attainable {
 		f.largestMilli = max(f.largestMilli, milli)
 	}
 }
 
-// userOf returns a user, and creates the user, the account and the group if they are new.
+// userOf returns the named user in a workspace, creating the user, account and group as needed.
 func (f *fairShare) userOf(workspace, name string) *user {
 	scope := state.RunScope{Workspace: workspace, User: name}
 	if u := f.users[scope]; u != nil {
 		return u
 	}
 
+	// The owner identifies the group: the workspace's creator if a user created it, and otherwise the workspace.
 	owner := state.RunScope{Workspace: workspace}
 	if w := f.view.Workspace(workspace); w != nil && w.CreatedBy != "" {
 		owner = state.RunScope{User: w.CreatedBy}
 	}
 
+	// A service key is an alias for the person that it belongs to.
 	if person := state.PersonOf(f.view, name); person != name {
 		f.users[scope] = f.userOf(workspace, person)
 		return f.users[scope]
@@ -149,7 +164,7 @@ func getOrCreate[T any](all map[state.RunScope]*T, key state.RunScope) *T {
 	return all[key]
 }
 
-// add adds to the use of the person and of the account.
+// add adds usage to both the user's person and their account.
 func (u *user) add(more use) {
 	u.person.own.add(more)
 	u.person.add(more)
@@ -163,7 +178,8 @@ func (f *fairShare) groupScore(u *user) float64 {
 	return max(u.person.score(&f.capacity), u.account.score(&f.capacity))
 }
 
-// takeTurns orders runs of equal priority, given oldest first. The runs count for the scores of later calls too.
+// takeTurns reorders runs in place by fair share. They must have equal priority and be sorted oldest first. Their
+// resources also count toward the scores in later calls.
 func (f *fairShare) takeTurns(runs []*model.Run) {
 	for i, r := range runs {
 		u := f.userOf(r.Workspace, r.User)
@@ -174,11 +190,12 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 		}
 
 		u.ages = append(u.ages, i)
-		if len(u.ages) == 1 {
+		if len(u.ages) == 1 { // the user's first run, so add them to the heap
 			f.updateUser(u)
 		}
 	}
 
+	// Give each position to the next user of the next group, and then update the scores that this affects.
 	for i := range runs {
 		g := f.waiting[0]
 		u := g.waiting[0]
@@ -196,7 +213,7 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 	}
 }
 
-// updateOthers moves the other users and the group whose scores depend on an account, after a turn of u.
+// updateOthers repositions the other users and the group whose scores depend on account a, after u has had a turn.
 func (f *fairShare) updateOthers(a *account, u *user) {
 	for _, member := range a.members {
 		if member != u && len(member.ages) > 0 {
@@ -208,7 +225,7 @@ func (f *fairShare) updateOthers(a *account, u *user) {
 	}
 }
 
-// updateUser moves a user and the user's group to their places in the heaps.
+// updateUser repositions u and its group in their heaps.
 func (f *fairShare) updateUser(u *user) {
 	if len(u.ages) == 0 {
 		u.group.waiting.remove(u)

@@ -9,26 +9,27 @@ import (
 	"berth/state"
 )
 
-// Pending has the pending runs that a pass over the queue reads.
+// Pending holds the pending runs that one pass over the queue reads.
 type Pending struct {
 	Runs []*model.Run // oldest first
-	// isBeforeUnread has the runs that stand for younger, equal runs, which are left out.
+
+	// isBeforeUnread is the set of runs that stand in for younger, identical runs that were left out.
 	isBeforeUnread map[*model.Run]bool
 }
 
 const (
-	// groupDepth is the number of equal runs of a user that Front returns.
+	// groupDepth is how many of a user's identical runs Front returns.
 	groupDepth = 16
-	// maxWholeQueue is the number of pending runs up to which Front returns them all.
+	// maxWholeQueue is the largest number of pending runs for which Front returns all of them.
 	maxWholeQueue = 500
 )
 
 // Whole returns all pending runs.
 func Whole(view state.View) Pending { return Pending{Runs: slices.Collect(view.PendingRuns())} }
 
-// Front returns the pending runs that can start next: of the runs of a user that ask for the same and wait for the same
-// reason, only the oldest. So the cost follows the number of different requests, and not the length of the queue.
-// If many equal runs are new, Front returns all runs, because each new run needs a place or a reason.
+// Front returns the pending runs that could start next. Of a user's runs with the same request and the same reason for
+// waiting, it returns only the oldest few. Its cost therefore depends on the number of distinct requests, not on the
+// length of the queue. If many identical runs are new, it returns all runs, because each needs a place or a reason.
 func Front(view state.View) Pending {
 	front := frontOf(view, groupDepth)
 	if slices.ContainsFunc(front.Runs, func(r *model.Run) bool {
@@ -42,6 +43,7 @@ func Front(view state.View) Pending {
 // HasRunsBehindFront reports whether so many runs are pending that Front may leave some out.
 func HasRunsBehindFront(view state.View) bool { return view.CountPendingRuns() > maxWholeQueue }
 
+// frontOf returns the oldest depth runs from each group of identical runs, or all runs if the queue is short.
 func frontOf(view state.View, depth int) Pending {
 	if !HasRunsBehindFront(view) {
 		return Whole(view)
@@ -60,11 +62,14 @@ func frontOf(view state.View, depth int) Pending {
 	return p
 }
 
-// StandsForUnread reports whether equal runs behind a run are left out. What is decided for the run may hold for them too.
+// StandsForUnread reports whether identical runs behind run were left out. Whatever is decided for run may apply to
+// them too.
 func (p Pending) StandsForUnread(run *model.Run) bool { return p.isBeforeUnread[run] }
 
-// Beginning returns the beginning of the sorted queue, with at least a number of runs. isWhole says that no run follows.
+// Beginning returns at least the first count runs of the sorted queue, or all of it if it's shorter. isWhole reports
+// whether the result is the entire queue.
 func Beginning(view state.View, now time.Time, count int) (sorted []*model.Run, isWhole bool) {
+	// The order is only reliable up to the first run that stands in for unread ones. Read deeper until that's enough.
 	for depth := 2 * groupDepth; ; depth *= 4 {
 		front := frontOf(view, depth)
 		sorted = Sort(view, front.Eligible(view, now, nil))

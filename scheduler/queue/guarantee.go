@@ -8,19 +8,22 @@ import (
 	"berth/state"
 )
 
-// The guarantee of a workspace is a number of GPUs that the workspace owns. A pending run may already reclaim GPUs,
-// for a guarantee or for its turn: other runs are being stopped for it.
+// A workspace's guarantee is a number of GPUs that it owns. This file moves runs that fit in the guarantee forward in
+// the queue, along with runs that are already preempting others for a guarantee or because they were overtaken.
 
-// guaranteeRank says how far the guarantee of a workspace moves a waiting run forward. A higher rank goes first.
+// guaranteeRank says how far forward a waiting run moves. A higher rank goes first.
 type guaranteeRank int
 
 const (
-	withinGuarantee guaranteeRank = iota + 1 // goes before the other runs of the same priority
-	preemptsForGPUs                          // goes before all priorities: otherwise another run would take the place for which runs were stopped
+	// withinGuarantee goes ahead of other runs with the same priority.
+	withinGuarantee guaranteeRank = iota + 1
+	// preemptsForGPUs goes ahead of all priorities. Otherwise, another run would take the place that runs were stopped
+	// to free up.
+	preemptsForGPUs
 )
 
-// preferGuaranteed moves the runs within the guarantee of their workspace forward, and returns their ranks. Of the runs
-// that reclaim GPUs, the largest goes first, so that no small run takes the place that was emptied for a large run.
+// preferGuaranteed moves runs that are within their workspace's guarantee forward, and returns their ranks. Among
+// preempting runs, the largest goes first, so that a small run can't take the place that was cleared for a large one.
 func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	if state.GuaranteedGPUs(view) == 0 && !slices.ContainsFunc(sorted, goesFirst) {
 		return nil
@@ -39,13 +42,15 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 	return ranks
 }
 
-// stuckReasons are waits that the guarantee can't end, so such a run leaves the guarantee to the runs behind it.
+// stuckReasons lists the waits that a guarantee can't help with. A run that is waiting for one of these reasons leaves
+// the guarantee to the runs behind it.
 var stuckReasons = []string{"waiting_for_node", "waiting_for_volume", "waiting_for_share", "waiting_for_image", model.ReasonCrashLoop}
 
+// goesFirst reports whether r is preempting for a reason that puts it ahead of the whole queue.
 func goesFirst(r *model.Run) bool { return r.IsPreempting() && !r.PreemptReason.Rule().FollowsQueue }
 
-// rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
-// guarantee. The first rank of a gang stands for the whole gang.
+// rankByGuarantee ranks the preempting runs, and each workspace's first runs that fit in its unused guarantee. The
+// first run of a gang stands for the whole gang.
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	ranks := map[*model.Run]guaranteeRank{}
 	left := map[string]int64{}

@@ -9,29 +9,34 @@ import (
 	"berth/state"
 )
 
-// admissionKey has all properties of a pending run on which admission (the check of limits and budgets) depends.
+// admissionKey holds every property of a pending run that affects whether limits and budgets admit it.
 type admissionKey struct {
 	workspace, user string
-	array           string // has a budget of its own
+	array           string // the job's ID, if it has its own budget
 	gpuMilli        int64
 	gangSize        int
 	countedForMonth bool
-	// The kind of GPUs decides whether the run can use a reservation, in which limits don't apply.
+
+	// The kind of GPU decides whether the run can use a reservation, where limits don't apply.
 	gpuType, gpuVendor string
 	gpuMemoryMiB       int64
 }
 
-// Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
-// limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
+// Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due yet, and runs that
+// are blocked by a limit or a volume. If report isn't nil, it's called with each blocked run and the reason.
 //
-// There are two exceptions under a limit on concurrent runs or GPUs. If other runs would make room for a run, the run is
-// returned and not reported. And a GPU limit may have some room, but too little for a run (state.GPUShortfall). Such a run
-// is reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs
-// of a user, only the first is returned.
+// There are two exceptions for limits on concurrent runs or GPUs:
+//   - A run that might preempt others to get under the limit is returned and not reported.
+//   - A run for which a GPU limit has some headroom, but not enough (state.GPUShortfall), is both returned and
+//     reported, so that the scheduler can keep smaller runs from taking that headroom. Of a user's identical runs, only
+//     the first is returned.
 func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
-	var lastKey admissionKey // in a long queue, most runs have the key of the run before
+
+	// In a long queue, most runs have the same key as the previous run, and can reuse its denial without a lookup.
+	var lastKey admissionKey
 	var denial *model.Error
+
 	for _, r := range p.Runs {
 		if r.NotBefore.After(now) {
 			continue
@@ -75,7 +80,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 	return runs
 }
 
-// mayMakeRoom reports whether other runs would make room for a run that a limit denies, and nothing else blocks the run.
+// mayMakeRoom reports whether a run that a limit denies might preempt others, and isn't blocked by anything else.
 func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 	if denial == nil || denial.Code != model.CodeConcurrency || !state.MayMakeRoom(view, run) {
 		return false
@@ -84,7 +89,7 @@ func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 	return reason == ""
 }
 
-// Overdue returns the runs that become overdue now: at most one for each person, the oldest.
+// Overdue returns the runs that become overdue now. Only each person's oldest run is considered.
 func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 	isDecided := map[string]bool{}
 	for _, r := range p.Runs {
@@ -98,8 +103,7 @@ func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 	return runs
 }
 
-// Ahead returns the runs that are before a run in the queue. eligible is the queue; the run
-// itself may be missing there.
+// Ahead returns the runs that are ahead of run in the queue. eligible is the queue, which doesn't have to include run.
 func Ahead(view state.View, eligible []*model.Run, run *model.Run) []*model.Run {
 	isRun := func(r *model.Run) bool { return r.ID == run.ID }
 	if !slices.ContainsFunc(eligible, isRun) {
@@ -109,14 +113,14 @@ func Ahead(view state.View, eligible []*model.Run, run *model.Run) []*model.Run 
 	return sorted[:slices.IndexFunc(sorted, isRun)]
 }
 
-// A queue is long if more than maxShortQueue runs wait for other reasons than a limit, or if more than
-// maxShortQueue+maxDeniedShort runs wait in total.
+// A queue is long if more than maxShortQueue runs are waiting for something other than a limit, or if more than
+// maxShortQueue+maxDeniedShort runs are waiting in total.
 const (
 	maxShortQueue  = 100
 	maxDeniedShort = 1000
 )
 
-// IsLong reports whether so many runs wait that the position of one run in the queue takes too long to compute.
+// IsLong reports whether the queue is so long that computing a run's position would be too slow.
 func IsLong(view state.View) bool {
 	undenied := 0
 	all := 0

@@ -15,22 +15,24 @@ import (
 var rule = fmt.Sprintf("The lowest score goes first. A score is recent GPU time (with a half-life of %.0f days), "+
 	"plus %.0f hours for each GPU (or its equivalent in CPUs or memory) currently in use.", halfLife.Hours()/24, heldWeight.Hours())
 
-// Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names only
-// the users of the workspaces for which includes returns true. Users take turns: in each turn, one run of the user gets
-// the next position in the queue.
+// Report returns each user's score and next position in the queue, using the same computation as Sort. It only names
+// users in workspaces for which includes returns true.
 func Report(view state.View, now time.Time, includes func(workspace string) bool) *model.FairShare {
 	f := newFairShare(view)
 	f.read(now)
+
 	waiting := map[*user]int{}
 	for r := range view.PendingRuns() {
 		waiting[f.userOf(r.Workspace, r.User)]++
 	}
 
+	// Build the rows before sorting, which raises a user's score with each turn.
 	rows := map[*user]*model.FairShareUser{}
 	for _, u := range f.users {
-		rows[u] = f.newRow(u, waiting[u]) // before f.sort, which raises a user's score with each turn
+		rows[u] = f.newRow(u, waiting[u])
 	}
 
+	// Find each user's first run in the queue.
 	var inTurn []*user
 	for i, r := range f.sort(Whole(view).Eligible(view, now, nil)) {
 		if u := f.userOf(r.Workspace, r.User); rows[u].Position == 0 {
@@ -59,7 +61,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 	return report
 }
 
-// newRow returns the row of a user who has no turn.
+// newRow returns a user's row as it looks if they have no run in the queue.
 func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 	row := &model.FairShareUser{
 		Workspace:    u.scope.Workspace,
@@ -70,7 +72,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 		ScoreMS:      int64(u.use.score(&f.capacity)),
 	}
 
-	// A user who holds a larger part of the cluster's cores or memory than of its GPUs counts as holding more GPUs.
+	// A user who holds a larger share of the cluster's CPUs or memory than of its GPUs counts as holding more GPUs.
 	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
 		row.CountsAsMilli = milli
 	}
@@ -83,7 +85,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 	return row
 }
 
-// compareRows orders users with a turn by their position, and then the other users by their score.
+// compareRows puts users with a queued run first, by position, and then everyone else, by score.
 func compareRows(a, b *model.FairShareUser) int {
 	if (a.Position == 0) != (b.Position == 0) {
 		return cmp.Compare(b.Position, a.Position)
@@ -91,8 +93,8 @@ func compareRows(a, b *model.FairShareUser) int {
 	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.ScoreMS, b.ScoreMS), cmp.Compare(a.User, b.User), cmp.Compare(a.Workspace, b.Workspace))
 }
 
-// explainTurn says why the first user is before the second user, or why another user is behind the previous user. The
-// text names no other user, who may be in another workspace.
+// explainTurn says why inTurn[i] is behind the previous user or, if it's first, why it's ahead of the second. It never
+// names the other user, who may be in another workspace.
 func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 	switch {
 	case len(inTurn) == 1:
@@ -105,7 +107,7 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 	return behind
 }
 
-// explainOrder says why the first run of user a is before the first run of user b, once for each of the two users.
+// explainOrder says why a's first run is ahead of b's. before is the explanation for a, and behind is the one for b.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	x := a.first
 	y := b.first

@@ -8,10 +8,11 @@ import (
 	"berth/state"
 )
 
-// Sort puts runs, given oldest first, into the order in which they are placed: by priority, then runs within their
-// workspace's guaranteed GPUs first, then by fair share (the user with the lowest score, that is the least GPU use,
-// goes first). Of the runs of one user, interactive runs come first, and then older runs. The ranks of a gang follow
-// their first member. Sort reuses the slice. The time is O(n log n): there may be 100 000 runs.
+// Sort returns runs in the order in which they're placed. The input must be sorted oldest first, and Sort may reuse it.
+//
+// Runs are ordered by priority, then by whether they fit in their workspace's guaranteed GPUs, and then by fair share,
+// where the user with the least GPU usage goes first. Among one user's runs, interactive ones come first, and then
+// older ones. The ranks of a gang stay together. Sort takes O(n log n) time, since there may be 100,000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
 	if slices.ContainsFunc(runs, func(r *model.Run) bool { return r.User != runs[0].User || r.Workspace != runs[0].Workspace }) {
@@ -20,12 +21,13 @@ func Sort(view state.View, runs []*model.Run) []*model.Run {
 	return f.sort(runs)
 }
 
-// sort is Sort with the scores that f has read.
+// sort implements Sort, using the scores that f has loaded.
 func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 	if !slices.IsSortedFunc(runs, comparePriority) {
 		slices.SortStableFunc(runs, comparePriority)
 	}
 
+	// Apply fair share within each stretch of runs that compare as equal.
 	for begin := 0; begin < len(runs); {
 		end := begin
 		for end < len(runs) && comparePriority(runs[end], runs[begin]) == 0 {
@@ -39,7 +41,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 	return groupGangs(runs)
 }
 
-// groupGangs moves the ranks of each gang behind their first member.
+// groupGangs moves the ranks of each gang up to directly behind the first of them.
 func groupGangs(runs []*model.Run) []*model.Run {
 	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
 		return runs
@@ -64,9 +66,9 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	return grouped
 }
 
-// comparePriority orders runs by priority. Of equal runs, overdue runs come first, and then runs for which the scheduler
-// keeps resources free (PlaceReserved): otherwise users with a lower score would take these resources, and the run would
-// wait forever. Of those, a run that has stopped others comes first, so that the stops aren't in vain.
+// comparePriority orders runs by priority. Within a priority, overdue runs come first, followed by runs with a reserved
+// place. Otherwise, users with lower scores would take the reserved resources, and the run would wait forever. Among
+// runs with a reserved place, one that has preempted others comes first, so that they weren't stopped for nothing.
 func comparePriority(a, b *model.Run) int {
 	switch {
 	case a.Priority != b.Priority:

@@ -5,21 +5,20 @@ import (
 	"container/heap"
 )
 
-// turnHeap is a [heap.Interface] whose first item has the lowest score; of equal scores, the item with the oldest run
-// is first.
+// turnHeap is a [heap.Interface] with the lowest score on top. Ties go to the item with the oldest run.
 type turnHeap[T interface{ key() *turnKey }] []T
 
-// turnKey is the place of an item in a turnHeap.
+// turnKey holds an item's sort key and its position in a turnHeap.
 type turnKey struct {
 	score  float64
-	age    int // position of the item's oldest run among all waiting runs; lower is older
+	age    int // position of the item's oldest run among all waiting runs, so lower is older
 	index  int
 	inHeap bool
 }
 
 func (k *turnKey) key() *turnKey { return k }
 
-// put adds an item, or changes the key of an item.
+// put sets an item's key, and adds the item to the heap if it isn't there yet.
 func (h *turnHeap[T]) put(item T, score float64, age int) {
 	k := item.key()
 	k.score = score
@@ -28,6 +27,7 @@ func (h *turnHeap[T]) put(item T, score float64, age int) {
 		heap.Fix(h, k.index)
 		return
 	}
+
 	k.index = len(*h)
 	k.inHeap = true
 	heap.Push(h, item)

@@ -11,27 +11,27 @@ import (
 	"berth/state/billing"
 )
 
-// Fair share orders the queue by a score for each user, and the lowest score goes first. The score is the user's recent
-// GPU time from the ledger (the daily record of use and costs), plus a fixed GPU time for each GPU that the user holds
-// now.
+// Fair share orders the queue by giving each user a score, and the lowest score goes first. The score is the user's
+// recent GPU time from the ledger (the daily record of usage and costs), plus a fixed amount of GPU time for each GPU
+// that they hold now.
 
 // use is the recent GPU time and the held resources of one user, or of several users together.
 type use struct {
-	recentGPUMS float64              // GPU time, decayed with halfLife
-	held        state.ResourceTotals // by active runs, and by runs ahead in the queue
+	recentGPUMS float64              // GPU time in ms, decayed by halfLife
+	held        state.ResourceTotals // held by active runs and by runs ahead in the queue
 }
 
 const (
-	// halfLife is the time after which used GPU time counts half.
+	// halfLife is how long it takes for past GPU time to count half as much.
 	halfLife = 7 * 24 * time.Hour
-	// historyDays is how far fair share looks back. Older GPU time would count with less than 0.4 %.
+	// historyDays is how far fair share looks back. Older GPU time would have a weight of less than 0.4%.
 	historyDays = 56
-	// heldWeight is the GPU time that a held GPU counts as. It is about the value that recentGPUMS reaches if one GPU is
-	// used without a pause (halfLife / ln 2). So a newcomer is ahead of a colleague by only as many GPUs as the
+	// heldWeight is the GPU time that each held GPU counts as. It's roughly what recentGPUMS converges to if one GPU is
+	// used nonstop (halfLife / ln 2). A newcomer therefore gets ahead of a colleague by only as many GPUs as the
 	// colleague has used on average.
 	heldWeight = 10 * 24 * time.Hour
-	// lastingJobAge is the age from which a job is a lasting run, like each interactive run. A lasting run may hold its
-	// GPUs for days.
+	// lastingJobAge is the age at which a job starts to count as a lasting run, meaning one that may hold its GPUs for
+	// days. Interactive runs always count as lasting.
 	lastingJobAge = 24 * time.Hour
 )
 
@@ -40,13 +40,13 @@ func (u *use) add(other use) {
 	u.held.Add(other.held, 1)
 }
 
-// score returns the use as one GPU time in ms.
+// score combines recent GPU time and held resources into a single GPU time, in ms.
 func (u *use) score(capacity *state.ResourceTotals) float64 {
 	return u.recentGPUMS + u.dominantMilli(capacity)*float64(heldWeight.Milliseconds()/gpu.MilliPerDevice)
 }
 
-// dominantMilli returns the dominant share of the held resources (as in Dominant Resource Fairness) in thousandths of
-// a GPU: a quarter of the cluster's cores or memory counts like a quarter of the cluster's GPUs.
+// dominantMilli returns the dominant share of the held resources, as in Dominant Resource Fairness, in thousandths of a
+// GPU. For example, a quarter of the cluster's CPUs or memory counts the same as a quarter of its GPUs.
 func (u *use) dominantMilli(capacity *state.ResourceTotals) float64 {
 	asGPUMilli := func(held, total int64) float64 {
 		return float64(held) / float64(max(total, 1)) * float64(max(capacity.GPUMilli, gpu.MilliPerDevice))
@@ -54,18 +54,18 @@ func (u *use) dominantMilli(capacity *state.ResourceTotals) float64 {
 	return max(float64(u.held.GPUMilli), asGPUMilli(u.held.CPUMilli, capacity.CPUMilli), asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB))
 }
 
-// decay returns the part of the GPU time of a UTC day that still counts. The ledger has days, so all GPU time of a day
-// counts as used at noon.
+// decay returns the fraction of a UTC day's GPU time that still counts. The ledger only records days, so all of a day's
+// GPU time is treated as if it had been used at noon.
 func decay(day model.Day, now time.Time) float64 {
 	age := now.Sub(day.Start().Add(12 * time.Hour))
 	return math.Exp2(-max(0, age.Hours()) / halfLife.Hours())
 }
 
-// readUse gives each user the GPU time of the ledger and the resources of the active runs. The cost of readUse doesn't
-// depend on the age of the ledger.
+// readUse loads each user's GPU time from the ledger, and the resources of their active runs. Its cost doesn't grow
+// with the age of the ledger.
 func (f *fairShare) readUse(now time.Time) {
 	first := max(0, model.DayOf(now)-historyDays)
-	for w := range f.view.Workspaces("") { // deleted workspaces too: their use counts for their creator
+	for w := range f.view.Workspaces("") { // includes deleted workspaces, whose usage still counts for their creator
 		for sum := range billing.UsageSums.ScanFrom(f.view, "id", w.ID, billing.DayKey(first)) {
 			if sum.Workspace != w.ID {
 				break
@@ -87,12 +87,13 @@ func (f *fairShare) readUse(now time.Time) {
 	}
 }
 
-// activeUse returns the resources of an active run, and the GPU time that the sums of the ledger don't have yet. Runs
-// are charged only once a minute, so the time since the last charge comes from the clock. While a run has a broken GPU,
-// neither its resources nor its time count.
+// activeUse returns an active run's resources, and its GPU time that isn't in the ledger's sums yet. Runs are only
+// charged once a minute, so the time since the last charge comes from the clock. While a run has a broken GPU, neither
+// its resources nor its time count.
 func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Time) use {
 	gpuMilli := float64(meter.GPUMilli) * f.gpuFraction(meter.GPUType)
 	ms := float64(meter.OpenEntry.MS) * decay(meter.OpenEntry.Day, now)
+
 	var u use
 	if !f.hasBrokenGPU[run.ID] {
 		u.held = state.ResourceTotalsOf(run.Resources.AtLeast())
@@ -106,9 +107,9 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 	return u
 }
 
-// requestedUse returns what a pending run will hold. If no node has enough GPUs beside its lasting runs (see
-// lastingJobAge), the run may wait for days. It then counts only if the scheduler keeps resources free for it
-// (PlaceReserved). Otherwise it would push the user's other runs back in the queue for all that time.
+// requestedUse returns what a pending run will hold. If lasting runs leave no node with enough GPUs for it, the run may
+// wait for days. In that case, it only counts if it has a reserved place. Otherwise, it would push the user's other
+// runs back in the queue for all that time.
 func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(run.Resources.AtLeast())
 	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
@@ -118,8 +119,8 @@ func (f *fairShare) requestedUse(run *model.Run) use {
 	return use{held: held}
 }
 
-// readHardware sums up the capacity of all nodes, and finds the runs with a broken GPU. A node that takes no new runs
-// only for a while counts: a drain doesn't change the scores.
+// readHardware adds up the capacity of all nodes, and finds the runs that have a broken GPU. Nodes that are only
+// temporarily closed to new runs still count, so that a drain doesn't change the scores.
 func (f *fairShare) readHardware() {
 	for n := range f.view.Nodes() {
 		if n.NoRuns {
@@ -145,8 +146,8 @@ func (f *fairShare) readHardware() {
 	}
 }
 
-// gpuFraction returns the part of a GPU that one device counts as: 1, or less for a MIG slice. types has the GPU types
-// of a ledger entry ("A100+H100"), or the alternatives of a request ("A100,H100"); the largest type counts.
+// gpuFraction returns how much of a GPU one device counts as, which is 1 except for MIG slices. types lists the GPU
+// types in a ledger entry ("A100+H100") or the alternatives in a request ("A100,H100"). The largest one counts.
 func (f *fairShare) gpuFraction(types string) float64 {
 	if types == "" {
 		return 1
@@ -155,6 +156,7 @@ func (f *fairShare) gpuFraction(types string) float64 {
 	if known {
 		return fraction
 	}
+
 	_, largest := gpu.Sevenths(strings.ReplaceAll(types, "+", ","))
 	f.fractions[types] = float64(largest) / gpu.SeventhsPerCard
 	return f.fractions[types]

@@ -6,48 +6,52 @@ import (
 	"berth/state/fit"
 )
 
-// nodeGroups puts similar nodes together, so that the time of a choice depends on the number
-// of groups. A large cluster has few groups: there are few sizes of nodes and of runs.
+// nodeGroups groups similar nodes, so that the time to choose one depends on the number of groups instead of nodes.
+// Even a large cluster has few groups, because nodes and runs only come in a few sizes.
 type nodeGroups struct {
 	all     []*nodeGroup
 	byClass map[nodeClass]*nodeGroup
-	byNode  []*nodeGroup // nil: the node takes no new runs
+	byNode  []*nodeGroup // each node's group, or nil for a node that isn't accepting runs
 	changed []int        // nodes that may be in the wrong group
 }
 
-// nodeClass has the properties that all nodes of a group have in common. Apart from storage, a run fits on all of these
-// nodes or on none, and has the same cost (see Scorer.cost) on each.
+// nodeClass holds the properties that all nodes in a group share. Storage aside, a run fits on either all of them or
+// none, and costs the same on each.
 type nodeClass struct {
 	summary
 	allowsSharing bool
-	// uniqueNode is the node's index plus 1 if the summary isn't enough to tell which runs fit, as with MIG slices or
-	// mixed GPUs. Such a node forms a group alone. uniqueNode is 0 for all other nodes.
+
+	// uniqueNode puts a node in a group of its own when its summary isn't enough to tell which runs fit, as with MIG
+	// slices or mixed GPUs. It's the node's index plus 1 in that case, and 0 otherwise.
 	uniqueNode int
 }
 
+// nodeGroup is the set of nodes in one class.
 type nodeGroup struct {
 	nodeClass
-	index      int   // in nodeGroups.all
-	nodes      []int // in ascending order
-	value      float64
-	valueRound uint32 // Scorer.priceRound at which value was computed
+	index      int     // position in nodeGroups.all
+	nodes      []int   // in ascending order
+	value      float64 // cached result of Scorer.value
+	valueRound uint32  // the Scorer.priceRound in which value was computed
 	costs      []cachedCost
 }
 
-// cachedCost is the cost of a shape (a kind of request) on a node of a group.
+// cachedCost is the cost of placing one shape of request on any node in a group.
 type cachedCost struct {
 	shapeID uint32
-	round   uint32 // Scorer.priceRound at which cost was computed; 0: not computed
+	round   uint32 // the Scorer.priceRound in which cost was computed, or 0 if it hasn't been
 	cost    float64
 }
 
 // cachedCostsPerGroup is the number of shapes for which a group caches costs.
 const cachedCostsPerGroup = 64
 
+// cachedCost returns the cache slot for a shape, evicting any other shape that was using it.
 func (g *nodeGroup) cachedCost(shapeID uint32) *cachedCost {
 	if g.costs == nil {
 		g.costs = make([]cachedCost, cachedCostsPerGroup)
 	}
+
 	c := &g.costs[shapeID%cachedCostsPerGroup]
 	if c.shapeID != shapeID {
 		*c = cachedCost{shapeID: shapeID}
@@ -55,7 +59,7 @@ func (g *nodeGroup) cachedCost(shapeID uint32) *cachedCost {
 	return c
 }
 
-// updateGroups puts all nodes into groups on the first call, later only changed nodes.
+// updateGroups assigns every node to a group on the first call. After that, it only reassigns the changed nodes.
 func (s *Scorer) updateGroups(nodes Nodes) {
 	g := &s.groups
 	if len(g.byNode) != nodes.Len() {
@@ -72,26 +76,28 @@ func (s *Scorer) updateGroups(nodes Nodes) {
 	g.changed = g.changed[:0]
 }
 
-// MarkChanged must be called after each change of a node.
+// MarkChanged tells the Scorer that a node has changed. Call it after every change.
 func (s *Scorer) MarkChanged(node int) {
 	if s.groups.byNode != nil {
 		s.groups.changed = append(s.groups.changed, node)
 	}
 }
 
-// ResetNodes must be called when nodes have joined or left, or have moved to other positions.
+// ResetNodes makes the Scorer reread all nodes. Call it when nodes have been added, removed or reordered.
 func (s *Scorer) ResetNodes() { s.groups = nodeGroups{} }
 
 func (g *nodeGroups) add(node int, class *nodeClass) {
 	if class == nil {
 		return
 	}
+
 	group := g.byClass[*class]
 	if group == nil {
 		group = &nodeGroup{nodeClass: *class, index: len(g.all)}
 		g.byClass[*class] = group
 		g.all = append(g.all, group)
 	}
+
 	i, _ := slices.BinarySearch(group.nodes, node)
 	group.nodes, g.byNode[node] = slices.Insert(group.nodes, i, node), group
 }
@@ -109,6 +115,7 @@ func (g *nodeGroups) remove(node int) {
 		return
 	}
 
+	// The group is empty. Delete it by moving the last group into its slot.
 	last := g.all[len(g.all)-1]
 	g.all[group.index] = last
 	last.index = group.index
@@ -116,7 +123,7 @@ func (g *nodeGroups) remove(node int) {
 	delete(g.byClass, group.nodeClass)
 }
 
-// classOf returns the class of a node; nil: the node takes no new runs.
+// classOf returns a node's class, or nil if the node isn't accepting runs.
 func (s *Scorer) classOf(nodes Nodes, node int) *nodeClass {
 	n, ok := nodes.Describe(node)
 	if !ok {
@@ -135,21 +142,20 @@ func (s *Scorer) classOf(nodes Nodes, node int) *nodeClass {
 		}
 	}
 
-	// A summary describes at most maxPartlyFree partly used GPUs, and can't tell more than maxKinds kinds of GPUs apart.
+	// A summary only covers maxPartlyFree partly used GPUs, and only distinguishes maxKinds kinds of GPU.
 	if held > maxPartlyFree || class.kind == maxKinds-1 {
 		class.uniqueNode = node + 1
 	}
 	return class
 }
 
-// mayFit reports whether a shape fits on the nodes of a group, storage aside. For a unique
-// node, it is always true.
+// mayFit reports whether shape p fits on the group's nodes, storage aside. It's always true for a unique node.
 func (g *nodeGroup) mayFit(p *shape) bool {
 	return g.uniqueNode > 0 || g.fits(p) && (g.allowsSharing || p.wantsWholeGPUs())
 }
 
-// EqualNodes returns the nodes on which a run costs the same as on the given node, in ascending order. The caller
-// must not change the result.
+// EqualNodes returns the nodes on which a run costs the same as on the given node, in ascending order. The caller must
+// not modify the result.
 func (s *Scorer) EqualNodes(node int) []int {
 	if s.groups.byNode == nil || s.groups.byNode[node] == nil {
 		return nil
@@ -157,7 +163,7 @@ func (s *Scorer) EqualNodes(node int) []int {
 	return s.groups.byNode[node].nodes
 }
 
-// firstFitting returns the first node of a group on which the run fits; -1: there is none.
+// firstFitting returns the group's first node on which the run fits, or -1 if there is none.
 func (g *nodeGroup) firstFitting(nodes Nodes) int {
 	for _, node := range g.nodes {
 		if nodes.Fits(node) {

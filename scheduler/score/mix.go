@@ -8,20 +8,20 @@ import (
 	"berth/model"
 )
 
-// Mix counts the resource requests of runs. The best node for a run depends on the runs that will come
-// later, and a Mix predicts them from earlier requests. Old requests lose weight. Equal
-// sequences of requests give equal mixes. The zero value is an empty mix.
+// Mix counts resource requests. The best node for a run depends on the runs that come later, and a Mix predicts those
+// from earlier requests. Old requests gradually lose weight. The same sequence of requests always gives the same mix.
+// The zero value is an empty mix.
 type Mix struct {
 	counts       map[model.Resources]int
 	total        int
-	entriesTotal int // total when entries was made
-	entries      []mixEntry
+	entriesTotal int        // the value of total when entries was last built
+	entries      []mixEntry // most frequent first
 }
 
-// mixEntry is a kind of request, with the frequency of such requests.
+// mixEntry is one kind of request and how often it occurs.
 type mixEntry struct {
 	resources model.Resources
-	frequency float64 // among all requests, 0 to 1
+	frequency float64 // fraction of all requests, from 0 to 1
 }
 
 const (
@@ -29,7 +29,7 @@ const (
 	MinRequests = 16
 	// maxRequests is the total at which all counts are halved.
 	maxRequests = 20_000
-	// updateInterval is the largest number of requests between two updates of the entries.
+	// updateInterval is the largest number of requests between rebuilds of the entries.
 	updateInterval = 1000
 )
 
@@ -40,7 +40,7 @@ func (m *Mix) Add(r model.Resources) {
 	}
 
 	r.StorageMiB = 0    // a lack of storage rarely leaves GPUs unused
-	r.NodeSelector = "" // the scoring of nodes ignores node labels
+	r.NodeSelector = "" // scoring ignores node labels
 	m.counts[r]++
 	m.total++
 	if m.total == maxRequests {
@@ -51,7 +51,7 @@ func (m *Mix) Add(r model.Resources) {
 	}
 }
 
-// Total returns the number of requests that count.
+// Total returns the number of requests in the mix, after old ones have lost weight.
 func (m *Mix) Total() int { return m.total }
 
 func (m *Mix) halve() {
@@ -68,8 +68,8 @@ func (m *Mix) halve() {
 	}
 }
 
-// updateEntries makes a new slice: a Scorer keeps the old slice, and compares the addresses
-// to find a change.
+// updateEntries rebuilds the entries. It must allocate a new slice, because a Scorer keeps the old one and detects
+// changes by comparing their addresses.
 func (m *Mix) updateEntries() {
 	m.entriesTotal = m.total
 	m.entries = make([]mixEntry, 0, len(m.counts))

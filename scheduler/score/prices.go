@@ -2,16 +2,16 @@ package score
 
 import "math"
 
-// A place is room on a node for one run of a shape (a kind of request). The price of a place is a score, not money: it
-// says how bad the loss of the place is for future runs. The weights come from experiments (scheduler/experiments.md).
+// A place is enough capacity on a node for one run of a given shape. Its price is a score, not money: it says how much
+// losing the place would hurt future runs. The weights come from experiments (scheduler/experiments.md).
 const (
-	scarcity    = 10_000 // weight of the prices relative to unused GPU capacity (Scorer.waste)
-	steepness   = 1.25   // exponent with which a price rises as places get rare
-	priceOffset = 0.1    // keeps a price finite when there is no place
+	scarcity    = 10_000 // weight of prices relative to unused GPU capacity (Scorer.waste)
+	steepness   = 1.25   // exponent that controls how fast a price rises as places become scarce
+	priceOffset = 0.1    // keeps a price finite when there are no places
 )
 
-// setPrices computes a price for each shape that needs several GPUs. The price of a place
-// rises as the cluster has fewer places.
+// setPrices computes a price for each shape that needs several GPUs. The fewer places the cluster has for a shape, the
+// higher the price.
 func (s *Scorer) setPrices() {
 	s.multiGPU = s.multiGPU[:0]
 	for i := range s.shapes {
@@ -25,14 +25,14 @@ func (s *Scorer) setPrices() {
 			places += int64(len(g.nodes)) * g.countPlaces(p)
 		}
 
-		// places is a fixed-point number, in which onePlace stands for 1.
+		// places is a fixed-point number in which onePlace stands for 1.
 		price := scarcity * p.frequency * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
 		s.multiGPU = append(s.multiGPU, pricedShape{*p, price})
 	}
 }
 
-// setExclusiveDemand computes which fraction of each kind of device will be needed by runs that
-// accept no other kind.
+// setExclusiveDemand computes, for each kind of device, the fraction that will be needed by runs that accept no other
+// kind.
 func (s *Scorer) setExclusiveDemand() {
 	var devices [maxKinds]float64
 	allDevices := 0.0
@@ -58,8 +58,8 @@ func (s *Scorer) setExclusiveDemand() {
 	}
 }
 
-// addExclusiveDemand distributes the demand of a shape over the kinds that the shape accepts.
-// Shapes that accept all devices, or none, have no exclusive demand.
+// addExclusiveDemand spreads shape p's demand over the kinds of device that it accepts. A shape that accepts all
+// devices, or none, has no exclusive demand.
 func (s *Scorer) addExclusiveDemand(p *shape, devices *[maxKinds]float64, allDevices float64) {
 	accepted := 0.0
 	for kind, n := range devices {

@@ -10,80 +10,83 @@ import (
 	"berth/state/fit"
 )
 
-// Nodes gives a Scorer the nodes of a cluster. A node is named by its position.
+// Nodes gives a Scorer access to a cluster's nodes, which are identified by index.
 type Nodes interface {
 	Len() int
-	// Describe returns the state of a node; ok is false while the node takes no new runs.
+	// Describe returns a node's state. ok is false if the node isn't accepting runs.
 	Describe(node int) (n Node, ok bool)
-	// Fits reports whether the run to be placed fits on a node.
+	// Fits reports whether the run being placed fits on a node.
 	Fits(node int) bool
-	// Less decides between nodes with equal costs: it reports whether a is preferred to b.
+	// Less breaks ties between nodes with equal costs. It reports whether a is preferred to b.
 	Less(a, b int) bool
 }
 
-// Node is the state of a node that takes new runs.
+// Node is the state of a node that is accepting runs.
 type Node struct {
-	CPUMilli, MemoryMiB int64 // free
+	CPUMilli, MemoryMiB int64 // free capacity
 	AllowsSharing       bool
 	Devices             []Device
 }
 
 // Device is the state of a GPU.
 type Device struct {
-	Info      *gpu.Device
-	IsUsable  bool // false: broken, or not released yet
-	HasRoom   bool // false: not usable, or a run holds its parent GPU or one of its MIG slices
-	HeldMilli int  // thousandths that runs hold
+	Info *gpu.Device
+	// IsUsable is false if the device is broken or hasn't been released yet.
+	IsUsable bool
+	// HasRoom is false if the device is unusable, or if a run holds its parent GPU or one of its MIG slices.
+	HasRoom bool
+	// HeldMilli is how many thousandths of the device runs hold.
+	HeldMilli int
 }
 
-// Scorer chooses nodes. A Scorer belongs to one cluster, since it caches costs. It isn't
-// safe for concurrent use.
+// Scorer chooses nodes. It caches costs, so use a separate one for each cluster. It isn't safe for concurrent use.
 type Scorer struct {
-	Mix *Mix // statistics of earlier requests, which predict later ones; nil: unknown
+	// Mix holds statistics about earlier requests, which predict later ones. It's nil if there are none yet.
+	Mix *Mix
 
 	groups nodeGroups // similar nodes form a group, whose cost is computed once
 
-	// These fields follow from the mix; loadMix sets them. A shape is a request, reduced to its cores, memory and GPUs.
-	entries    []mixEntry                            // of Mix, when shapes and arrivals were made
-	shapes     []shape                               // one for each of entries
-	smallest   shape                                 // the minimum of each amount, over all shapes with GPUs
-	moves      [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes of shapes
-	shapeKinds int                                   // len(kinds) when shapes was made
+	// loadMix derives these fields from the mix. A shape is a request reduced to its CPUs, memory and GPUs.
+	entries    []mixEntry                            // Mix.entries at the time of the last load
+	shapes     []shape                               // one per entry
+	smallest   shape                                 // the minimum of each amount across all shapes with GPUs
+	moves      [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes into shapes
+	shapeKinds int                                   // len(kinds) at the time of the last load
 
-	kinds   map[fit.Hardware]int16 // number of each kind of device that the nodes have had
+	kinds   map[fit.Hardware]int16 // assigns a number to each kind of device seen so far
 	samples []gpu.Device           // one device of each kind
 
-	// Each placement changes the prices a little, but refresh computes them only after several placements.
-	priceRound      uint32            // increases each time the prices are computed
-	choices         int               // calls of Prepare since the prices were computed
-	multiGPU        []pricedShape     // shapes for several GPUs
-	exclusiveDemand [maxKinds]float64 // fraction of each kind of device that will be needed by runs that accept no other kind
+	// Every placement changes the prices slightly, but refresh only recomputes them every few placements.
+	priceRound      uint32            // incremented whenever the prices are recomputed
+	choices         int               // calls to Prepare since then
+	multiGPU        []pricedShape     // the shapes that need several GPUs
+	exclusiveDemand [maxKinds]float64 // the fraction of each kind needed by runs that accept no other kind
 
-	// Caches.
+	// These fields cache the results of shapeID, value and waste.
 	shapeIDs    map[shape]uint32
 	lastShapeID uint32
-	values      map[summary]float64 // at the prices of priceRound
+	values      map[summary]float64 // valid for the current priceRound
 	wastes      map[summary]float64
 }
 
-// pricedShape is a shape for several GPUs, which fits only on a node with enough free GPUs.
+// pricedShape is a shape that needs several GPUs, along with the price of a place for it.
 type pricedShape struct {
 	shape
 	price float64 // per unit of countPlaces, in thousandths of a GPU
 }
 
 const (
-	// waste fills a node with sequenceCount sequences of sequenceLength simulated requests.
+	// To estimate waste, a node is filled with sequenceCount sequences of sequenceLength simulated requests each.
 	sequenceCount  = 16
 	sequenceLength = 64
-	// The prices are computed again after (number of nodes / nodesPerChoice) choices.
+	// Prices are recomputed after every (number of nodes / nodesPerChoice) choices.
 	nodesPerChoice = 16
-	// maxSummaries is the largest number of node summaries in the cache of wastes.
+	// maxSummaries limits the size of Scorer.wastes.
 	maxSummaries = 1 << 16
 )
 
-// Prepare updates the Scorer after changes of nodes. It returns false if there is nothing
-// to score: the mix is unknown, or there is only one node.
+// Prepare brings the Scorer up to date with changes to the nodes. It returns false if there is nothing to score,
+// because the mix is unknown or there is only one node.
 func (s *Scorer) Prepare(nodes Nodes) bool {
 	if s.Mix == nil || len(s.Mix.entries) == 0 || nodes.Len() < 2 {
 		return false
@@ -107,6 +110,7 @@ func (s *Scorer) refresh(isNewMix bool) {
 		s.loadMix()
 		s.wastes = map[summary]float64{}
 	}
+
 	s.setPrices()
 	s.setExclusiveDemand()
 	s.values = map[summary]float64{}
@@ -114,8 +118,8 @@ func (s *Scorer) refresh(isNewMix bool) {
 	s.priceRound++
 }
 
-// Cheapest returns the node with the lowest cost for a run (see Scorer.cost); -1: the run fits on no node. Prepare must
-// have returned true.
+// Cheapest returns the node on which a run costs future runs the least, or -1 if it fits nowhere. Prepare must have
+// returned true.
 func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 	wanted := s.shapeOf(r)
 	id := s.shapeID(wanted)
@@ -146,7 +150,7 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 	return best
 }
 
-// shapeID returns a number for a shape, by which groups cache costs.
+// shapeID returns the number under which groups cache a shape's costs.
 func (s *Scorer) shapeID(wanted shape) uint32 {
 	id, known := s.shapeIDs[wanted]
 	if !known {
@@ -160,14 +164,15 @@ func (s *Scorer) shapeID(wanted shape) uint32 {
 	return id
 }
 
-// cost returns how much GPU capacity future runs lose, in thousandths, if a node of the group takes a run that fits
-// there. It is the sum of three parts: the additional waste of the node, the price of the lost room for runs with
-// several GPUs, and the demand of runs that accept only this kind of device.
+// cost returns how much GPU capacity future runs lose, in thousandths, if a run is placed on one of the group's nodes.
+// The run must fit there. The cost has three parts: the additional waste on the node, the price of the places lost to
+// multi-GPU runs, and the demand from runs that accept only this kind of device.
 func (s *Scorer) cost(g *nodeGroup, wanted *shape) float64 {
 	if g.valueRound != s.priceRound {
 		g.value = s.value(g.summary)
 		g.valueRound = s.priceRound
 	}
+
 	after := g.summary
 	after.allocate(wanted)
 	return g.value - s.value(after) + s.exclusiveDemand[after.kind]*wanted.gpuMilli()
@@ -178,6 +183,7 @@ func (s *Scorer) value(n summary) float64 {
 	if v, known := s.values[n]; known {
 		return v
 	}
+
 	v := -s.waste(n)
 	for i := range s.multiGPU {
 		v += s.multiGPU[i].price * float64(n.countPlaces(&s.multiGPU[i].shape))
@@ -186,12 +192,13 @@ func (s *Scorer) value(n summary) float64 {
 	return v
 }
 
-// waste returns how much GPU stays unused, in thousandths, when later runs fill a node: the
-// mean over all arrivals.
+// waste returns how many thousandths of a GPU go unused when later runs fill the node, averaged over all simulated
+// sequences.
 func (s *Scorer) waste(n summary) float64 {
 	if w, known := s.wastes[n]; known {
 		return w
 	}
+
 	sum := 0
 	for i := range s.moves {
 		sum += s.unusedAfter(n, &s.moves[i])
@@ -213,7 +220,7 @@ func (s *Scorer) unusedAfter(n summary, moves *[sequenceLength]uint16) int {
 	return n.freeMilli()
 }
 
-// loadMix computes shapes and arrivals from the mix.
+// loadMix derives the shapes and the simulated sequences from the mix.
 func (s *Scorer) loadMix() {
 	s.entries = s.Mix.entries
 	s.shapeKinds = len(s.kinds)
@@ -232,8 +239,8 @@ func (s *Scorer) loadMix() {
 		}
 	}
 
-	// Multiples of the golden ratio are spread evenly between 0 and 1. So each shape comes
-	// as often as in the mix, without random numbers.
+	// The fractional parts of multiples of the golden ratio are spread evenly between 0 and 1. That makes each shape
+	// occur as often as it does in the mix, without random numbers.
 	for i := range s.moves {
 		for j := range s.moves[i] {
 			_, at := math.Modf(float64(j)*math.Phi + float64(i)/sequenceCount)
@@ -242,8 +249,8 @@ func (s *Scorer) loadMix() {
 	}
 }
 
-// shapeAt returns the index of the shape at a point between 0 and 1, where each shape has an
-// interval as long as its frequency.
+// shapeAt returns the index of the shape at a point between 0 and 1, where each shape covers an interval as long as its
+// frequency.
 func (s *Scorer) shapeAt(at float64) uint16 {
 	for i := range s.shapes {
 		at -= s.shapes[i].frequency
@@ -275,7 +282,7 @@ func (s *Scorer) shapeOf(r *model.Resources) shape {
 	return p
 }
 
-// kindOf returns the kind of a device. All kinds after maxKinds get the last number.
+// kindOf returns the number for a device's kind. Once maxKinds is reached, all further kinds share the last number.
 func (s *Scorer) kindOf(info *gpu.Device) int16 {
 	hardware := fit.HardwareOf(&info.Info)
 	kind, known := s.kinds[hardware]

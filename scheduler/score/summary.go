@@ -7,29 +7,28 @@ import (
 	"berth/gpu"
 )
 
-// summary is the part of a node's state that costs depend on. Similar nodes have equal
-// summaries, so their cost is computed once. All devices count as devices of the first device's kind.
+// summary is the part of a node's state that costs depend on. Similar nodes have equal summaries, so their cost is only
+// computed once. All devices are assumed to be of the same kind as the first.
 type summary struct {
-	cpu, memory int64 // free
+	cpu, memory int64 // free capacity
 	kind        int16
-	devices     int16                // usable devices
-	idleDevices int16                // usable devices that no run holds
-	partlyFree  [maxPartlyFree]int16 // free thousandths of partly held devices, the largest first
+	devices     int16                // number of usable devices
+	idleDevices int16                // number of usable devices that no run holds
+	partlyFree  [maxPartlyFree]int16 // free thousandths of each partly used device, largest first
 }
 
-// maxPartlyFree is the number of partly held devices in a summary. The devices with the
-// least left are ignored.
+// maxPartlyFree is how many partly used devices a summary tracks. Those with the least left are ignored.
 const maxPartlyFree = 8
 
-// maxKinds is the number of kinds of device that are told apart: one bit of shape.kinds each.
+// maxKinds is how many kinds of device can be told apart. Each takes one bit in shape.kinds.
 const maxKinds = bits.UintSize
 
 // shape is a resource request, reduced to the fields that can be compared with a summary.
 type shape struct {
 	cpu, memory  int64
-	count, milli int16   // of GPUs; thousandths of each
+	count, milli int16   // number of GPUs, and thousandths of each
 	kinds        uint64  // bit mask of the accepted kinds of device
-	frequency    float64 // among all recent requests, 0 to 1
+	frequency    float64 // fraction of all recent requests, from 0 to 1
 }
 
 func (p *shape) gpuMilli() float64 { return float64(p.count) * float64(p.milli) }
@@ -75,8 +74,7 @@ func (n *summary) fits(p *shape) bool {
 	}
 }
 
-// allocate takes what a shape asks for. A GPU fraction comes from the device with the least left
-// that still has enough, as the scheduler chooses it.
+// allocate subtracts what shape p asks for.
 func (n *summary) allocate(p *shape) {
 	n.cpu -= p.cpu
 	n.memory -= p.memory
@@ -89,26 +87,30 @@ func (n *summary) allocate(p *shape) {
 	}
 }
 
+// allocateGPUFraction takes a fraction from the fullest device that still has enough left, as the scheduler would.
 func (n *summary) allocateGPUFraction(milli int16) {
+	// partlyFree is sorted, so its first i devices are the ones with enough left.
 	i := 0
 	for i < maxPartlyFree && n.partlyFree[i] >= milli {
 		i++
 	}
 
 	if i == 0 {
-		if n.idleDevices > 0 { // otherwise the GPU fraction comes from a device beyond maxPartlyFree
+		if n.idleDevices > 0 { // otherwise, the fraction comes from a device that the summary doesn't track
 			n.idleDevices--
 			n.addPartlyFree(gpu.MilliPerDevice - milli)
 		}
 		return
 	}
 
+	// Remove the device, and then insert what is left of it at the right position.
 	left := n.partlyFree[i-1] - milli
 	copy(n.partlyFree[i-1:], n.partlyFree[i:])
 	n.partlyFree[maxPartlyFree-1] = 0
 	n.addPartlyFree(left)
 }
 
+// addPartlyFree inserts a device into partlyFree, keeping it sorted. On overflow, the smallest entry is dropped.
 func (n *summary) addPartlyFree(free int16) {
 	i := maxPartlyFree
 	for i > 0 && n.partlyFree[i-1] < free {
@@ -120,7 +122,7 @@ func (n *summary) addPartlyFree(free int16) {
 	}
 }
 
-// freeMilli returns the free thousandths of all devices.
+// freeMilli returns the free thousandths summed over all devices.
 func (n *summary) freeMilli() int {
 	sum := int(n.idleDevices) * gpu.MilliPerDevice
 	for _, milli := range n.partlyFree {
@@ -129,11 +131,11 @@ func (n *summary) freeMilli() int {
 	return sum
 }
 
-// onePlace is the unit of countPlaces: room for one run.
+// onePlace is the value that countPlaces returns for exactly one run.
 const onePlace = 1 << 10
 
-// countPlaces returns how many runs of a shape with several GPUs fit on the node at once, times onePlace. A node that
-// lacks n free GPUs for one run counts as 1/2ⁿ of a run, so that the score rewards letting a node become empty.
+// countPlaces returns how many runs of a multi-GPU shape fit on the node at once, multiplied by onePlace. A node that
+// is k GPUs short of fitting one run counts as 1/2^k of a run, so that the score rewards letting a node empty out.
 func (h *summary) countPlaces(p *shape) int64 {
 	if h.fits(p) {
 		n := int64(h.idleDevices) * int64(gpu.MilliPerDevice/p.milli)

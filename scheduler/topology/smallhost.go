@@ -5,22 +5,22 @@ import (
 	"slices"
 )
 
-// maxSmallNode is the largest number of devices of a small node. Its tables fit the stack.
+// maxSmallNode is the most devices that a smallNode can have. At this size, its tables fit on the stack.
 const maxSmallNode = 8
 
-// smallNode chooses GPUs by two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links between the
-// GPUs that remain for the next run. A set of devices is a bit mask.
+// smallNode chooses GPUs by weighing two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links
+// between the GPUs that are left for the next run. Sets of devices are bit masks.
 type smallNode struct {
 	free        uint
-	runs        []uint                 // devices of each run, which come free together
-	linkScore   [1 << maxSmallNode]int // of each set
-	futureScore [1 << maxSmallNode]int // of each set: the score of its best pair plus its best four
+	runs        []uint                 // each run's devices, which free up together
+	linkScore   [1 << maxSmallNode]int // total link score, indexed by set
+	futureScore [1 << maxSmallNode]int // link score of the best pair plus the best four, indexed by set
 }
 
 const (
 	// currentRunWeight is the weight of the chosen GPUs' link score relative to the future score.
 	currentRunWeight = 3
-	// stillRunningOdds to 1 are the assumed odds that an existing run is still active when the next run arrives.
+	// An existing run is assumed to still be active when the next run arrives with odds of stillRunningOdds to 1.
 	stillRunningOdds = 4
 )
 
@@ -53,8 +53,8 @@ func newSmallNode(h *Node) (s smallNode) {
 	return s
 }
 
-// fillTables computes each set from sets with one device less. pairScore has the scores of
-// n devices.
+// fillTables computes the scores of every set from those of the sets with one device fewer. pairScore holds the link
+// scores between n devices.
 func (s *smallNode) fillTables(pairScore []int, n int) {
 	var bestPair, bestFour [1 << maxSmallNode]int
 	for set := uint(1); set < 1<<n; set++ {
@@ -78,13 +78,13 @@ func (s *smallNode) fillTables(pairScore []int, n int) {
 }
 
 // choose returns the n free devices with the highest weighted sum of link score and future score, in ascending order.
-// Of equal sets, choose prefers the set whose remaining free devices have the best links.
+// Ties go to the set that leaves the best links between the remaining free devices.
 func (s *smallNode) choose(n int) []int {
 	chosen := uint(0)
 	highest := 0
 	restScore := 0
 	weight := currentRunWeight
-	for range s.runs { // expectedFuture grows by the same factor
+	for range s.runs {
 		weight *= stillRunningOdds + 1
 	}
 
@@ -109,8 +109,8 @@ func (s *smallNode) choose(n int) []int {
 	return devices
 }
 
-// expectedFuture returns the expected future score when the next run arrives, over all combinations of runs that have
-// ended by then. To stay an integer, the result is scaled by (stillRunningOdds+1)^len(runs).
+// expectedFuture returns the expected future score when the next run arrives, over every combination of runs that may
+// have finished by then. To keep it an integer, the result is scaled by (stillRunningOdds+1)^len(runs).
 func (s *smallNode) expectedFuture(free uint, runs []uint) int {
 	if len(runs) == 0 {
 		return s.futureScore[free]

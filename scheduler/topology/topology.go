@@ -10,22 +10,23 @@ import (
 	"berth/gpu"
 )
 
-// Node describes the GPUs of a node. All slices and results have indexes of Devices.
+// Node describes a node's GPUs. Devices are identified by their index in Devices, both here and in results.
 type Node struct {
 	Devices []gpu.Device
 	Links   []gpu.Link
 	Free    []int // devices that the run can have, in ascending order
-	// Held returns the first run that holds a device, and the held thousandths. They are
-	// 0 where no run holds the device, or where the device is broken.
+
+	// Held returns the first run that holds a device, and how many thousandths of it are held. It returns zero values
+	// if the device is idle or broken.
 	Held func(device int) (run string, milli int)
 }
 
-// maxExhaustiveDevices is the largest number of free devices for which all sets are
-// compared: at most 12 870 (8 of 16).
+// maxExhaustiveDevices is the most free devices for which every possible set is compared. That is at most 12,870 sets
+// (16 choose 8).
 const maxExhaustiveDevices = 16
 
-// ChooseWhole returns the n free devices that a run for whole GPUs gets, in ascending
-// order. n must be less than len(h.Free).
+// ChooseWhole picks count free devices for a run that needs whole GPUs, and returns them in ascending order. count must
+// be less than len(n.Free).
 func (h *Node) ChooseWhole(n int) []int {
 	// A device with a Parent is a MIG slice.
 	if len(h.Devices) <= maxSmallNode && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
@@ -43,9 +44,8 @@ func (h *Node) ChooseWhole(n int) []int {
 	return l.devicesAt(s.best)
 }
 
-// ChooseForGPUFraction returns the n free devices that a run for a fraction of a GPU gets, in
-// ascending order: the devices with the least free capacity, then the devices with the worst
-// links.
+// ChooseForGPUFraction picks count free devices for a run that needs a fraction of each, and returns them in ascending
+// order. It prefers the devices with the least free capacity, and then those with the worst links.
 func (h *Node) ChooseForGPUFraction(n int) []int {
 	l := newLinks(h, h.Free)
 	positions := make([]int, len(h.Free))
@@ -54,21 +54,27 @@ func (h *Node) ChooseForGPUFraction(n int) []int {
 		positions[p] = p
 		_, held[p] = h.Held(device)
 	}
+
 	slices.SortStableFunc(positions, func(a, b int) int {
 		return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(l.deviceScore[a], l.deviceScore[b]))
 	})
 	return l.devicesAt(positions[:n])
 }
 
-// links has the link scores between some devices of a node. A position is an index into links.devices.
+// links holds the link scores between some of a node's devices. A position is an index into links.devices.
 type links struct {
-	devices     []int
-	pairScore   []int // of positions a and b at a*len(devices)+b, in 1/scoreUnit
-	deviceScore []int // the sum over all pairs with a device
+	devices []int
+
+	// pairScore is a square matrix that holds the score for positions a and b at a*len(devices)+b. Its values are
+	// scaled by scoreUnit.
+	pairScore []int
+
+	// deviceScore holds, for each position, the sum of its pair scores.
+	deviceScore []int
 }
 
-// scoreUnit is the factor for [gpu.Link.Score]. The much smaller alignmentScore is added to the product, so it only
-// breaks ties between sets with equal links, as on nodes with an NVSwitch.
+// scoreUnit scales [gpu.Link.Score] before the much smaller alignmentScore is added. Alignment therefore only breaks
+// ties between sets with equal links, as on nodes with an NVSwitch.
 const scoreUnit = 10_000
 
 func newLinks(h *Node, devices []int) *links {
@@ -84,6 +90,7 @@ func newLinks(h *Node, devices []int) *links {
 		l.pairScore[a*n+b], l.pairScore[b*n+a] = score, score
 	}
 
+	// Start with no link between any pair, and then fill in the known links.
 	for a := range n {
 		for b := range a {
 			set(a, b, gpu.Link{})
@@ -104,11 +111,10 @@ func newLinks(h *Node, devices []int) *links {
 	return l
 }
 
-// alignmentScore is higher for two devices of one NUMA node, and for two devices whose
-// indexes are in the same pair, group of four or group of eight. Sets with high scores
-// leave whole groups to later runs.
+// alignmentScore is higher for two devices on the same NUMA node, and for two devices whose indexes fall in the same
+// pair, group of four or group of eight. High-scoring sets leave whole groups intact for later runs.
 func alignmentScore(a, b *gpu.Device) int {
-	// With GPU 0, GPU 1 scores 3, GPUs 2 and 3 score 2, and GPUs 4 to 7 score 1.
+	// When paired with GPU 0, GPU 1 scores 3, GPUs 2 and 3 score 2, and GPUs 4 to 7 score 1.
 	score := max(0, 4-bits.Len(uint(a.Index^b.Index)))
 	if a.NUMANode == b.NUMANode {
 		score += 4
@@ -116,7 +122,7 @@ func alignmentScore(a, b *gpu.Device) int {
 	return score
 }
 
-// devicesAt returns the devices at some positions, in ascending order.
+// devicesAt returns the devices at the given positions, in ascending order.
 func (l *links) devicesAt(positions []int) []int {
 	devices := make([]int, len(positions))
 	for i, p := range positions {
@@ -126,7 +132,7 @@ func (l *links) devicesAt(positions []int) []int {
 	return devices
 }
 
-// addedScore returns by how much the link score of a set rises with position p.
+// addedScore returns how much adding position p would raise the link score of set.
 func (l *links) addedScore(set []int, p int) int {
 	score := 0
 	for _, q := range set {
@@ -135,12 +141,12 @@ func (l *links) addedScore(set []int, p int) int {
 	return score
 }
 
-// rating is the value of a set of devices. Of two sets with equal link scores, the set with
-// the smaller sum of device scores leaves the better links behind: with T for the score of
-// all free devices, the rest has T − deviceScores + linkScore.
+// rating measures how good a set of devices is. If two sets have equal link scores, the one with the smaller sum of
+// device scores leaves better links behind: if T is the link score of all free devices, the rest scores
+// T - deviceScores + linkScore.
 type rating struct{ linkScore, deviceScores int }
 
-// isBetterThan compares link scores first, and alignment scores where those are equal.
+// isBetterThan compares the real links first, and uses alignment only to break ties.
 func (r rating) isBetterThan(o rating) bool {
 	return cmp.Or(
 		cmp.Compare(r.linkScore/scoreUnit, o.linkScore/scoreUnit),
@@ -150,12 +156,12 @@ func (r rating) isBetterThan(o rating) bool {
 	) > 0
 }
 
-// extendedRating returns the rating of a set with position p added. r is the set's rating.
+// extendedRating returns the rating of set with position p added. r is the rating without it.
 func (l *links) extendedRating(r rating, set []int, p int) rating {
 	return rating{r.linkScore + l.addedScore(set, p), r.deviceScores + l.deviceScore[p]}
 }
 
-// search compares all sets of a size, in lexicographic order.
+// search compares all sets of a given size, in lexicographic order.
 type search struct {
 	links      *links
 	size       int
@@ -163,7 +169,7 @@ type search struct {
 	bestRating rating
 }
 
-// extend tries all sets that begin with s.set and go on with positions from the given one.
+// extend tries every way to complete s.set using positions no smaller than from. r is the rating of s.set.
 func (s *search) extend(from int, r rating) {
 	if len(s.set) == s.size {
 		if s.best == nil || r.isBetterThan(s.bestRating) {
@@ -181,8 +187,8 @@ func (s *search) extend(from int, r rating) {
 	}
 }
 
-// chooseGreedily builds one set from each device, always with the device that adds the
-// highest score, and returns the best of these sets.
+// chooseGreedily grows one set from each device, always adding the device that raises the score the most. It returns
+// the best of those sets.
 func (l *links) chooseGreedily(size int) []int {
 	var best []int
 	var bestRating rating
@@ -203,7 +209,7 @@ func (l *links) chooseGreedily(size int) []int {
 	return l.devicesAt(best)
 }
 
-// bestAddition returns the position outside a set that adds the highest score.
+// bestAddition returns the position outside of set that would raise its score the most.
 func (l *links) bestAddition(set []int) int {
 	next := -1
 	highest := 0
