@@ -32,18 +32,21 @@ type calendarInput struct {
 	confined bool
 }
 
-func calendarInputOf(view state.View, run *model.Run, now time.Time) (a calendarInput) {
-	for r := range state.Reservations(view) {
-		a.hasReservations = true
-		if r.IsHeldBy(run.Workspace, run.User) {
-			a.workspace, a.user, a.confined = run.Workspace, run.User, view.NeedsReservation(run, now)
+func calendarInputOf(view state.View, run *model.Run, now time.Time) (input calendarInput) {
+	for res := range state.Reservations(view) {
+		input.hasReservations = true
+		if res.IsHeldBy(run.Workspace, run.User) {
+			input.workspace = run.Workspace
+			input.user = run.User
+			input.confined = view.NeedsReservation(run, now)
 			break
 		}
 	}
-	if a.hasReservations {
-		a.term = state.TermOf(view, run)
+
+	if input.hasReservations {
+		input.term = state.TermOf(view, run)
 	}
-	return a
+	return input
 }
 
 // nodeCalendar is a node's calendar at a point in time. Copies of a node share the fit.Calendar, so the methods replace
@@ -59,16 +62,16 @@ type nodeCalendar struct {
 
 // occupant returns the calendar entry that a new run would get.
 func (c *nodeCalendar) occupant(d *demand) *fit.Occupant {
-	a := &d.request.calendarInput
-	r := d.grant(c.gpuPart)
+	input := &d.request.calendarInput
+	granted := d.grant(c.gpuPart)
 	return &fit.Occupant{
 		Run:        d.request.Run,
-		Workspace:  a.workspace,
-		User:       a.user,
-		End:        a.term.End(c.startOf(d)),
-		StopGrace:  a.term.StopGrace,
+		Workspace:  input.workspace,
+		User:       input.user,
+		End:        input.term.End(c.startOf(d)),
+		StopGrace:  input.term.StopGrace,
 		NeedsUntil: c.neededUntil(d),
-		Uses:       fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB},
+		Uses:       fit.Capacity{CPUMilli: granted.CPUMilli, MemoryMiB: granted.MemoryMiB},
 	}
 }
 
@@ -79,18 +82,27 @@ func (c *nodeCalendar) startOf(d *demand) time.Time {
 
 // neededUntil returns the time until which a new run must be left alone for it to be worth starting.
 func (c *nodeCalendar) neededUntil(d *demand) time.Time {
-	return laterTime(d.request.calendarInput.term.NeedsUntil(c.startOf(d)), d.request.calendarInput.unbrokenUntil)
+	input := &d.request.calendarInput
+	needsUntil := input.term.NeedsUntil(c.startOf(d))
+	return laterTime(needsUntil, input.unbrokenUntil)
 }
 
 // isClearFor reports whether every reservation starts too late to keep the run off the node. This is the common case.
 func (c *nodeCalendar) isClearFor(d *demand) bool {
-	return c.Calendar == nil || len(c.Bookings) == 0 || c.Bookings[0].From.After(laterTime(c.now, c.neededUntil(d)))
+	if c.Calendar == nil || len(c.Bookings) == 0 {
+		return true
+	}
+	neededUntil := laterTime(c.now, c.neededUntil(d))
+	return c.Bookings[0].From.After(neededUntil)
 }
 
 // allowsGPU reports whether the node's reservations allow the run to use the given GPU.
 func (c *nodeCalendar) allowsGPU(d *demand, uuid string) bool {
-	if d.request.calendarInput.confined && (c.Calendar == nil || c.preferenceFor(c.occupant(d), uuid) != preferOwnActive) {
-		return false
+	if d.request.calendarInput.confined {
+		ownGPU := c.Calendar != nil && c.preferenceFor(c.occupant(d), uuid) == preferOwnActive
+		if !ownGPU {
+			return false
+		}
 	}
 	return c.isClearFor(d) || c.CheckGPU(c.occupant(d), uuid, c.now) == nil
 }
@@ -114,7 +126,8 @@ func (c *nodeCalendar) restore(original *fit.Calendar, run string) {
 	if c.Calendar == nil {
 		return
 	}
-	if i := slices.IndexFunc(original.Runs, func(o fit.Occupant) bool { return o.Run == run }); i >= 0 {
+	i := slices.IndexFunc(original.Runs, func(o fit.Occupant) bool { return o.Run == run })
+	if i >= 0 {
 		c.setRuns(append(slices.Clip(c.Runs), original.Runs[i]))
 	}
 }
@@ -138,21 +151,28 @@ func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 	}
 
 	for _, b := range c.Bookings {
-		if b.Until.After(placed) && !b.Reservation.IsHeldBy(run.Workspace, run.User) &&
-			slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, d.UUID) }) {
-			return b.From
+		if !b.Until.After(placed) || b.Reservation.IsHeldBy(run.Workspace, run.User) {
+			continue
+		}
+		for _, held := range run.Devices {
+			if slices.Contains(b.Host.GPUs, held.UUID) {
+				return b.From
+			}
 		}
 	}
 	return time.Time{}
 }
 
 // countReservedGPUs returns the number of free, matching GPUs that the run can't use because of reservations.
-func (c candidate) countReservedGPUs() (n int) {
+func (c candidate) countReservedGPUs() (count int) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i].Info
-		n += boolToInt(c.demand.matches(info) && c.node.hasRoom(i, c.demand.milli) && !c.node.calendar.allowsGPU(c.demand, info.UUID))
+		free := c.demand.matches(info) && c.node.hasRoom(i, c.demand.milli)
+		if free && !c.node.calendar.allowsGPU(c.demand, info.UUID) {
+			count++
+		}
 	}
-	return n
+	return count
 }
 
 // calendarFilter rejects nodes whose free CPUs or memory are set aside for a reservation.
@@ -174,11 +194,14 @@ func (r *round) initCalendar() {
 	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {
 		for _, reserved := range res.Hosts {
-			if i, ok := findNode(r.nodes, reserved.Node); ok && r.nodes[i].calendar.Calendar != nil && !slices.Contains(r.calendar.nodes, i) {
-				r.nodes[i].calendar.now = r.now
-				r.nodes[i].forecast = nil
-				r.calendar.nodes = append(r.calendar.nodes, i)
+			i, ok := findNode(r.nodes, reserved.Node)
+			if !ok || r.nodes[i].calendar.Calendar == nil || slices.Contains(r.calendar.nodes, i) {
+				continue
 			}
+
+			r.nodes[i].calendar.now = r.now
+			r.nodes[i].forecast = nil
+			r.calendar.nodes = append(r.calendar.nodes, i)
 		}
 	}
 }

@@ -25,7 +25,13 @@ func (r *round) explainReservation(d *demand) *Reason {
 
 	// Otherwise, blame a reservation only if reservations would keep the run off every node, even idle ones.
 	n, res := r.findObstacle(d, func(n *nodeState) nodeState { return n.withoutRuns(d) })
-	if res == nil || slices.ContainsFunc(r.nodes, func(n nodeState) bool { return n.info.Status == 0 && d.fitsOn(new(n.withoutRuns(d))) }) {
+	if res == nil {
+		return nil
+	}
+	fitsWhenIdle := func(n nodeState) bool {
+		return n.info.Status == 0 && d.fitsOn(new(n.withoutRuns(d)))
+	}
+	if slices.ContainsFunc(r.nodes, fitsWhenIdle) {
 		return nil
 	}
 	return describeObstacle(n, res, r.now.Add(d.request.delay), false)
@@ -35,15 +41,20 @@ func (r *round) explainReservation(d *demand) *Reason {
 // that the run fits in. It returns nil if there is none, or if such a reservation has already started.
 func (r *round) explainOwnReservation(request *Request) *Reason {
 	d := newDemand(request)
-	first := (*model.Reservation)(nil)
+	var first *model.Reservation
 	for _, i := range r.calendar.nodes {
 		n := &r.nodes[i]
 		for _, b := range n.calendar.Bookings {
-			switch {
-			case !b.IsHeldBy(n.calendar.occupant(d)) || d.count == 0 || d.count > len(b.Host.GPUs) || !n.isBlockedByRunsOnly(d):
-			case !b.From.After(r.now):
+			if !b.IsHeldBy(n.calendar.occupant(d)) {
+				continue
+			}
+			if d.count == 0 || d.count > len(b.Host.GPUs) || !n.isBlockedByRunsOnly(d) {
+				continue
+			}
+			if !b.From.After(r.now) {
 				return nil
-			case first == nil || b.From.Before(first.From):
+			}
+			if first == nil || b.From.Before(first.From) {
 				first = b.Reservation
 			}
 		}
@@ -62,37 +73,45 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 
 // withConfinement extends a waiting run's reason if a limit confines the run to the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
-	if request.calendarInput.confined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
-		const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
-		reason := *d.Reason
-		reason.Message = summary + "; " + reason.Message + ". To see the limits: berth workspace get"
-		reason.Summary = summary
-		d.Reason = &reason
+	if !request.calendarInput.confined || d.Reason == nil || !slices.Contains(resourceWaits, d.Reason.Code) {
+		return d
 	}
+
+	const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
+	reason := *d.Reason
+	reason.Message = summary + "; " + reason.Message + ". To see the limits: berth workspace get"
+	reason.Summary = summary
+	d.Reason = &reason
 	return d
 }
 
 // findObstacle returns a node on which the run would otherwise fit, and the reservation that keeps it off that node. If
 // there are several, it picks the reservation that starts last. copyOf returns the version of a node to test: with or
 // without its runs.
-func (r *round) findObstacle(d *demand, copyOf func(*nodeState) nodeState) (on *nodeState, obstacle *model.Reservation) {
+func (r *round) findObstacle(
+	d *demand, copyOf func(*nodeState) nodeState,
+) (on *nodeState, obstacle *model.Reservation) {
 	for _, i := range r.calendar.nodes {
 		if r.nodes[i].calendar.isClearFor(d) {
 			continue
 		}
 
-		h := copyOf(&r.nodes[i])
-		all := *h.calendar.Calendar
+		trial := copyOf(&r.nodes[i])
+		all := *trial.calendar.Calendar
 
-		// n is the smallest number of reservations with which the run doesn't fit.
-		n := sort.Search(len(all.Bookings)+1, func(n int) bool {
-			h.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:n], Runs: all.Runs}
-			return !d.fitsOn(&h)
+		// Find how many reservations it takes, in order of their start, to keep the run from fitting.
+		count := sort.Search(len(all.Bookings)+1, func(count int) bool {
+			trial.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:count], Runs: all.Runs}
+			return !d.fitsOn(&trial)
 		})
+		if count == 0 || count > len(all.Bookings) {
+			continue // reservations make no difference on this node
+		}
 
-		if n > 0 && n <= len(all.Bookings) && (obstacle == nil || all.Bookings[n-1].From.After(obstacle.From)) {
+		booking := all.Bookings[count-1]
+		if obstacle == nil || booking.From.After(obstacle.From) {
 			on = &r.nodes[i]
-			obstacle = all.Bookings[n-1].Reservation
+			obstacle = booking.Reservation
 		}
 	}
 	return on, obstacle
@@ -138,8 +157,10 @@ func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	for _, row := range advisedDurations {
 		for _, n := range row.counts {
 			term := fit.Term{MaxDuration: time.Duration(n) * row.unit}
-			placed := time.Unix(0, 0)
-			if needed := term.End(placed).Sub(placed) + min(term.MaxDuration/2, time.Minute); needed < left {
+			placed := time.Unix(0, 0) // any time will do
+			timeToReact := min(term.MaxDuration/2, time.Minute)
+			needed := term.End(placed).Sub(placed) + timeToReact
+			if needed < left {
 				return fmt.Sprintf("%d%s", n, row.symbol), left - needed
 			}
 		}

@@ -30,8 +30,10 @@ func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 	}
 
 	slices.SortFunc(starts, time.Time.Compare)
-	longer := *d
+
+	// Require the run to outlast one reservation start after another, and keep the last place that works.
 	request := *d.request
+	longer := *d
 	longer.request = &request
 	for _, start := range slices.CompactFunc(starts, time.Time.Equal) {
 		request.calendarInput.unbrokenUntil = start.Add(time.Nanosecond)
@@ -62,8 +64,11 @@ const (
 // preferenceFor returns how strongly occupant o prefers a GPU that it's allowed to use.
 func (c *nodeCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference) {
 	for _, b := range c.Bookings {
+		if !slices.Contains(b.Host.GPUs, uuid) {
+			continue
+		}
+
 		switch {
-		case !slices.Contains(b.Host.GPUs, uuid):
 		case !b.Reaches(o.End, c.now):
 			p = max(p, preferGap)
 		case b.IsHeldBy(o) && b.Covers(c.now):
@@ -87,7 +92,10 @@ func findPreferred(nodes []nodeState, d *demand) (best *nodeState, chosen []int,
 		if n.calendar.Calendar == nil || !d.fitsOn(n) {
 			continue
 		}
-		if devices, p := choosePreferred(d.candidateOn(n)); p > sum || p == sum && best != nil && bestPossibleRank(n).before(bestPossibleRank(best)) {
+
+		devices, p := choosePreferred(d.candidateOn(n))
+		winsTie := p == sum && best != nil && bestPossibleRank(n).before(bestPossibleRank(best))
+		if p > sum || winsTie {
 			best = n
 			chosen = devices
 			sum = p
@@ -100,17 +108,18 @@ func findPreferred(nodes []nodeState, d *demand) (best *nodeState, chosen []int,
 // returns their total preference.
 func choosePreferred(c candidate) (chosen []int, sum preference) {
 	var byPreference [preferOwnActive + 1][]int
-	o := c.node.calendar.occupant(c.demand)
-	rest := *c.demand
+	occupant := c.node.calendar.occupant(c.demand)
 	for _, i := range c.freeDevices {
-		p := c.node.calendar.preferenceFor(o, c.node.info.Devices[i].UUID)
+		p := c.node.calendar.preferenceFor(occupant, c.node.info.Devices[i].UUID)
 		byPreference[p] = append(byPreference[p], i)
 	}
 
+	rest := *c.demand
 	for p, free := range slices.Backward(byPreference[:]) {
 		rest.count = min(len(free), c.demand.count-len(chosen))
 		if rest.count > 0 {
-			chosen = append(chosen, chooseDevices(candidate{node: c.node, demand: &rest, freeDevices: free})...)
+			devices := chooseDevices(candidate{node: c.node, demand: &rest, freeDevices: free})
+			chosen = append(chosen, devices...)
 			sum += preference(p * rest.count)
 		}
 	}
@@ -129,10 +138,13 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 		}
 
 		for _, run := range waiting {
-			if _, decided := r.calendar.holders[run.ID]; decided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
+			_, decided := r.calendar.holders[run.ID]
+			if decided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
 			}
-			if _, gangDecided := r.gangDecisions[run.ID]; !gangDecided && !r.fitsOnOwnGPUs(run) {
+
+			_, gangDecided := r.gangDecisions[run.ID]
+			if !gangDecided && !r.fitsOnOwnGPUs(run) {
 				break
 			}
 
@@ -145,7 +157,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 // fitsOnOwnGPUs reports whether run, or its whole gang, fits on the GPUs of its active reservations right now.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
-	nodes := []nodeState(nil)
+	var nodes []nodeState
 	for _, i := range r.calendar.nodes {
 		nodes = append(nodes, r.nodes[i].clone())
 	}

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"time"
 
 	"berth/model"
@@ -37,7 +36,8 @@ func newSuggestion(d Decision) state.Suggestion {
 	}
 
 	s := d.Preparation
-	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
+	s.Reason = string(d.Reason.Code)
+	s.Message = d.Reason.shortText()
 	switch {
 	case s.Node != "":
 		// The preparation has already set the kind.

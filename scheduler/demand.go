@@ -44,19 +44,19 @@ func (d *demand) wantsWholeDevices() bool { return d.milli == gpu.MilliPerDevice
 
 // matches reports whether a device is of the requested kind.
 func (d *demand) matches(info *gpu.Info) bool {
-	k := fit.HardwareOf(info)
-	if d.hasLast && k == d.lastKind { // most devices of a node are equal
+	kind := fit.HardwareOf(info)
+	if d.hasLast && kind == d.lastKind { // a node's devices are usually identical
 		return d.lastMatches
 	}
 
-	match, known := d.matchCache[k]
+	match, known := d.matchCache[kind]
 	if !known {
 		match = fit.CheckHardware(info, &d.request.Resources) == 0
-		d.matchCache[k] = match
+		d.matchCache[kind] = match
 	}
 
 	d.hasLast = true
-	d.lastKind = k
+	d.lastKind = kind
 	d.lastMatches = match
 	return match
 }
@@ -109,7 +109,9 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 
 		if !n.hasSlices || !c.hasMatchingSlice(i, false) {
 			c.matching++
-			c.multiGPUFaults += boolToInt(d.hasMultiGPUFault(n, i))
+			if d.hasMultiGPUFault(n, i) {
+				c.multiGPUFaults++
+			}
 		}
 
 		if d.hasRoomOn(n, i) && (!n.hasSlices || !c.hasMatchingSlice(i, true)) {
@@ -126,11 +128,16 @@ func (d *demand) fitsOn(n *nodeState) bool { return firstFailedFilter(d.candidat
 
 // hasRoomOn reports whether the run can use device i of node n now.
 func (d *demand) hasRoomOn(n *nodeState, i int) bool {
-	switch {
-	case !n.hasRoom(i, d.milli),
-		d.avoids != avoidNothing && d.haveRunsFailedOnGPU(n, i),
-		n.devices[i].faulty && !n.info.OnFault.AcceptsFaults(d.request.OnFault),
-		d.hasMultiGPUFault(n, i):
+	if !n.hasRoom(i, d.milli) {
+		return false
+	}
+	if d.avoids != avoidNothing && d.haveRunsFailedOnGPU(n, i) {
+		return false
+	}
+	if n.devices[i].faulty && !n.info.OnFault.AcceptsFaults(d.request.OnFault) {
+		return false
+	}
+	if d.hasMultiGPUFault(n, i) {
 		return false
 	}
 	return n.calendar.allowsGPU(d, n.info.Devices[i].UUID)
@@ -146,9 +153,16 @@ func (d *demand) hasMultiGPUFault(n *nodeState, i int) bool {
 // and its slice, and counting the slices never gives a smaller number.
 func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	for j := range c.node.devices {
+		if c.node.devices[j].parent != i {
+			continue
+		}
+
 		info := &c.node.info.Devices[j]
-		if c.node.devices[j].parent == i && !info.Missing && !info.Unaccepted && info.Unusable == "" && c.demand.matches(&info.Info) &&
-			(!mustHaveRoom || c.demand.hasRoomOn(c.node, j)) {
+		usable := !info.Missing && !info.Unaccepted && info.Unusable == ""
+		if !usable || !c.demand.matches(&info.Info) {
+			continue
+		}
+		if !mustHaveRoom || c.demand.hasRoomOn(c.node, j) {
 			return true
 		}
 	}

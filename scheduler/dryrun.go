@@ -20,7 +20,6 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	r := newRound(view, view.At(), p.cache.nodes, &p.scores)
 	defer p.resetNodes(r)
 
-	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{
 		ID:        request.Run,
 		Workspace: request.Workspace,
@@ -29,9 +28,13 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 		Resources: request.Resources,
 	}
 
-	r.placeRunsAhead(queue.Whole(view).Eligible(view, view.At(), nil), run)
+	r.holdKeptPlaces() // resources kept for restarts aren't free
+	eligible := queue.Whole(view).Eligible(view, view.At(), nil)
+	r.placeRunsAhead(eligible, run)
+
 	for range count {
-		d := r.withMoveObstacle(&request, r.place(&request))
+		d := r.place(&request)
+		d = r.withMoveObstacle(&request, d)
 		decisions = append(decisions, d)
 		if d.Reason != nil {
 			break
@@ -45,7 +48,8 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
 	// Runs that fit on the GPUs of their own reservation are placed first, whatever their position in the queue.
 	if len(r.calendar.nodes) > 0 {
-		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
+		sorted := queue.Sort(r.view, slices.Clone(eligible))
+		r.placeReservationHolders(sorted)
 	}
 
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
@@ -80,12 +84,14 @@ func Explain(view state.View, run *model.Run) Decision {
 	r.placeRunsAhead(eligible, run)
 
 	request := RequestForRun(view, run)
-	d := r.withMoveObstacle(&request, r.place(&request))
+	d := r.place(&request)
+	d = r.withMoveObstacle(&request, d)
 	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
 		return d
 	}
 
-	if denial := view.CheckAdmission(run, &state.Suggestion{Node: d.Node, Devices: d.Devices}, view.At()); denial != nil {
+	suggestion := &state.Suggestion{Node: d.Node, Devices: d.Devices}
+	if denial := view.CheckAdmission(run, suggestion, view.At()); denial != nil {
 		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}
 	return d

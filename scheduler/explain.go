@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,23 +30,26 @@ func explain(nodes []nodeState, d *demand) *Reason {
 // explainBusy groups the nodes by the first filter that they fail, and describes each group. The reason's code comes
 // from the node that is closest to fitting, which is the one that gets furthest through the list of filters.
 func explainBusy(nodes []nodeState, d *demand) *Reason {
-	closest := schedulableFilter
-	reached := -1
 	filters := append(slices.Clone(filters), reservedFilter)
-	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the nodes
-	largest := make([]int64, len(filters))
-	roomiest := make([]candidate, len(filters)) // the node with the largest amount
+	closest := schedulableFilter
+	reached := -1 // index of closest in filters
+
+	// These slices have one element per filter.
+	failing := make([]map[string][]string, len(filters)) // names of the failing nodes, keyed by description
+	largest := make([]int64, len(filters))               // the most that any failing node has free
+	roomiest := make([]candidate, len(filters))          // the node that has that amount
+
 	for i := range nodes {
 		c := d.candidateOn(&nodes[i])
-
-		// If a node passes all filters, its free resources must be reserved for other waiting runs.
-		f := cmp.Or(firstFailedFilter(c), reservedFilter)
-		at := slices.Index(filters, f)
-		label := ""
-		if failing[at] == nil {
-			failing[at] = map[string][]string{}
+		f := firstFailedFilter(c)
+		if f == nil {
+			// The node passes every filter, so its free resources must be reserved for other waiting runs.
+			f = reservedFilter
 		}
+		at := slices.Index(filters, f)
 
+		// Filters that compare amounts get a single description later, once the largest amount is known.
+		label := ""
 		if f.describe != nil {
 			label = f.describe(c)
 		} else if free := max(0, f.available(c)); free >= largest[at] {
@@ -55,6 +57,9 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 			roomiest[at] = c
 		}
 
+		if failing[at] == nil {
+			failing[at] = map[string][]string{}
+		}
 		failing[at][label] = append(failing[at][label], c.node.info.Name)
 
 		if at > reached && canEverFit(c) {
@@ -97,7 +102,16 @@ func summaryOf(f *filter, d *demand) string {
 		return "waiting for " + describeGPURequest(d) + " on one node"
 	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
 		r := d.request.Resources.Known()
-		if amount := map[*filter]int64{cpuFilter: r.CPUMilli, memoryFilter: r.MemoryMiB, storageFilter: r.StorageMiB}[f]; amount > 0 {
+		var amount int64
+		switch f {
+		case cpuFilter:
+			amount = r.CPUMilli
+		case memoryFilter:
+			amount = r.MemoryMiB
+		case storageFilter:
+			amount = r.StorageMiB
+		}
+		if amount > 0 {
 			return "waiting for " + f.format(amount) + " on one node"
 		}
 		return "waiting for " + f.noun + ": other runs are using more than the per-GPU default"
@@ -108,7 +122,8 @@ func summaryOf(f *filter, d *demand) string {
 	case CodeWaitingForNode:
 		return "waiting for a node: no suitable node is accepting new runs"
 	case CodeWaitingForShare:
-		return "waiting for a share: " + strings.Join(d.request.Shares.Names(), " or ") + " is unavailable on the nodes that fit"
+		shares := strings.Join(d.request.Shares.Names(), " or ")
+		return "waiting for a share: " + shares + " is unavailable on the nodes that fit"
 	case CodeWaitingForReservation:
 		return "waiting for CPUs or memory: the free capacity is set aside for a reservation"
 	}
@@ -117,7 +132,7 @@ func summaryOf(f *filter, d *demand) string {
 
 // detachedText returns a remark about the storage used by detached volumes, or "" if they use none.
 func detachedText(nodes []nodeState) string {
-	sum := int64(0)
+	var sum int64
 	for i := range nodes {
 		sum += nodes[i].info.DetachedVolumesMiB
 	}
@@ -135,15 +150,22 @@ func sentenceAbout(names []string, description string) string {
 	}
 
 	verb, rest, _ := strings.Cut(description, " ")
-	return fmt.Sprintf("%d nodes %s %s", len(names), map[string]string{"has": "have", "is": "are"}[verb], rest)
+	var plural string
+	switch verb {
+	case "has":
+		plural = "have"
+	case "is":
+		plural = "are"
+	}
+	return fmt.Sprintf("%d nodes %s %s", len(names), plural, rest)
 }
 
 // describeLack says that one or several nodes have too little of a resource. It's used for filters that have no
 // describe function. free is the most that any of the nodes has free.
-func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
+func describeLack(f *filter, c candidate, free int64, several bool) string {
 	d := c.demand
 	only := "only"
-	if areSeveral {
+	if several {
 		only = "at most"
 	}
 
@@ -156,9 +178,11 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.restText(), needs)
 	}
 
-	kind := "free " + kindText(d, max(1, int(free)))
-	if !d.wantsWholeDevices() {
-		kind = kindText(d, max(1, int(free))) + " with " + words.Percent(int64(d.milli)) + " free"
+	kind := kindText(d, max(1, int(free)))
+	if d.wantsWholeDevices() {
+		kind = "free " + kind
+	} else {
+		kind += " with " + words.Percent(int64(d.milli)) + " free"
 	}
 
 	switch {

@@ -27,9 +27,11 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	// startWith applies a change and simulates the queue no further than before. It returns the run's new start, or the
 	// zero time if the change doesn't help.
 	startWith := func(c change, before time.Time) time.Time {
-		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
+		run := o.queue[at]
+		queue := slices.Clone(o.simulatedQueue())
 		for i, other := range queue {
-			if other == run || run.JobID() != "" && other.JobID() == run.JobID() { // the parts of a job change together
+			sameJob := run.JobID() != "" && other.JobID() == run.JobID() // all runs of a job change together
+			if other == run || sameJob {
 				queue[i] = new(*other)
 				c.apply(queue[i])
 			}
@@ -38,10 +40,12 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		s := o.present.withQueue(queue)
 		s.work = work
 		s.run(func(next time.Time) bool {
-			return !s.starts[run.ID].IsZero() || !before.IsZero() && !next.Before(before)
+			started := !s.starts[run.ID].IsZero()
+			tooLate := !before.IsZero() && !next.Before(before)
+			return started || tooLate
 		})
-
 		work = s.work
+
 		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
 			return start
 		}
@@ -97,34 +101,57 @@ func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 	// If the run is waiting for a reservation, describeObstacle has already suggested a max duration.
 	needsDuration := Code(run.Reason) != CodeWaitingForReservation
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
-		d, _ := time.ParseDuration(text) // the texts are valid
-		if seconds := int64((d + adviceLifetime).Seconds()); needsDuration && (run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration) {
-			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
+		d, _ := time.ParseDuration(text) // can't fail for these constants
+		seconds := int64((d + adviceLifetime).Seconds())
+		shorter := run.Spec.MaxDuration == 0 || seconds < run.Spec.MaxDuration
+		if needsDuration && shorter {
+			durations = append(durations, change{
+				flags: "--max-duration " + text,
+				apply: func(r *model.Run) { r.Spec.MaxDuration = seconds },
+			})
 		}
 	}
 
 	needs := largestGrant(run.Resources, nodes)
 	for n := min(needs.GPUCount-1, maxAdvisedGPUs); n > 0; n-- {
-		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
+		counts = append(counts, change{
+			flags: fmt.Sprint("--gpus ", n),
+			apply: func(r *model.Run) { r.Resources.GPUCount = n },
+		})
 	}
 
 	// Shrink CPUs and memory in steps of one eighth, rounded down to whole CPUs and GiB.
 	for eighths := int64(7); eighths > 0; eighths-- {
-		if n := needs.CPUMilli * eighths / 8 / 1000; n > 0 && Code(run.Reason) == CodeWaitingForCPU {
-			fewerCores = append(fewerCores, change{fmt.Sprint("--cpus ", n), func(r *model.Run) { r.Resources.CPUMilli = 1000 * n }})
+		cpus := needs.CPUMilli * eighths / 8 / 1000
+		if cpus > 0 && Code(run.Reason) == CodeWaitingForCPU {
+			fewerCores = append(fewerCores, change{
+				flags: fmt.Sprint("--cpus ", cpus),
+				apply: func(r *model.Run) { r.Resources.CPUMilli = 1000 * cpus },
+			})
 		}
-		if n := needs.MemoryMiB * eighths / 8 / 1024; n > 0 && Code(run.Reason) == CodeWaitingForMemory {
-			lessMemory = append(lessMemory, change{"--memory " + words.FlagSize(1024*n), func(r *model.Run) { r.Resources.MemoryMiB = 1024 * n }})
+
+		gib := needs.MemoryMiB * eighths / 8 / 1024
+		if gib > 0 && Code(run.Reason) == CodeWaitingForMemory {
+			lessMemory = append(lessMemory, change{
+				flags: "--memory " + words.FlagSize(1024*gib),
+				apply: func(r *model.Run) { r.Resources.MemoryMiB = 1024 * gib },
+			})
 		}
 	}
 
 	kinds = [][]change{durations, counts, fewerCores, lessMemory}
 	if needs.NodeSelector != "" {
-		kinds = append(kinds, []change{{"--on any", func(r *model.Run) { r.Resources.NodeSelector = "" }}})
+		kinds = append(kinds, []change{{
+			flags: "--on any",
+			apply: func(r *model.Run) { r.Resources.NodeSelector = "" },
+		}})
 	}
 
 	for _, name := range otherTypes(needs, nodes) {
-		kinds = append(kinds, []change{{"--gpu-type " + model.ShellWord(name), func(r *model.Run) { r.Resources.GPUType = name }}})
+		kinds = append(kinds, []change{{
+			flags: "--gpu-type " + model.ShellWord(name),
+			apply: func(r *model.Run) { r.Resources.GPUType = name },
+		}})
 	}
 	return slices.DeleteFunc(kinds, func(kind []change) bool { return len(kind) == 0 })
 }
@@ -140,7 +167,10 @@ func otherTypes(needs *model.Resources, nodes []nodeState) (types []string) {
 	for i := range nodes {
 		for j := range nodes[i].devices {
 			info := &nodes[i].info.Devices[j].Info
-			if nodes[i].devices[j].isUsable() && !gpu.NamesMIG(info.Type) && !d.matches(info) && !slices.Contains(types, info.Type) {
+			if !nodes[i].devices[j].isUsable() || gpu.NamesMIG(info.Type) {
+				continue
+			}
+			if !d.matches(info) && !slices.Contains(types, info.Type) {
 				types = append(types, info.Type)
 			}
 		}

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 
 	"berth/model"
@@ -25,17 +24,21 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	d := newDemand(r.decideMove(request))
 	var best *earliestStart
 	for i := range r.nodes {
-		if n := &r.nodes[i]; n.isBlockedByRunsOnly(d) {
-			if e := r.earliestStartOn(n, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
-				best = e
-			}
+		n := &r.nodes[i]
+		if !n.isBlockedByRunsOnly(d) {
+			continue
+		}
+
+		e := r.earliestStartOn(n, d)
+		if e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
+			best = e
 		}
 	}
 
-	if best != nil {
-		return best.blockers
+	if best == nil {
+		return nil
 	}
-	return nil
+	return best.blockers
 }
 
 // findGangBlockers returns the runs that must finish before the whole gang fits. It prefers nodes on which they're all
@@ -54,8 +57,10 @@ func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 // isLikelySooner reports whether e is likely to come before other, because fewer of its blockers are long-running. Ties
 // are broken by isBetterThan.
 func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
-	if c := cmp.Compare(r.countLasting(e.blockers, request), r.countLasting(other.blockers, request)); c != 0 {
-		return c < 0
+	lasting := r.countLasting(e.blockers, request)
+	otherLasting := r.countLasting(other.blockers, request)
+	if lasting != otherLasting {
+		return lasting < otherLasting
 	}
 	return e.isBetterThan(other)
 }
@@ -63,7 +68,9 @@ func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
 // countLasting returns how many of a request's blockers aren't expected to finish soon.
 func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
 	for _, a := range blockers {
-		n += boolToInt(!a.endsSoon(request, r.now))
+		if !a.endsSoon(request, r.now) {
+			n++
+		}
 	}
 	return n
 }
@@ -84,13 +91,16 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	if r.blockedRequests[key] {
 		return nil
 	}
-
 	r.blockedRequests[key] = true
+
 	for _, a := range r.findBlockers(request) {
-		if a.run.Priority > run.Priority && (a.run.Kind == model.KindJob || run.Preemptible) {
-			continue // it's meant to go first
+		meantToGoFirst := a.run.Priority > run.Priority && (a.run.Kind == model.KindJob || run.Preemptible)
+		if meantToGoFirst || isEnding(a.run) {
+			continue
 		}
-		if !isEnding(a.run) && (a.run.Kind == model.KindInteractive || a.run.User != run.User && !a.endsSoon(request, r.now)) {
+
+		otherUser := a.run.User != run.User
+		if a.run.Kind == model.KindInteractive || (otherUser && !a.endsSoon(request, r.now)) {
 			ids = append(ids, a.run.ID)
 		}
 	}

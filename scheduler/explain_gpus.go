@@ -14,29 +14,32 @@ import (
 func (c candidate) describeGPUs() string {
 	d := c.demand
 	n := c.node
-	broken := 0
-	tested := 0
-	overused := 0
+	var broken, tested, overused int
 	for i := range n.devices {
+		if !c.competesForGPUs(i) {
+			continue
+		}
+
 		info := &n.info.Devices[i]
 		switch {
-		case !c.competesForGPUs(i):
 		case info.IsBeingTested():
 			tested++
 		case info.IsOverused():
 			overused++
-		case info.Unusable != "", info.Missing, info.Unaccepted, info.IsDrained(): // out of use, but not counted as broken
+		case info.Unusable != "" || info.Missing || info.Unaccepted || info.IsDrained():
+			// The device is out of service, but doesn't count as broken.
 		case n.devices[i].status&^fit.DeviceReleasing != 0:
 			broken++
 		}
 	}
 
-	free := len(c.freeDevices)
-	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), n.info.Name, free, c.matching)
+	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free",
+		describeGPURequest(d), n.info.Name, len(c.freeDevices), c.matching)
+
 	var remarks []string
-	remark := func(n int, what string) {
-		if n > 0 {
-			remarks = append(remarks, fmt.Sprint(n, " ", what))
+	remark := func(count int, what string) {
+		if count > 0 {
+			remarks = append(remarks, fmt.Sprint(count, " ", what))
 		}
 	}
 
@@ -70,13 +73,19 @@ func (c candidate) competesForGPUs(device int) bool {
 // describeDrainsInTheWay describes the drained GPUs on the first node where the run would fit if the node were idle and
 // nothing were drained. It returns "" if there is no such node.
 func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
+	isDrained := func(dev device) bool { return dev.status&fit.DeviceDrained != 0 }
 	for i := range nodes {
 		n := &nodes[i]
-		if !d.acceptsNode(n) || !slices.ContainsFunc(n.devices, func(o device) bool { return o.status&fit.DeviceDrained != 0 }) {
+		if !d.acceptsNode(n) || !slices.ContainsFunc(n.devices, isDrained) {
 			continue
 		}
-		if c := d.candidateOn(n); canEverFit(c) && c.describeDrains() != "" {
-			return c.describeDrains()
+
+		c := d.candidateOn(n)
+		if !canEverFit(c) {
+			continue
+		}
+		if text := c.describeDrains(); text != "" {
+			return text
 		}
 	}
 	return ""
@@ -86,8 +95,8 @@ func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i]
-		isDrainedGPU := c.node.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
-		if isDrainedGPU && c.competesForGPUs(i) {
+		drainedGPU := c.node.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
+		if drainedGPU && c.competesForGPUs(i) {
 			drained = append(drained, info)
 		}
 	}
@@ -103,6 +112,8 @@ func (c candidate) describeDrains() string {
 	case 1:
 		return fmt.Sprintf(" (%s/%d has been %s)", c.node.info.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
+
+	more := words.Count(len(drained)-1, "more drained GPU")
 	return fmt.Sprintf(" (%s/%d has been %s, plus %s)",
-		c.node.info.Name, drained[0].Index, drained[0].DescribeDrains(), words.Count(len(drained)-1, "more drained GPU"))
+		c.node.info.Name, drained[0].Index, drained[0].DescribeDrains(), more)
 }

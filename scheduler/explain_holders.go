@@ -24,7 +24,8 @@ const maxNamedHolders = 5
 
 // add adds amount to a run's total.
 func (all *holders) add(run string, amount int64) {
-	if i := slices.IndexFunc(*all, func(n holder) bool { return n.run == run }); i >= 0 {
+	i := slices.IndexFunc(*all, func(h holder) bool { return h.run == run })
+	if i >= 0 {
 		(*all)[i].amount += amount
 		return
 	}
@@ -36,21 +37,25 @@ func (all *holders) add(run string, amount int64) {
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
 		for i := range c.node.info.Devices {
-			if c.competesForGPUs(i) && !c.demand.hasMultiGPUFault(c.node, i) {
-				for _, holder := range c.node.info.Devices[i].Holders {
-					all.add(holder.Run, int64(holder.Milli))
-				}
+			if !c.competesForGPUs(i) || c.demand.hasMultiGPUFault(c.node, i) {
+				continue
+			}
+			for _, holder := range c.node.info.Devices[i].Holders {
+				all.add(holder.Run, int64(holder.Milli))
 			}
 		}
 		return all
 	}
 
 	for r := range view.NodeRuns(c.node.info.ID) {
-		switch {
-		case !r.Phase.IsActive():
-		case f == cpuFilter:
+		if !r.Phase.IsActive() {
+			continue
+		}
+
+		switch f {
+		case cpuFilter:
 			all.add(r.ID, r.Resources.CPUMilli)
-		case f == memoryFilter:
+		case memoryFilter:
 			all.add(r.ID, r.Resources.MemoryMiB)
 		}
 	}
@@ -73,20 +78,22 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name)) })
+	slices.SortStableFunc(all, func(a, b holder) int {
+		return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name))
+	})
+
 	var parts []string
-	more := 0
-	hidden := 0
-	hiddenAmount := int64(0)
-	for _, n := range all {
+	var more, hidden int
+	var hiddenAmount int64
+	for _, h := range all {
 		switch {
-		case n.name == "":
-			hidden = hidden + 1
-			hiddenAmount = hiddenAmount + n.amount
+		case h.name == "":
+			hidden++
+			hiddenAmount += h.amount
 		case len(parts) == maxNamedHolders:
 			more++
 		default:
-			parts = append(parts, fmt.Sprintf("%s (%s, %s)", n.name, n.owner, format(n.amount)))
+			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
 		}
 	}
 

@@ -61,16 +61,20 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 
 	// Narrow the candidates down one filter at a time. The filter that would leave none is the reason.
 	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
-		switch {
-		case slices.ContainsFunc(candidates, f.canEverPass):
+		if slices.ContainsFunc(candidates, f.canEverPass) {
 			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
-		case f == shareFilter:
+			continue
+		}
+
+		switch f {
+		case shareFilter:
 			return explainMissingDirs(nodes, d)
-		case f == gpuSharingFilter:
+		case gpuSharingFilter:
 			return &Reason{
 				Code: CodeSharingOff,
 				Message: fmt.Sprintf(
-					"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node", kindText(d, 0)),
+					"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node",
+					kindText(d, 0)),
 			}
 		default:
 			return explainCapacity(nodes, d, name, f, candidates)
@@ -81,7 +85,9 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 
 // explainCapacity returns the reason for a run that needs more of f's resource than any candidate has.
 func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candidates []candidate) *Reason {
-	c := slices.MaxFunc(candidates, func(a, b candidate) int { return cmp.Compare(f.capacityOf(a), f.capacityOf(b)) })
+	c := slices.MaxFunc(candidates, func(a, b candidate) int {
+		return cmp.Compare(f.capacityOf(a), f.capacityOf(b))
+	})
 	largest := f.capacityOf(c)
 
 	switch {
@@ -107,7 +113,9 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
 	if c.node.withholdsFrom(d) {
-		text += fmt.Sprintf("; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent", f.flag)
+		text += fmt.Sprintf(
+			"; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent",
+			f.flag)
 	} else {
 		text += fmt.Sprintf(". Request less (%s)", f.flag)
 	}
@@ -132,26 +140,28 @@ func needsMissingSlice(nodes []nodeState, d *demand) bool {
 }
 
 // inventory returns a sentence about subject that lists the nodes' devices by type.
-func inventory(hosts []nodeState, subject string) string {
-	devices := map[string]int{}
-	nodes := map[string]int{}
-	unusable := map[string]int{}
-	for i := range hosts {
-		here := map[string]bool{}
-		for j := range hosts[i].info.Devices {
-			info := &hosts[i].info.Devices[j]
-			switch {
-			case info.Missing, info.Unaccepted:
-			case info.Unusable != "":
-				unusable[info.Type+" (unusable: "+info.Unusable+")"]++
-			default:
-				devices[info.Type]++
-				here[info.Type] = true
+func inventory(nodes []nodeState, subject string) string {
+	devices := map[string]int{}    // usable devices, keyed by type
+	nodeCounts := map[string]int{} // nodes that have such a device, keyed by type
+	unusable := map[string]int{}   // unusable devices, keyed by description
+	for i := range nodes {
+		typesOnNode := map[string]bool{}
+		for j := range nodes[i].info.Devices {
+			info := &nodes[i].info.Devices[j]
+			if info.Missing || info.Unaccepted {
+				continue
 			}
+			if info.Unusable != "" {
+				unusable[info.Type+" (unusable: "+info.Unusable+")"]++
+				continue
+			}
+
+			devices[info.Type]++
+			typesOnNode[info.Type] = true
 		}
 
-		for name := range here {
-			nodes[name]++
+		for name := range typesOnNode {
+			nodeCounts[name]++
 		}
 	}
 
@@ -161,7 +171,7 @@ func inventory(hosts []nodeState, subject string) string {
 
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(devices)) {
-		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodes[name], "node")))
+		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodeCounts[name], "node")))
 	}
 	for _, name := range slices.Sorted(maps.Keys(unusable)) {
 		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
@@ -177,10 +187,11 @@ func gangTooLarge(nodes []nodeState, d *demand, size int) *Reason {
 			possible = min(size, possible+d.maxRunsOn(&nodes[i]))
 		}
 
-		switch {
-		case possible == size:
+		if possible == size {
 			return nil
-		case d.count > 0:
+		}
+
+		if d.count > 0 {
 			return &Reason{
 				Code: CodeCountImpossible,
 				Message: fmt.Sprintf("a gang of %d with %d %s each can never fit (room for %s); %s",

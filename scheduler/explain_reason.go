@@ -1,8 +1,12 @@
 package scheduler
 
-import "berth/model"
+import (
+	"cmp"
 
-// Reason says why a run isn't placed: a code for programs, a message for people.
+	"berth/model"
+)
+
+// Reason says why a run wasn't placed, with a code for programs and a message for people.
 type Reason struct {
 	Code Code
 
@@ -24,22 +28,29 @@ type Code string
 
 // These codes are final: no node in the cluster could ever run the request.
 const (
-	CodeKindAbsent               = Code(model.CodeGPUKindAbsent)
-	CodeCountImpossible          = Code(model.CodeGPUCountImpossible)
-	CodeResourcesImpossible      = Code(model.CodeResourcesImpossible)
-	CodeSharingOff               = Code(model.CodeGPUSharingOff)
-	CodeShareAbsent              = Code(model.CodeShareAbsent)
-	CodeNoMatchingNode           = Code(model.CodeNoMatchingNode) // but a run that is already in the queue keeps waiting
-	CodeWaitingForNode      Code = "waiting_for_node"
-	CodeWaitingForVolume    Code = "waiting_for_volume"
-	CodeWaitingForShare     Code = "waiting_for_share"
-	CodeWaitingForImage     Code = "waiting_for_image"
-	CodeWaitingForGPU       Code = "waiting_for_gpu"
-	CodeWaitingForCPU       Code = "waiting_for_cpu"
-	CodeWaitingForMemory    Code = "waiting_for_memory"
-	CodeWaitingForStorage   Code = "waiting_for_storage"
-	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
-	// CodeWaitingForReservation: the run would overlap a reservation that an admin has made for somebody else.
+	CodeKindAbsent          = Code(model.CodeGPUKindAbsent)
+	CodeCountImpossible     = Code(model.CodeGPUCountImpossible)
+	CodeResourcesImpossible = Code(model.CodeResourcesImpossible)
+	CodeSharingOff          = Code(model.CodeGPUSharingOff)
+	CodeShareAbsent         = Code(model.CodeShareAbsent)
+	// CodeNoMatchingNode only rejects new runs. A run that is already queued keeps waiting.
+	CodeNoMatchingNode = Code(model.CodeNoMatchingNode)
+)
+
+// With these codes, the run waits.
+const (
+	CodeWaitingForNode    Code = "waiting_for_node"
+	CodeWaitingForVolume  Code = "waiting_for_volume"
+	CodeWaitingForShare   Code = "waiting_for_share"
+	CodeWaitingForImage   Code = "waiting_for_image"
+	CodeWaitingForGPU     Code = "waiting_for_gpu"
+	CodeWaitingForCPU     Code = "waiting_for_cpu"
+	CodeWaitingForMemory  Code = "waiting_for_memory"
+	CodeWaitingForStorage Code = "waiting_for_storage"
+
+	// CodeWaitingForTurn means that runs ahead in the queue go first.
+	CodeWaitingForTurn Code = "waiting_for_turn"
+	// CodeWaitingForReservation means that the run would overlap a reservation that an admin made for someone else.
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
 	// CodeWaitingForOtherPlace means that the instance's previous run has just failed on the node or GPU that is free.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
@@ -53,3 +64,6 @@ const (
 
 // Final reports whether no node in the cluster could ever run the request, so that the run fails instead of waiting.
 func (r *Reason) Final() bool { return model.Code(r.Code).IsImpossible() }
+
+// shortText returns the summary, or the message if there is no summary.
+func (r *Reason) shortText() string { return cmp.Or(r.Summary, r.Message) }

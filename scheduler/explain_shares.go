@@ -35,19 +35,22 @@ func explainMissingDirs(nodes []nodeState, d *demand) *Reason {
 
 	names := d.request.Shares.Names()
 	for _, name := range names {
-		if len(nodesByDir[name]) == 0 {
-			message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
-				name, sharesText(slices.Sorted(maps.Keys(nodesByDir)), nodesByDir))
-
-			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
-			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
-			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
-				message += fmt.Sprintf(
-					". To use shares granted to the slug %s, a cluster admin must verify the workspace's owners and run: "+
-						"berth workspace set %[1]s --confirm-slug", slug)
-			}
-			return &Reason{Code: CodeShareAbsent, Message: message}
+		if len(nodesByDir[name]) > 0 {
+			continue
 		}
+
+		available := slices.Sorted(maps.Keys(nodesByDir))
+		message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
+			name, sharesText(available, nodesByDir))
+
+		// A share can be granted to a workspace's slug, but that only takes effect once a cluster admin has confirmed
+		// the slug. Show the hint even if no share names this slug, so that it reveals nothing about other grants.
+		if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
+			message += fmt.Sprintf(
+				". To use shares granted to the slug %s, a cluster admin must verify the workspace's owners and run: "+
+					"berth workspace set %[1]s --confirm-slug", slug)
+		}
+		return &Reason{Code: CodeShareAbsent, Message: message}
 	}
 
 	return &Reason{

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 
 	"berth/gpu"
@@ -49,14 +48,14 @@ func describeUnaccepted(nodes []nodeState, d *demand) string {
 			continue
 		}
 
-		now := &nodes[i]
+		current := &nodes[i]
 		accepted := nodes[i].ifAccepted()
-		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
+		becomesPossible := d.maxRunsOn(current) == 0 && d.maxRunsOn(accepted) > 0
 
-		// newNode leaves out the placements of the current pass over the queue, which the node accepted lacks too.
-		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newNode(now.info)))
-		if becomesPossible || beginsToFit {
-			return unacceptedText(now.info)
+		// accepted doesn't include this round's placements, so compare it with a fresh node that doesn't either.
+		startsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newNode(current.info)))
+		if becomesPossible || startsToFit {
+			return unacceptedText(current.info)
 		}
 	}
 	return ""
@@ -89,16 +88,18 @@ func explainUnacceptedGang(nodes []nodeState, d *demand, size int) *Reason {
 // replaces the reason, so that the run waits instead of failing.
 func withUnaccepted(reason *Reason, nodes []nodeState, d *demand) *Reason {
 	text := describeUnaccepted(nodes, d)
-	switch {
-	case text == "":
+	if text == "" {
 		return reason
-	case !slices.ContainsFunc(nodes, func(n nodeState) bool { return d.maxRunsOn(&n) > 0 }):
+	}
+
+	possible := slices.ContainsFunc(nodes, func(n nodeState) bool { return d.maxRunsOn(&n) > 0 })
+	if !possible {
 		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 	}
 
 	return &Reason{
 		Code:    reason.Code,
 		Message: reason.Message + "; " + text,
-		Summary: cmp.Or(reason.Summary, reason.Message),
+		Summary: reason.shortText(),
 	}
 }

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -48,17 +47,19 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 		text = c.describeShortfall(short[0])
 	}
 
-	addIfRoom := func(label, detail string) {
-		if longer := text + label + detail; detail != "" && len(longer) <= maxReasonLength {
+	addIfShortEnough := func(label, detail string) {
+		longer := text + label + detail
+		if detail != "" && len(longer) <= maxReasonLength {
 			text = longer
 		}
 	}
 
 	if describeUnaccepted(p.cache.nodes, d) != "" {
-		addIfRoom("; ", "new hardware needs admin approval")
+		addIfShortEnough("; ", "new hardware needs admin approval")
 	}
 
-	addIfRoom("; blocked by ", describeHolders(view, c.findHolders(view, short[0]), short[0], nameOf))
+	users := c.findHolders(view, short[0])
+	addIfShortEnough("; blocked by ", describeHolders(view, users, short[0], nameOf))
 	return text
 }
 
@@ -81,7 +82,9 @@ func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 	key := d.request.fitKey()
 	at, known := c.closest[key]
 	if !known {
-		if (len(c.closest)+1)*len(nodes) > max(maxDescribedNodes, len(nodes)) {
+		// The first request is always checked, however large the cluster is.
+		checks := (len(c.closest) + 1) * len(nodes)
+		if checks > max(maxDescribedNodes, len(nodes)) {
 			return nil
 		}
 
@@ -99,20 +102,21 @@ func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 // the most free. It returns -1 if no node could meet the demand even after other runs have finished.
 func findClosest(nodes []nodeState, d *demand) int {
 	closest := -1
-	missing := math.MaxInt
-	free := freeResources{}
+	fewestMissing := math.MaxInt
+	var mostFree freeResources
 	for i := range nodes {
-		h := &nodes[i]
-		if !h.isBlockedByRunsOnly(d) {
+		n := &nodes[i]
+		if !n.isBlockedByRunsOnly(d) {
 			continue
 		}
 
-		n := len(d.candidateOn(h).shortfalls())
-		f := d.freeResourcesOn(h)
-		if cmp.Or(cmp.Compare(n, missing), free.compare(f)) < 0 {
+		missing := len(d.candidateOn(n).shortfalls())
+		free := d.freeResourcesOn(n)
+		winsTie := missing == fewestMissing && free.compare(mostFree) > 0
+		if missing < fewestMissing || winsTie {
 			closest = i
-			missing = n
-			free = f
+			fewestMissing = missing
+			mostFree = free
 		}
 	}
 	return closest
@@ -139,5 +143,6 @@ func (c candidate) describeShortfall(f *filter) string {
 	if free == 0 {
 		has = "none"
 	}
-	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s", f.noun, needs, c.node.info.Name, has, c.restText())
+	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s",
+		f.noun, needs, c.node.info.Name, has, c.restText())
 }

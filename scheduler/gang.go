@@ -15,16 +15,19 @@ import (
 
 // placeRank returns the decision for one rank of a gang. The first call for a gang decides for all of its ranks.
 func (r *round) placeRank(request *Request) Decision {
-	if _, known := r.gangDecisions[request.Run]; !known {
-		// Some reserved places block only the other runs of the same user. They apply while this gang is placed.
-		liftOwnPlaces := r.imposeOwnPlaces(request.User)
-		defer liftOwnPlaces()
-		for _, d := range r.placeOrReserveGang(request) {
-			r.gangDecisions[d.Run] = d
-			r.useGuarantee(request, &d)
-			if d.HasReservedPlace {
-				r.addRunAhead(request, &d)
-			}
+	if decision, known := r.gangDecisions[request.Run]; known {
+		return decision
+	}
+
+	// Apply the reserved places that only block this user's runs.
+	liftOwnPlaces := r.imposeOwnPlaces(request.User)
+	defer liftOwnPlaces()
+
+	for _, d := range r.placeOrReserveGang(request) {
+		r.gangDecisions[d.Run] = d
+		r.useGuarantee(request, &d)
+		if d.HasReservedPlace {
+			r.addRunAhead(request, &d)
 		}
 	}
 	return r.gangDecisions[request.Run]
@@ -50,8 +53,8 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	case preempting != nil:
 		decisions = preempting
 	case failure.reason != nil:
-		for i, m := range ranks {
-			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
+		for i, rank := range ranks {
+			decisions[i] = Decision{Run: rank.ID, Reason: failure.reason}
 		}
 
 		if failure.fitting == len(ranks) || failure.reason.Final() { // reserved places wouldn't help
@@ -85,15 +88,18 @@ type gangFailure struct {
 
 // checkGangLimits returns a reason if the runs placed earlier in this round push rank's gang over a limit. It returns
 // nil if the gang exceeds a limit even without those runs, which leaves checkGangAdmission to name that limit.
-func (r *round) checkGangLimits(m *model.Run) *Reason {
-	others := map[state.RunScope]state.RunTotals{} // the other ranks
-	addTotals(others, m.Workspace, m.User, &m.Resources, m.Size-1)
-	if len(r.placed) == 0 || r.view.WouldExceedLimits(m.Workspace, m.User, &m.Resources, others) {
+func (r *round) checkGangLimits(rank *model.Run) *Reason {
+	otherRanks := rank.Size - 1
+	others := map[state.RunScope]state.RunTotals{}
+	addTotals(others, rank.Workspace, rank.User, &rank.Resources, otherRanks)
+	if len(r.placed) == 0 || r.view.WouldExceedLimits(rank.Workspace, rank.User, &rank.Resources, others) {
 		return nil
 	}
-	r.countPlaced(m.Workspace, m.User, &m.Resources, m.Size-1)
-	defer r.countPlaced(m.Workspace, m.User, &m.Resources, 1-m.Size)
-	return r.checkLimits(&Request{Workspace: m.Workspace, User: m.User, Resources: m.Resources})
+
+	// Count the other ranks as placed for the duration of the check.
+	r.countPlaced(rank.Workspace, rank.User, &rank.Resources, otherRanks)
+	defer r.countPlaced(rank.Workspace, rank.User, &rank.Resources, -otherRanks)
+	return r.checkLimits(&Request{Workspace: rank.Workspace, User: rank.User, Resources: rank.Resources})
 }
 
 // placeGang writes each rank's node and devices to decisions, or returns why the ranks don't fit. It caches failures,
@@ -113,7 +119,8 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 	failure := r.placeConnected(ranks, decisions)
 	if failure.fitting < len(ranks) && shape.rank.TimeLimit > 0 {
 		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
-		if lifted := r.liftForBackfill(&r.rankRequests(ranks)[0]); lifted != nil {
+		requests := r.rankRequests(ranks)
+		if lifted := r.liftForBackfill(&requests[0]); lifted != nil {
 			failure = r.placeConnected(ranks, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
@@ -122,8 +129,11 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 		}
 	}
 
+	if failure.reason == nil {
+		return failure
+	}
+
 	switch {
-	case failure.reason == nil:
 	case failure.fitting == len(ranks):
 		r.gangFailures[withOwner] = failure
 	case !slices.ContainsFunc(ranks, r.hasFiles): // without volumes, the first rank's request stands for all
@@ -157,13 +167,15 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 
 		// The rank doesn't fit on the node with its volume. On a restart, it may leave the volume behind if another
 		// rank does.
-		if n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
+		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode
+		if stuckWithVolume && state.MayFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
 			order = append(order, i) // try the rank again, on all nodes
 			continue
 		}
 		if n == nil {
-			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(ranks))).Reason
+			reason := r.explainGang(d, failure.fitting, len(ranks))
+			failure.reason = r.refuse(&requests[i], reason).Reason
 			break
 		}
 
@@ -209,9 +221,9 @@ func (r *round) saveNode(n *nodeState) savedNode {
 
 // checkVolumes returns the reason why one of the ranks can't use its volume now, or nil if they all can.
 func (r *round) checkVolumes(ranks []*model.Run) *Reason {
-	for _, m := range ranks {
-		if reason, message := state.VolumeBlocker(r.view, m); reason != "" {
-			return &Reason{Code: Code(reason), Message: fmt.Sprintf("rank %d can't start: %s", m.Rank, message)}
+	for _, rank := range ranks {
+		if reason, message := state.VolumeBlocker(r.view, rank); reason != "" {
+			return &Reason{Code: Code(reason), Message: fmt.Sprintf("rank %d can't start: %s", rank.Rank, message)}
 		}
 	}
 	return nil
@@ -219,8 +231,8 @@ func (r *round) checkVolumes(ranks []*model.Run) *Reason {
 
 // checkGangAdmission returns the reason why the state would refuse the gang as a whole, such as a limit, or nil if it
 // wouldn't. later is true for a reserved place or a simulated start, and false for a gang that starts now.
-func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
-	if reason, message := r.view.GangRefusal(placementsOf(all), r.now, isLater); reason != "" {
+func (r *round) checkGangAdmission(all []Decision, later bool) *Reason {
+	if reason, message := r.view.GangRefusal(placementsOf(all), r.now, later); reason != "" {
 		return &Reason{Code: Code(reason), Message: message}
 	}
 	return nil
@@ -234,16 +246,23 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	}
 
 	reason := r.explain(d)
-	switch {
-	case reason.Final():
+	if reason.Final() {
 		return reason
-	case possible == size || d.request.Node != "" || d.request.volume.needsWorker:
-		reason = cmp.Or(r.explainReservation(d), reason)
-		return &Reason{
-			Code:    reason.Code,
-			Message: fmt.Sprintf("only %d of %d ranks fit now, and all must start together. Next rank: %s", fitting, size, reason.Message),
-			Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, cmp.Or(reason.Summary, reason.Message)),
-		}
 	}
-	return cmp.Or(explainUnacceptedGang(r.nodes, d, size), gangTooLarge(r.nodes, d, size))
+
+	limitedByVolume := d.request.Node != "" || d.request.volume.needsWorker
+	if possible < size && !limitedByVolume {
+		// The gang wouldn't fit even on idle nodes.
+		return cmp.Or(explainUnacceptedGang(r.nodes, d, size), gangTooLarge(r.nodes, d, size))
+	}
+
+	if reserved := r.explainReservation(d); reserved != nil {
+		reason = reserved
+	}
+	return &Reason{
+		Code: reason.Code,
+		Message: fmt.Sprintf("only %d of %d ranks fit now, and all must start together. Next rank: %s",
+			fitting, size, reason.Message),
+		Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, reason.shortText()),
+	}
 }

@@ -23,7 +23,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 			return found
 		}
 
-		if unsolved == nil || !unsolved.A.HasAddress() && conflict.A.HasAddress() {
+		if unsolved == nil || (!unsolved.A.HasAddress() && conflict.A.HasAddress()) {
 			unsolved = conflict
 		}
 
@@ -47,14 +47,15 @@ const maxPathAttempts = 32
 // gangSearch looks for nodes for a gang's ranks. It returns the IDs of the nodes that must be able to reach each other.
 type gangSearch func() (nodes []string, found bool)
 
-func (r *round) findConflict(nodes []string) *fit.GangConflict {
-	var hosts []fit.GangNode
-	for _, node := range nodes {
-		if at, ok := findNode(r.nodes, node); ok {
-			hosts = append(hosts, r.nodes[at].info.Gang)
+// findConflict returns a conflict between two of the given nodes, or nil if there is none.
+func (r *round) findConflict(ids []string) *fit.GangConflict {
+	var nodes []fit.GangNode
+	for _, id := range ids {
+		if at, ok := findNode(r.nodes, id); ok {
+			nodes = append(nodes, r.nodes[at].info.Gang)
 		}
 	}
-	return fit.FindGangConflict(hosts, r.now)
+	return fit.FindGangConflict(nodes, r.now)
 }
 
 // withoutNode calls try with the avoided node excluded from searches. If that node has no address, it excludes every
@@ -62,7 +63,13 @@ func (r *round) findConflict(nodes []string) *fit.GangConflict {
 func (r *round) withoutNode(avoided *fit.GangNode, try func() bool) bool {
 	var excluded []int
 	for i := range r.nodes {
-		if n := &r.nodes[i]; !n.excluded && (n.info.ID == avoided.ID || !avoided.HasAddress() && !n.info.Gang.HasAddress()) {
+		n := &r.nodes[i]
+		if n.excluded {
+			continue
+		}
+
+		bothLackAddress := !avoided.HasAddress() && !n.info.Gang.HasAddress()
+		if n.info.ID == avoided.ID || bothLackAddress {
 			n.excluded = true
 			excluded = append(excluded, i)
 		}
@@ -88,14 +95,16 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 		return nodes, failure.fitting == len(ranks)
 	})
 
-	if conflict != nil { // other nodes may become free, so places can be reserved
-		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(ranks) - 1}
+	if conflict != nil {
+		// Other nodes may free up. Report one rank too few, so that the gang can still get reserved places.
+		reason := &Reason{Code: CodeGangUnreachable, Message: conflict.Message}
+		return gangFailure{reason: reason, fitting: len(ranks) - 1}
 	}
 	return failure
 }
 
 // connectedSlots is like slotsForRanks, but only uses nodes that can all reach each other.
-func (r *round) connectedSlots(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) (slots []gangSlot) {
+func (r *round) connectedSlots(ranks []*model.Run, startOn startFinder) (slots []gangSlot) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		slots = r.slotsForRanks(ranks, startOn)
 		for i := range slots {

@@ -19,7 +19,8 @@ import (
 // have reserved places. fitting is the number of ranks that fit now. reserveGang updates the reasons in decisions to
 // say when the gang will start at the latest, or which limit it would exceed.
 func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting int) bool {
-	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
+	isForGang := func(res *reservedPlace) bool { return res.isGang }
+	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, isForGang) {
 		return false
 	}
 
@@ -49,14 +50,13 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 
 	r.gangsChecked++
 	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(ranks), fitting)
-
-	// If the user's own runs are in the way, the places are reserved only against the other runs of this user. goesFirst
-	// says whether the gang comes before the runs without a reserved place.
-	goesFirst := r.markOwnPlace(ranks[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
-		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, cmp.Or(cause.Summary, cause.Message)
+		reason.Message += "; " + cause.Message
+		reason.Summary = cause.shortText()
 	}
 
+	// If the user's own runs are in the way, the places only block that user's other runs.
+	goesFirst := r.markOwnPlace(ranks[0].User, reservedPlaces...)
 	for i := range decisions {
 		decisions[i].Reason = reason
 		decisions[i].HasReservedPlace = goesFirst
@@ -93,7 +93,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place gets
 // the latest start of any slot, or an unknown start if any slot's is unknown.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
-	start := time.Time{}
+	var start time.Time
 	known := true
 	for i := range slices.Backward(slots) {
 		s := &slots[i]

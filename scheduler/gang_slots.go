@@ -17,22 +17,30 @@ type gangSlot struct {
 	earliest    *earliestStart // earliest start for that demand
 }
 
-// missing returns what the ranks on the node need and the node doesn't have free yet.
+// startFinder returns the earliest start of a demand on a node, or nil if there is none.
+type startFinder func(*nodeState, *demand) *earliestStart
+
+// missing returns how much of what the slot's ranks need isn't free on the node yet.
 func (s *gangSlot) missing() freeResources {
 	needs := s.earliest.needs
 	free := s.earliest.attained
-	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
+	return freeResources{
+		devices: int64(s.demand.count) - free.devices,
+		cpu:     needs.CPUMilli - free.cpu,
+		memory:  needs.MemoryMiB - free.memory,
+	}
 }
 
 // expectedDecision returns the expected place of the slot's rank, which gets its share of the devices in res.
 func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
-	each := s.demand.count / s.ranksOnNode
-	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.ranksOnNode-1)*each:s.ranksOnNode*each])
+	perRank := s.demand.count / s.ranksOnNode
+	end := s.ranksOnNode * perRank
+	return newDecision(s.demand, &res.unreserved, res.earliest.expected[end-perRank:end])
 }
 
 // onlySoon wraps startOn so that it only finds starts whose blockers are all expected to finish soon. Resources sit
 // idle while they're reserved for a gang, so nothing is reserved behind a long run.
-func (r *round) onlySoon(startOn func(*nodeState, *demand) *earliestStart) func(*nodeState, *demand) *earliestStart {
+func (r *round) onlySoon(startOn startFinder) startFinder {
 	return func(n *nodeState, d *demand) *earliestStart {
 		if e := startOn(n, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
 			return e
@@ -42,16 +50,17 @@ func (r *round) onlySoon(startOn func(*nodeState, *demand) *earliestStart) func(
 }
 
 // slotsForRequests returns the earliest slot for each rank's request, or nil if there aren't enough slots.
-func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *demand) *earliestStart) (all []gangSlot) {
+func (r *round) slotsForRequests(requests []Request, startOn startFinder) (all []gangSlot) {
 	order := placementOrder(requests)
 	for len(order) > 0 {
-		sameNode := 1
-		for sameNode < len(order) && compareChoices(&requests[order[sameNode]], &requests[order[0]]) == 0 {
-			sameNode++
+		// Take the next batch of ranks whose volumes allow the same nodes.
+		batch := 1
+		for batch < len(order) && compareChoices(&requests[order[batch]], &requests[order[0]]) == 0 {
+			batch++
 		}
 
-		var sums []*demand // of the first rank, the first two ranks, …
-		for i, rank := range order[:sameNode] {
+		var sums []*demand // sums[i] is the combined demand of the first i+1 ranks
+		for i, rank := range order[:batch] {
 			request := requests[rank]
 			if i > 0 {
 				request = sumRequests(sums[i-1].request, &request)
@@ -64,7 +73,7 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *d
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.node == onNode[0].node })
 		})
 
-		found := earliestSlots(nodes, sameNode)
+		found := earliestSlots(nodes, batch)
 		if found == nil {
 			return nil
 		}
@@ -73,7 +82,7 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *d
 			found[i].rank = order[i]
 		}
 		all = append(all, found...)
-		order = order[sameNode:]
+		order = order[batch:]
 	}
 	return all
 }
@@ -81,12 +90,10 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*nodeState, *d
 // sumRequests combines two requests into one that needs the resources of both.
 func sumRequests(a, b *Request) Request {
 	sum := *a
-	x := &a.Resources
-	y := &b.Resources
-	sum.Resources.GPUCount = x.GPUCount + y.GPUCount
-	sum.Resources.CPUMilli = x.CPUMilli + y.CPUMilli
-	sum.Resources.MemoryMiB = x.MemoryMiB + y.MemoryMiB
-	sum.Resources.StorageMiB = x.StorageMiB + y.StorageMiB
+	sum.Resources.GPUCount += b.Resources.GPUCount
+	sum.Resources.CPUMilli += b.Resources.CPUMilli
+	sum.Resources.MemoryMiB += b.Resources.MemoryMiB
+	sum.Resources.StorageMiB += b.Resources.StorageMiB
 	sum.addedRanks++
 	sum.volume.hasFreeNode = a.volume.hasFreeNode || b.volume.hasFreeNode
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
@@ -95,24 +102,24 @@ func sumRequests(a, b *Request) Request {
 
 // slotsByNode returns each node's slots for one rank, two ranks, and so on. It omits nodes that have none. sums[i] is
 // the combined demand of i+1 ranks.
-func (r *round) slotsByNode(sums []*demand, startOn func(*nodeState, *demand) *earliestStart) (all [][]gangSlot) {
+func (r *round) slotsByNode(sums []*demand, startOn startFinder) (all [][]gangSlot) {
 	for i := range r.nodes {
-		h := &r.nodes[i]
+		n := &r.nodes[i]
 		// A node can keep resources free for only one waiting run or gang.
-		if r.reservedPlaceOn(h) != nil {
+		if r.reservedPlaceOn(n) != nil {
 			continue
 		}
 
 		var onNode []gangSlot
-		for n, d := range sums {
-			if !h.isBlockedByRunsOnly(d) {
+		for j, d := range sums {
+			if !n.isBlockedByRunsOnly(d) {
 				break
 			}
-			e := startOn(h, d)
+			e := startOn(n, d)
 			if e == nil {
 				break
 			}
-			onNode = append(onNode, gangSlot{node: i, ranksOnNode: n + 1, demand: d, earliest: e})
+			onNode = append(onNode, gangSlot{node: i, ranksOnNode: j + 1, demand: d, earliest: e})
 		}
 
 		if onNode != nil {
@@ -139,12 +146,15 @@ func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 
 	// Too few slots have a known start. Use as few nodes as possible, preferring those that are missing the least.
 	slices.SortStableFunc(nodes, func(a, b []gangSlot) int {
-		return cmp.Or(cmp.Compare(len(b), len(a)), a[len(a)-1].missing().compare(b[len(b)-1].missing()))
+		missingA := a[len(a)-1].missing()
+		missingB := b[len(b)-1].missing()
+		return cmp.Or(cmp.Compare(len(b), len(a)), missingA.compare(missingB))
 	})
 
 	slots = slots[:0]
 	for _, onNode := range nodes {
-		slots = append(slots, onNode[:min(len(onNode), n-len(slots))]...)
+		take := min(len(onNode), n-len(slots))
+		slots = append(slots, onNode[:take]...)
 	}
 
 	if len(slots) < n {

@@ -14,9 +14,9 @@ import (
 func (r *round) rankRequests(ranks []*model.Run) []Request {
 	requests := make([]Request, len(ranks))
 	decided := make([]*Request, len(ranks))
-	delay := time.Duration(0)
-	for i, m := range ranks {
-		requests[i] = requestAt(r.view, m, r.now)
+	var delay time.Duration
+	for i, rank := range ranks {
+		requests[i] = requestAt(r.view, rank, r.now)
 		decided[i] = r.decideMove(&requests[i], decided[:i]...)
 		delay = max(delay, decided[i].delay)
 	}
@@ -40,8 +40,11 @@ func placementOrder(requests []Request) []int {
 
 // compareChoices sorts ranks whose volumes allow fewer nodes first, so that other ranks don't take those nodes.
 func compareChoices(a, b *Request) int {
-	return cmp.Or(cmp.Compare(boolToInt(b.isBound()), boolToInt(a.isBound())),
-		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
+	return cmp.Or(
+		trueFirst(a.isBound(), b.isBound()),
+		trueFirst(a.volume.needsWorker, b.volume.needsWorker),
+		cmp.Compare(b.Node, a.Node),
+	)
 }
 
 // hasFiles reports whether run's instance has a volume or starts from a backup.
@@ -52,10 +55,10 @@ func (r *round) hasFiles(run *model.Run) bool {
 
 // slotsForRanks returns the earliest slots for all ranks. It compares moving the ranks' volumes with leaving them where
 // they are, and picks the better option.
-func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) []gangSlot {
+func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlot {
 	moving := r.rankRequests(ranks)
 	staying := slices.Clone(moving)
-	slowest := Request{}
+	var slowest Request // the rank whose volume takes longest to move
 	for i, request := range moving {
 		staying[i] = request.boundToNode()
 		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
@@ -73,7 +76,12 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *dema
 	if !slowest.volume.mayMove {
 		return slots
 	}
-	if home := r.slotsForRequests(staying, startOn); slots == nil || home != nil && r.isWorthStaying(r.startOfAll(home), r.startOfAll(slots), &slowest) {
+
+	home := r.slotsForRequests(staying, startOn)
+	if slots == nil {
+		return home
+	}
+	if home != nil && r.isWorthStaying(r.startOfAll(home), r.startOfAll(slots), &slowest) {
 		return home
 	}
 	return slots

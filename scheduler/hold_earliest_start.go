@@ -49,7 +49,9 @@ func (f freeResources) compare(o freeResources) int {
 // reserved node's free GPUs, and those still count as free here. A later round therefore picks the same node or a
 // better one, and the run eventually starts.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
-	if known := !e.start.IsZero(); known != !other.start.IsZero() {
+	known := !e.start.IsZero()
+	otherKnown := !other.start.IsZero()
+	if known != otherKnown {
 		return known
 	}
 	return cmp.Or(e.start.Compare(other.start), other.attained.compare(e.attained)) < 0
@@ -94,10 +96,14 @@ func (r *round) forecastOf(n *nodeState) *releaseForecast {
 	}
 
 	slices.SortStableFunc(allocations, func(a, b allocation) int {
-		return cmp.Or(cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)), cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
+		return cmp.Or(
+			cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)),
+			trueFirst(a.hasEnd(), b.hasEnd()),
+			a.endsBy.Compare(b.endsBy),
+		)
 	})
 
-	n.forecast = &releaseForecast{r.now, allocations, map[Request]*earliestStart{}}
+	n.forecast = &releaseForecast{at: r.now, allocations: allocations, starts: map[Request]*earliestStart{}}
 	return n.forecast
 }
 
@@ -172,8 +178,8 @@ func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allo
 // startAtUnknownTime is for when nobody knows which devices will free up first, so it reserves those that are free now.
 // It also reserves expected devices that are partly free. Otherwise, runs with GPU fractions would keep refilling them.
 func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart {
-	present := n.clone()
-	e := n.newEarliestStart(&present, d)
+	current := n.clone()
+	e := n.newEarliestStart(&current, d)
 	e.expected = expected
 	for _, i := range expected {
 		if len(e.reserved) < d.count && n.hasRoom(i, 1) && !slices.Contains(e.reserved, i) {
@@ -204,16 +210,22 @@ func (n *nodeState) newEarliestStart(later *nodeState, d *demand) *earliestStart
 	if len(c.freeDevices) > d.count {
 		e.reserved = chooseDevices(c)
 	}
-
 	e.expected = e.reserved
+
 	later.allocate(d, e.reserved)
-	e.remaining, e.usesRestOnly = later.freeFor(d), n.withholdsFrom(d)
+	e.remaining = later.freeFor(d)
+	e.usesRestOnly = n.withholdsFrom(d)
 	return e
 }
 
 // freeResourcesOn returns how much of what the run needs is free on node n.
 func (d *demand) freeResourcesOn(n *nodeState) freeResources {
-	r := d.needsOn(n)
+	needs := d.needsOn(n)
 	free := n.freeFor(d)
-	return freeResources{int64(min(d.count, len(d.candidateOn(n).freeDevices))), min(r.CPUMilli, free.CPUMilli), min(r.MemoryMiB, free.MemoryMiB)}
+	freeDevices := len(d.candidateOn(n).freeDevices)
+	return freeResources{
+		devices: int64(min(d.count, freeDevices)),
+		cpu:     min(needs.CPUMilli, free.CPUMilli),
+		memory:  min(needs.MemoryMiB, free.MemoryMiB),
+	}
 }

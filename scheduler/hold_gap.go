@@ -37,11 +37,13 @@ const (
 // returns math.MaxInt64 if no wait is long enough.
 func (a *allocation) neededWait(now time.Time) time.Duration {
 	began := a.run.Times.Assigned
-	switch age := now.Sub(began); {
+	age := now.Sub(began)
+	switch {
 	case a.hasEnd() && a.endsBy.Sub(now) <= maxKnownWait:
 		return 0
 	case a.hasEnd():
-		return waitPerGap * min(a.endsBy.Sub(began), math.MaxInt64/waitPerGap)
+		runningTime := min(a.endsBy.Sub(began), math.MaxInt64/waitPerGap) // capped to avoid overflow
+		return waitPerGap * runningTime
 	case age < minGap:
 		return 0
 	case age < maxGap && a.run.Kind == model.KindJob:

@@ -24,7 +24,8 @@ func (r *round) holdKeptPlaces() {
 		}
 
 		a := newAllocation(r.view, &r.nodes[i], ended, ended.Devices, r.now, 0)
-		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
+		lostDevice := slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 })
+		if lostDevice {
 			continue
 		}
 
@@ -44,7 +45,8 @@ func (r *round) holdKeptPlaces() {
 
 // keptPlaceOf returns the place that is kept for run's instance, or nil if there is none.
 func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
-	if i := slices.IndexFunc(r.keptPlaces, func(k *keptPlace) bool { return k.run.Instance == run.Instance }); i >= 0 {
+	i := slices.IndexFunc(r.keptPlaces, func(k *keptPlace) bool { return k.run.Instance == run.Instance })
+	if i >= 0 {
 		return r.keptPlaces[i]
 	}
 	return nil
@@ -64,16 +66,18 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	}
 
 	ranks := r.view.StartsWith(r.runOf(request))
-	if slices.ContainsFunc(ranks, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
+	if slices.ContainsFunc(ranks, func(rank *model.Run) bool { return r.keptPlaceOf(rank) == nil }) {
 		return decision, false
 	}
 
-	for _, m := range ranks {
-		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(requestAt(r.view, m, r.now).boundToNode())))
-		r.restartDecisions[m.ID] = d
+	for _, rank := range ranks {
+		bound := requestAt(r.view, rank, r.now).boundToNode()
+		d := r.fillKeptPlace(r.keptPlaceOf(rank), newDemand(&bound))
+		r.restartDecisions[rank.ID] = d
 		if d.Reason != nil {
-			for _, m := range ranks {
-				r.restartDecisions[m.ID] = Decision{Run: m.ID, Reason: d.Reason}
+			// If one rank has to wait, they all do.
+			for _, waiting := range ranks {
+				r.restartDecisions[waiting.ID] = Decision{Run: waiting.ID, Reason: d.Reason}
 			}
 			break
 		}
@@ -96,11 +100,13 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 			trial.freeRest = n.freeRest
 		}
 	}
-
-	trial.free, trial.freeRest = trial.free.AtLeastZero(), trial.freeRest.AtLeastZero()
+	trial.free = trial.free.AtLeastZero()
+	trial.freeRest = trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)
+
+	// The run may only use the devices that it had before.
 	free := d.candidateOn(&trial).freeDevices
-	chosen := []int(nil)
+	var chosen []int
 	for _, held := range k.devices {
 		if n.devices[held.index].status == fit.DeviceReleasing {
 			return Decision{Reason: &Reason{

@@ -80,8 +80,10 @@ func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state
 		return
 	}
 	r.tries++
-	if blockers := r.findLimitBlockers(request, shortfall); blockers != nil && r.hasPlaceSoon(run) {
-		r.kept = append(r.kept, keptRoom{shortfall.Workspace, run.Group, lastEnd(blockers)})
+
+	blockers := r.findLimitBlockers(request, shortfall)
+	if blockers != nil && r.hasPlaceSoon(run) {
+		r.kept = append(r.kept, keptRoom{workspace: shortfall.Workspace, gang: run.Group, start: lastEnd(blockers)})
 	}
 }
 
@@ -92,7 +94,8 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 	var all []*allocation
 	for i := range r.nodes {
 		for _, a := range r.allocationsOn(&r.nodes[i]) {
-			underLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace)
+			inScope := shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace
+			underLimit := inScope && a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0
 			if underLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
 				all = append(all, &a)
 			}
@@ -100,7 +103,7 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 	}
 
 	slices.SortStableFunc(all, func(a, b *allocation) int {
-		return cmp.Or(cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
+		return cmp.Or(trueFirst(a.hasEnd(), b.hasEnd()), a.endsBy.Compare(b.endsBy))
 	})
 
 	missing := shortfall.MissingMilli
@@ -124,17 +127,24 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	if slots == nil {
 		return false
 	}
-	reason := r.admit(newDecision(slots[0].demand, &r.nodes[slots[0].node], slots[0].earliest.expected)).Reason
-	// The GPU limit itself still denies the run, with CodeConcurrency. That is expected here.
+
+	first := &slots[0]
+	decision := newDecision(first.demand, &r.nodes[first.node], first.earliest.expected)
+	reason := r.admit(decision).Reason
+	// The GPU limit itself still denies the run with CodeConcurrency, which is expected here.
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }
 
 // checkKept returns a reason if the run would take headroom that is kept for a run ahead of it in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
+	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
+		return nil
+	}
+
 	for _, k := range r.kept {
-		underLimit := request.Resources.GPUCount != 0 && !request.calendarInput.confined && (k.workspace == "" || k.workspace == request.Workspace)
-		isOwnGang := k.gang != "" && k.gang == request.Gang
-		if underLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
+		underLimit := k.workspace == "" || k.workspace == request.Workspace
+		ownGang := k.gang != "" && k.gang == request.Gang
+		if underLimit && !ownGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{
 				Code: CodeWaitingForTurn,
 				Message: "the rest of the workspace or cluster GPU limit is reserved for a larger run ahead in the queue. " +

@@ -79,15 +79,20 @@ const maxOwnPlaces = 32
 // replacesEqualRun reports whether the waiting run's only blocker is a run with the same number of GPUs. It then gets
 // all of its GPUs at once, so smaller runs can't pick them off one by one.
 func (res *reservedPlace) replacesEqualRun() bool {
-	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
-	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli
+	blockers := res.earliest.blockers
+	if res.isGang || len(blockers) != 1 {
+		return false
+	}
+	milli := res.request.Resources.GPUMilli()
+	return milli > 0 && blockers[0].run.Resources.GPUMilli() == milli
 }
 
 // imposeOwnPlaces puts a user's own places into effect until the returned function is called.
 func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	r.impose(r.ownPlaces[user]...)
 	return func() {
-		if own := r.lift(func(res *reservedPlace) bool { return res.isOwn }); own != nil {
+		own := r.lift(func(res *reservedPlace) bool { return res.isOwn })
+		if own != nil {
 			r.ownPlaces[user] = own
 		}
 	}

@@ -86,7 +86,10 @@ const maxFailedSearches = 64
 // findPlaceToReserve returns the best place to reserve for a run that doesn't fit anywhere yet. It returns nil if there
 // is none, or if too many runs already have one. The caller must check that the blockers will finish soon.
 func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
-	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.nodes)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
+	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.nodes)) {
+		return nil
+	}
+	if r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
 		return nil
 	}
 
@@ -183,10 +186,14 @@ func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *Reason {
 	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.info.Name)
 	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
-	if start := res.earliest.start; start.IsZero() {
+	if res.earliest.start.IsZero() {
 		reason.Message += ". This run could start there now if you set --max-duration"
-	} else if start = start.Add(-delay); start.After(now) {
-		reason.Message += ". This run could start there now if you set --max-duration so that it ends before " + words.Time(start)
+		return reason
+	}
+
+	if deadline := res.earliest.start.Add(-delay); deadline.After(now) {
+		reason.Message += ". This run could start there now if you set --max-duration so that it ends before " +
+			words.Time(deadline)
 	}
 	return reason
 }
@@ -201,7 +208,8 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	}
 
 	var notes []string
-	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.info.Devices[i].IsBeingTested() }) {
+	isBeingTested := func(i int) bool { return res.unreserved.info.Devices[i].IsBeingTested() }
+	if slices.ContainsFunc(res.earliest.expected, isBeingTested) {
 		notes = append(notes, "GPU health check in progress")
 	}
 	if start := res.earliest.start; start.After(now) {

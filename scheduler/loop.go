@@ -55,8 +55,11 @@ const (
 
 // Run places runs until ctx is canceled, and then returns nil. It returns an error if a round fails.
 func (l *Loop) Run(ctx context.Context) error {
+	const maxRepeats = 10 // keeps the backoff's shift from overflowing
+
 	var last []state.Placement
-	for repeats := 0; ; {
+	repeats := 0
+	for {
 		view := l.Cluster.View()
 		now := l.Now()
 		started := time.Now()
@@ -75,7 +78,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		case slices.EqualFunc(proposed, last, isSamePlacement):
 			// The state has refused these placements and may do so again, so back off.
 			retry.Sleep(ctx, min(time.Millisecond<<repeats, maxPause), nil)
-			repeats = min(repeats+1, 10)
+			repeats = min(repeats+1, maxRepeats)
 		default:
 			repeats = 0
 		}
@@ -98,15 +101,19 @@ const maxPause = 100 * time.Millisecond
 // runs. New reasons for waiting runs come last. If any run was placed, it only proposes as many of those as fit in the
 // last entry.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
-	pending := l.readQueue(view, now)
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
-		if len(reasons) < maxRoundReasons && (!isKnownReason(run, &s) || state.HasDueNotices(view, run, now)) {
+		if len(reasons) >= maxRoundReasons {
+			return
+		}
+		if !isKnownReason(run, &s) || state.HasDueNotices(view, run, now) {
 			reasons = append(reasons, state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s})
 		}
 	}
 
-	waiting := queue.Sort(view, pending.Eligible(view, now, addReason))
+	pending := l.readQueue(view, now)
+	eligible := pending.Eligible(view, now, addReason)
+	waiting := queue.Sort(view, eligible)
 
 	// Propose entries in the background. The channel can hold all of them, so that Suggest never waits for the log.
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
@@ -118,7 +125,6 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	}()
 
 	builder := entryBuilder{entries: entries}
-	hasPlaced := false
 	for _, run := range pending.Overdue(view, now) {
 		builder.add(state.Placement{
 			Run:        run.ID,
@@ -127,14 +133,15 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		}, "")
 	}
 
+	placedAny := false
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
 		case s.Node != "":
 			builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
-			hasPlaced = hasPlaced || s.Kind == state.SuggestPlace
-		case hasPlaced && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
-			// The run keeps its old reason, the limit on concurrent runs, because the next round would set that reason
-			// again. Changing it back and forth would add two events for each waiting run after each start.
+			placedAny = placedAny || s.Kind == state.SuggestPlace
+		case placedAny && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
+			// Keep the concurrency limit as the run's reason, because the next round would only set it again. Flipping
+			// back and forth would add two events for every waiting run after every start.
 		default:
 			addReason(run, s)
 		}
@@ -145,7 +152,8 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	}
 
 	if len(builder.all) > 0 {
-		reasons = reasons[:min(len(reasons), max(0, maxEntryPlacements-len(builder.entry)))]
+		spaceInEntry := max(0, maxEntryPlacements-len(builder.entry))
+		reasons = reasons[:min(len(reasons), spaceInEntry)]
 	}
 	for _, p := range reasons {
 		builder.add(p, "")
@@ -169,7 +177,8 @@ func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
 
 // noteProposals makes the next round read the whole queue if the proposals may also affect runs behind its front.
 func (l *Loop) noteProposals(view state.View, read queue.Pending, proposed []state.Placement) {
-	if len(proposed) >= maxEntryPlacements || slices.ContainsFunc(proposed, func(p state.Placement) bool { return read.StandsForUnread(view.Run(p.Run)) }) {
+	standsForUnread := func(p state.Placement) bool { return read.StandsForUnread(view.Run(p.Run)) }
+	if len(proposed) >= maxEntryPlacements || slices.ContainsFunc(proposed, standsForUnread) {
 		l.wholeAt = time.Time{}
 	}
 }
@@ -184,7 +193,8 @@ type entryBuilder struct {
 
 // add adds p to the current entry. If that is full, add sends it off first, unless doing so would split a gang.
 func (b *entryBuilder) add(p state.Placement, gang string) {
-	if len(b.entry) >= maxEntryPlacements && (gang == "" || gang != b.gang) {
+	sameGang := gang != "" && gang == b.gang
+	if len(b.entry) >= maxEntryPlacements && !sameGang {
 		b.entries <- b.entry
 		b.entry = nil
 	}
@@ -198,7 +208,7 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 // only allows some of the runs.
 func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
-	hasRenewed := false
+	renewed := false
 	hasBudget := func(p state.Placement) bool {
 		run := costs.Run(p.Run)
 		return p.Suggestion.Node != "" && (run.HasBudget || costs.HasBudget(run.Workspace, run.User))
@@ -206,15 +216,18 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 
 	for entry := range entries {
 		l.Log.Debug("placing", "runs", len(entry))
-		if !hasRenewed && slices.ContainsFunc(entry, hasBudget) { // a renewal reads all nodes and their runs
-			hasRenewed = true
+
+		// Renew at most once, and only if needed, because a renewal reads every node and its runs.
+		if !renewed && slices.ContainsFunc(entry, hasBudget) {
+			renewed = true
 			if err := l.Cluster.RenewLeases(ctx); err != nil {
 				return fmt.Errorf("renew leases: %w", err)
 			}
 		}
 
 		var applied func() error
-		if applied, err = l.Cluster.ProposePlacements(ctx, entry); err != nil {
+		applied, err = l.Cluster.ProposePlacements(ctx, entry)
+		if err != nil {
 			break
 		}
 		pending = append(pending, applied)
@@ -222,7 +235,8 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 
 	// Wait for everything that was proposed, even after a failure. The first error wins.
 	for _, applied := range pending {
-		if applyErr := applied(); err == nil {
+		applyErr := applied()
+		if err == nil {
 			err = applyErr
 		}
 	}
@@ -235,6 +249,9 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 
 // isKnownReason reports whether s would change nothing about a waiting run.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
-	return !s.FailsRun(run) && run.Reason == s.Reason && run.Message == s.Message &&
-		run.PlaceReserved == s.PlaceReserved && slices.Equal(run.Blockers, s.Blockers)
+	return !s.FailsRun(run) &&
+		run.Reason == s.Reason &&
+		run.Message == s.Message &&
+		run.PlaceReserved == s.PlaceReserved &&
+		slices.Equal(run.Blockers, s.Blockers)
 }

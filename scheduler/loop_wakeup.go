@@ -12,7 +12,8 @@ import (
 
 // wakeTopics lists the kinds of state change that may let a waiting run start.
 var wakeTopics = []state.Topic{
-	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes, state.TopicBackups, state.TopicObsoleteFiles,
+	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices,
+	state.TopicVolumes, state.TopicBackups, state.TopicObsoleteFiles,
 	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 
@@ -23,20 +24,20 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 		return ctx.Err()
 	}
 
-	wait := ctx
-	d, ok := timeUntilDue(view, now)
-	if queue.HasRunsBehindFront(view) && (!ok || d > wholeInterval) {
-		d = wholeInterval
+	timeout, ok := timeUntilDue(view, now)
+	if queue.HasRunsBehindFront(view) && (!ok || timeout > wholeInterval) {
+		timeout = wholeInterval
 		ok = true
 	}
 
+	waitCtx := ctx
 	if ok {
 		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, d)
+		waitCtx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 
-	_ = view.Wait(wait, wakeTopics...)
+	_ = view.Wait(waitCtx, wakeTopics...) // a timeout just means that the next round is due
 	return ctx.Err()
 }
 
@@ -76,11 +77,11 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			if end := state.NextPreemptionEnd(view, now); !end.IsZero() {
 				consider(end.Sub(now))
 			}
-		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
-			r.Reason == model.ReasonWaitingForKeptPlace, r.Reason == string(CodeWaitingForVolume), r.Reason == model.ReasonCrashLoop:
+		case needsRechecks(r):
 			consider(recheckInterval)
 		case model.Code(r.Reason).IsAdmission(): // a limit or a budget keeps the run waiting
-			consider((model.DayOf(now) + 1).Start().Sub(now))
+			tomorrow := model.DayOf(now) + 1
+			consider(tomorrow.Start().Sub(now))
 		case r.Spec.VolumePath != "":
 			if v := state.VolumeOf(view, r); v != nil && v.MoveFailure.RetryAt().After(now) {
 				consider(v.MoveFailure.RetryAt().Sub(now))
@@ -88,4 +89,13 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		}
 	}
 	return d, ok
+}
+
+// needsRechecks reports whether run is waiting for something that has to be checked every recheckInterval.
+func needsRechecks(run *model.Run) bool {
+	switch Code(run.Reason) {
+	case CodeGangUnreachable, CodeWaitingForVolume, model.ReasonWaitingForKeptPlace, model.ReasonCrashLoop:
+		return true
+	}
+	return slices.Contains(resourceWaits, Code(run.Reason))
 }

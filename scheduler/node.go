@@ -58,50 +58,56 @@ func sortNodes(nodes []nodeState) {
 }
 
 // findNode returns the index of the node with the given ID. nodes must be sorted.
-func findNode(nodes []nodeState, node string) (at int, found bool) {
-	return slices.BinarySearchFunc(nodes, node, func(n nodeState, id string) int { return cmp.Compare(n.info.ID, id) })
+func findNode(nodes []nodeState, id string) (at int, found bool) {
+	return slices.BinarySearchFunc(nodes, id, func(n nodeState, id string) int { return cmp.Compare(n.info.ID, id) })
 }
 
-func newNode(n *NodeInfo) nodeState {
-	h := nodeState{info: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used)}
-	h.calendar = n.calendar
-	h.runs = n.Runs
-	h.freeRest = h.free.Minus(n.GPUPart.Total).Plus(n.UsedOfGPUPart)
-	for i := range h.devices {
-		d := &h.devices[i]
-		info := &n.Devices[i]
+func newNode(info *NodeInfo) nodeState {
+	n := nodeState{
+		info:     info,
+		free:     info.Total.Minus(info.Used),
+		runs:     info.Runs,
+		devices:  make([]device, len(info.Devices)),
+		calendar: info.calendar,
+	}
+	n.freeRest = n.free.Minus(info.GPUPart.Total).Plus(info.UsedOfGPUPart)
+
+	for i := range n.devices {
+		d := &n.devices[i]
+		deviceInfo := &info.Devices[i]
 		*d = device{
-			status:    fit.DeviceStatus(info),
-			heldMilli: info.HeldMilli(),
+			status:    fit.DeviceStatus(deviceInfo),
+			heldMilli: deviceInfo.HeldMilli(),
 			parent:    -1,
-			exclusive: info.IsExclusive(),
+			exclusive: deviceInfo.IsExclusive(),
 		}
 
 		// With the fault policy "observe", the node lets runs start on faulty devices.
-		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
+		if info.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
 			d.status &^= fit.DeviceFaulty
 			d.faulty = true
 		}
 
-		if len(info.Holders) > 0 {
-			d.firstRun = info.Holders[0].Run
+		if len(deviceInfo.Holders) > 0 {
+			d.firstRun = deviceInfo.Holders[0].Run
 		}
-		h.hasSlices = h.hasSlices || info.Parent != ""
+		if deviceInfo.Parent != "" {
+			n.hasSlices = true
+		}
 	}
 
-	if h.hasSlices {
-		h.loadParents()
+	if n.hasSlices {
+		n.loadParents()
 	}
-
-	h.updateTotals()
-	return h
+	n.updateTotals()
+	return n
 }
 
 // reset rebuilds the node from info, discarding the changes made by earlier rounds.
-func (h *nodeState) reset(n *NodeInfo) {
-	at := h.index
-	*h = newNode(n)
-	h.index = at
+func (n *nodeState) reset(info *NodeInfo) {
+	index := n.index
+	*n = newNode(info)
+	n.index = index
 }
 
 // loadParents links each MIG slice to its GPU.
@@ -112,41 +118,43 @@ func (n *nodeState) loadParents() {
 	}
 
 	for i := range n.devices {
-		parent, ok := index[n.info.Devices[i].Parent]
-		if !ok {
-			continue
+		if parent, ok := index[n.info.Devices[i].Parent]; ok {
+			n.devices[i].parent = parent
 		}
-		n.devices[i].parent = parent
 	}
 }
 
 // hasRoom reports whether a run can have milli thousandths of device i now.
 func (n *nodeState) hasRoom(i, milli int) bool {
 	d := &n.devices[i]
+	parentHeld := d.parent >= 0 && n.devices[d.parent].heldMilli > 0
 	state := fit.Device{
 		Status:      d.status,
 		HeldMilli:   d.heldMilli,
 		IsExclusive: d.exclusive,
-		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && n.devices[d.parent].heldMilli > 0,
+		RelatedHeld: d.heldSlices > 0 || parentHeld,
 	}
 	return state.Check(milli) == 0
 }
 
 // check returns the problems that prevent the run from starting on the node. It doesn't check the devices.
-func (h *nodeState) check(d *demand) fit.Problems {
-	n := fit.Node{Status: h.info.Status, SharesGPUs: h.info.AllowsSharing, Free: h.freeFor(d), Runs: h.runs}
-	n.Runs += h.info.GPUPart.KeptRuns(&d.request.Resources)
-	if h.excluded {
-		n.Status |= fit.NodeCordoned
+func (n *nodeState) check(d *demand) fit.Problems {
+	node := fit.Node{Status: n.info.Status, SharesGPUs: n.info.AllowsSharing, Free: n.freeFor(d), Runs: n.runs}
+	node.Runs += n.info.GPUPart.KeptRuns(&d.request.Resources)
+	if n.excluded {
+		node.Status |= fit.NodeCordoned
 	}
 
-	shares, _ := d.request.Shares.Check(h.info.Shares)
-	problems := n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | shares | d.request.Image.check(h.info) | h.calendar.check(d)
-	// The rule (Request.Nodes) says which nodes the run may use. It is ignored only to explain why a run waits.
+	problems, _ := d.request.Shares.Check(n.info.Shares)
+	problems |= node.Check(&fit.Run{Adds: d.addsTo(n), GPUMilli: d.milli})
+	problems |= d.request.Image.check(n.info)
+	problems |= n.calendar.check(d)
+
+	// Request.Nodes is the rule for which nodes the run may use. It's only ever ignored to explain why a run waits.
 	if d.ignoresRule {
 		return problems &^ fit.RuleProblems
 	}
-	return problems | d.request.Nodes.Check(h.info.settings())
+	return problems | d.request.Nodes.Check(n.info.settings())
 }
 
 // allocate gives devices, CPU, memory and storage to a run.
@@ -168,11 +176,15 @@ func (n *nodeState) allocate(d *demand, chosen []int) {
 	}
 }
 
-func boolToInt(b bool) int {
-	if b {
-		return 1
+// trueFirst compares two booleans so that true sorts before false.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
 	}
-	return 0
+	return 1
 }
 
 // clone returns a copy that can be modified without affecting n.
@@ -224,30 +236,33 @@ func (n *nodeState) updateTotals() {
 		}
 		if d.isUsable() {
 			n.freeMilli += max(0, gpu.MilliPerDevice-d.heldMilli)
-			n.idleDevices += boolToInt(d.heldMilli == 0)
+			if d.heldMilli == 0 {
+				n.idleDevices++
+			}
 		}
 	}
 }
 
 // withoutRuns returns the node as it would be with no runs on it, keeping only the GPUs that the demand could then use.
 func (n *nodeState) withoutRuns(demand *demand) nodeState {
-	node := *n.info
-	node.Used = fit.Capacity{}
-	node.UsedOfGPUPart = fit.Capacity{}
-	node.Runs = 0
-	node.Devices = nil
+	info := *n.info
+	info.Used = fit.Capacity{}
+	info.UsedOfGPUPart = fit.Capacity{}
+	info.Runs = 0
+
+	info.Devices = nil
 	for i, d := range n.info.Devices {
 		if d.IsBeingTested() { // a health check is temporary, like a run
 			d.Reason = ""
 		}
 		d.Holders = nil
 		if !demand.hasMultiGPUFault(n, i) {
-			node.Devices = append(node.Devices, d)
+			info.Devices = append(info.Devices, d)
 		}
 	}
+	info.Devices = slices.DeleteFunc(info.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
 
-	node.Devices = slices.DeleteFunc(node.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
-	idle := newNode(&node)
+	idle := newNode(&info)
 	idle.calendar = n.calendar
 	idle.calendar.remove(func(fit.Occupant) bool { return true })
 	return idle

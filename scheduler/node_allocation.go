@@ -49,7 +49,8 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 		end = earlierTime(end, w.EndsAt)
 	}
 	if inst := view.Instance(r.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
-		end = earlierTime(end, inst.ToBeDeletedAt.Add(time.Duration(r.Spec.StopGrace)*time.Second))
+		grace := time.Duration(r.Spec.StopGrace) * time.Second
+		end = earlierTime(end, inst.ToBeDeletedAt.Add(grace))
 	}
 	return earlierTime(end, displaced)
 }
@@ -76,7 +77,7 @@ func timeLimit(s *model.RunSpec) time.Duration {
 
 // earlierTime returns the earlier of two times. If one is zero (unknown), it returns the other.
 func earlierTime(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -97,35 +98,41 @@ const maxStopTime = 15 * time.Minute
 func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 	var allocations []allocation
 	for r := range view.NodeRuns(n.info.ID) {
-		x := allocation{run: r, endsBy: latestEnd(view, r)}
-		if !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime {
-			x.endsBy = time.Time{}
+		a := allocation{run: r, endsBy: latestEnd(view, r)}
+		stuck := !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime
+		if stuck {
+			a.endsBy = time.Time{}
 		}
 
 		if r.Phase.IsActive() {
-			x.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
-			x.ofGPUPart = n.info.GPUPart.UsedBy(&r.Resources)
-			if r.Volume == "" { // a volume stays after the run
-				x.usage.StorageMiB = r.Resources.StorageMiB
+			a.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
+			a.ofGPUPart = n.info.GPUPart.UsedBy(&r.Resources)
+			if r.Volume == "" { // a volume outlives the run, so its storage isn't freed
+				a.usage.StorageMiB = r.Resources.StorageMiB
 			}
 		}
 
 		for i := range n.info.Devices {
 			for _, holder := range n.info.Devices[i].Holders {
 				if holder.Run == r.ID {
-					x.devices = append(x.devices, heldDevice{i, holder.Milli})
+					a.devices = append(a.devices, heldDevice{i, holder.Milli})
 				}
 			}
 		}
-		allocations = append(allocations, x)
+		allocations = append(allocations, a)
 	}
 	return allocations
 }
 
 // newAllocation returns the allocation that a pending run would have if it were placed on node n at the given time and
 // started after delay. A device that the node doesn't have gets the index -1.
-func newAllocation(view state.View, n *nodeState, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
-	run, needs := *pending, n.info.GPUPart.Grant(pending.Resources)
+func newAllocation(
+	view state.View, n *nodeState, pending *model.Run, devices []model.DeviceAllocation,
+	at time.Time, delay time.Duration,
+) allocation {
+	needs := n.info.GPUPart.Grant(pending.Resources)
+
+	run := *pending
 	run.Resources = needs
 	run.Devices = devices
 	run.Phase = model.PhaseRunning
@@ -134,26 +141,29 @@ func newAllocation(view state.View, n *nodeState, pending *model.Run, devices []
 	run.Times.Running = at.Add(delay)
 
 	a := allocation{
-		run:    &run,
-		usage:  fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
-		endsBy: latestEnd(view, &run),
+		run:       &run,
+		usage:     fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
+		ofGPUPart: n.info.GPUPart.UsedBy(&needs),
+		endsBy:    earlierTime(latestEnd(view, &run), n.calendar.findStop(&run, at)),
 	}
-
-	a.ofGPUPart, a.endsBy = n.info.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, n.calendar.findStop(&run, at))
-	if run.Spec.VolumePath == "" { // a volume stays after the run
+	if run.Spec.VolumePath == "" { // a volume outlives the run, so its storage isn't freed
 		a.usage.StorageMiB = needs.StorageMiB
 	}
 
 	for _, held := range devices {
-		a.devices = append(a.devices, heldDevice{slices.IndexFunc(n.info.Devices, func(d gpu.Device) bool { return d.UUID == held.UUID }), held.Milli})
+		index := slices.IndexFunc(n.info.Devices, func(d gpu.Device) bool { return d.UUID == held.UUID })
+		a.devices = append(a.devices, heldDevice{index, held.Milli})
 	}
 	return a
 }
 
 // release frees the resources of a run.
 func (n *nodeState) release(a *allocation) {
-	n.free, n.freeRest = n.free.Plus(a.usage), n.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
-	n.runs -= boolToInt(a.run.Phase.IsActive())
+	n.free = n.free.Plus(a.usage)
+	n.freeRest = n.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
+	if a.run.Phase.IsActive() {
+		n.runs--
+	}
 	n.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
 
 	for _, held := range a.devices {
@@ -170,7 +180,10 @@ func (n *nodeState) release(a *allocation) {
 func (n *nodeState) occupy(a *allocation) {
 	n.calendar.restore(n.info.calendar.Calendar, a.run.ID)
 	n.take(a.usage, a.ofGPUPart)
-	n.runs += boolToInt(a.run.Phase.IsActive())
+	if a.run.Phase.IsActive() {
+		n.runs++
+	}
+
 	for _, held := range a.devices {
 		n.devices[held.index].heldMilli += held.milli
 	}

@@ -29,33 +29,33 @@ func (c *nodeCache) update(view state.View, scores *score.Scorer) {
 		}
 	}
 
-	for _, node := range changed {
-		c.stale[node] = true
+	for _, id := range changed {
+		c.stale[id] = true
 	}
 	if len(c.stale) == 0 {
 		return
 	}
 
 	var joined []nodeState
-	hasRemoved := false
-	for node := range c.stale {
-		n := view.Node(node)
+	removed := false
+	for id := range c.stale {
+		n := view.Node(id)
 		if n == nil {
-			hasRemoved = true
+			removed = true
 			continue
 		}
 
 		info := nodeInfoFromState(view, n)
-		if i, known := findNode(c.nodes, node); known {
+		if i, known := findNode(c.nodes, id); known {
 			c.nodes[i].reset(&info)
 			scores.MarkChanged(i)
 		} else {
 			joined = append(joined, newNode(&info))
 		}
 	}
-
 	clear(c.stale)
-	if hasRemoved || len(joined) > 0 {
+
+	if removed || len(joined) > 0 {
 		c.nodes = slices.DeleteFunc(c.nodes, func(n nodeState) bool { return view.Node(n.info.ID) == nil })
 		c.nodes = append(c.nodes, joined...)
 		sortNodes(c.nodes)

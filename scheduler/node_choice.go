@@ -21,7 +21,8 @@ func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 	}
 
 	scored := scoredNodes{nodes, d}
-	if !scores.Prepare(scored) || d.request.isBound() {
+	canScore := scores.Prepare(scored)
+	if !canScore || d.request.isBound() {
 		best = bestFit(nodes, d)
 	} else if i := scores.Cheapest(scored, &d.request.Resources); i >= 0 {
 		best = &nodes[scored.preferImage(i, scores)]
@@ -78,7 +79,10 @@ func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
 	for i := range nodes {
 		// Checking the fit is the slow part, so first skip the nodes that can't win.
 		n := &nodes[i]
-		if d.wantsWholeDevices() && n.idleDevices < d.count || best != nil && !bestPossibleRank(n).before(bestRank) {
+		if d.wantsWholeDevices() && n.idleDevices < d.count {
+			continue
+		}
+		if best != nil && !bestPossibleRank(n).before(bestRank) {
 			continue
 		}
 
@@ -135,21 +139,21 @@ func rankOf(c candidate) rank {
 
 // chooseDevices returns the indexes of the free devices that the run gets, in ascending order.
 func chooseDevices(c candidate) []int {
-	n := c.demand.count
-	if n == 0 || n == len(c.freeDevices) {
+	count := c.demand.count
+	if count == 0 || count == len(c.freeDevices) {
 		return slices.Clone(c.freeDevices)
 	}
 
-	h := topology.Node{
+	node := topology.Node{
 		Devices: c.node.info.Devices,
 		Links:   c.node.info.Links,
 		Free:    c.freeDevices,
 		Held:    c.node.holderOf,
 	}
 	if c.demand.wantsWholeDevices() {
-		return h.ChooseWhole(n)
+		return node.ChooseWhole(count)
 	}
-	return h.ChooseForGPUFraction(n)
+	return node.ChooseForGPUFraction(count)
 }
 
 // holderOf returns the first run that holds device i, and the thousandths held by all runs together. It returns zero

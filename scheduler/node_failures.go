@@ -31,7 +31,8 @@ func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeSta
 	if d.request.volume.prefersWorker {
 		onWorker := *d.request
 		onWorker.volume = volumeInput{needsWorker: true}
-		if best, chosen = findBest(nodes, scores, newDemand(&onWorker)); best != nil {
+		best, chosen = findBest(nodes, scores, newDemand(&onWorker))
+		if best != nil {
 			return best, chosen
 		}
 	}
@@ -55,23 +56,39 @@ func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeSta
 // haveRunsFailed reports whether the run should prefer another place because runs have failed on node n or on one of
 // the given devices.
 func (d *demand) haveRunsFailed(n *nodeState, devices []int) bool {
-	return d.haveRunsFailedOnNode(n) || slices.ContainsFunc(devices, func(i int) bool { return d.haveRunsFailedOnGPU(n, i) })
+	if d.haveRunsFailedOnNode(n) {
+		return true
+	}
+	return slices.ContainsFunc(devices, func(i int) bool { return d.haveRunsFailedOnGPU(n, i) })
 }
 
 func (d *demand) haveRunsFailedOnNode(n *nodeState) bool {
-	return n.info.RunsFail && !d.request.HasRetry || d.request.Failed != nil && slices.Contains(d.request.Failed.Nodes, n.info.ID)
+	if n.info.RunsFail && !d.request.HasRetry {
+		return true
+	}
+	return d.request.Failed != nil && slices.Contains(d.request.Failed.Nodes, n.info.ID)
 }
 
 func (d *demand) haveRunsFailedOnGPU(n *nodeState, i int) bool {
-	return n.info.Devices[i].RunFailures.AreSuspicious() && !d.request.HasRetry || d.hasInstanceFailedOnGPU(n, i)
+	if n.info.Devices[i].RunFailures.AreSuspicious() && !d.request.HasRetry {
+		return true
+	}
+	return d.hasInstanceFailedOnGPU(n, i)
 }
 
 // hasInstanceFailedOnGPU reports whether one of the instance's earlier runs has failed on device i, or on a MIG slice
 // of the same GPU.
 func (d *demand) hasInstanceFailedOnGPU(n *nodeState, i int) bool {
 	failed := d.request.Failed
+	if failed == nil {
+		return false
+	}
+
 	info := &n.info.Devices[i].Info
-	return failed != nil && (slices.Contains(failed.Devices, info.UUID) || info.Parent != "" && slices.Contains(failed.Devices, info.Parent))
+	if slices.Contains(failed.Devices, info.UUID) {
+		return true
+	}
+	return info.Parent != "" && slices.Contains(failed.Devices, info.Parent)
 }
 
 // checkFailures reports node n as cordoned if the current search avoids it, so that the search skips it.
@@ -92,7 +109,7 @@ func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason
 	}
 
 	where := "node " + n.info.Name
-	until := time.Time{}
+	var until time.Time
 	if len(chosen) == 0 {
 		until = failed.WaitUntil[n.info.ID]
 	}
@@ -137,11 +154,13 @@ func (r *round) fitsElsewhere(d *demand) bool {
 // timeUntilRetry returns how long it will be until a run may again use one of the nodes or GPUs where its instance has
 // failed. It returns 0 if none is blocked.
 func timeUntilRetry(failed *state.FailedPlaces, now time.Time) (left time.Duration) {
-	if failed != nil {
-		for _, until := range failed.WaitUntil {
-			if until.After(now) && (left == 0 || until.Sub(now) < left) {
-				left = until.Sub(now)
-			}
+	if failed == nil {
+		return 0
+	}
+
+	for _, until := range failed.WaitUntil {
+		if until.After(now) && (left == 0 || until.Sub(now) < left) {
+			left = until.Sub(now)
 		}
 	}
 	return left

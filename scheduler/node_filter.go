@@ -63,8 +63,10 @@ func (f *filter) capacityOf(c candidate) int64 {
 
 // filters lists all filters. The order matters, because a waiting run's message only mentions the first filter that
 // each node fails.
-var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, shareFilter, kindFilter, gpuSharingFilter,
-	multiGPUFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter}
+var filters = []*filter{
+	volumeFilter, ruleFilter, schedulableFilter, shareFilter, kindFilter, gpuSharingFilter, multiGPUFilter,
+	gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter,
+}
 
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
@@ -209,7 +211,8 @@ func canEverFit(c candidate) bool {
 // will precede the text, which decides between singular and plural. Pass 0 if no number does.
 func kindText(d *demand, n int) string {
 	r := &d.request.Resources
-	text := strings.Join(slices.Collect(gpu.Alternatives(r.GPUType)), " or ")
+	types := slices.Collect(gpu.Alternatives(r.GPUType))
+	text := strings.Join(types, " or ")
 	if text == "" {
 		text = strings.TrimSpace(strings.ToUpper(r.GPUVendor) + " GPU")
 		if n != 1 {

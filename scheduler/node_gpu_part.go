@@ -17,21 +17,24 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	if d.sizeFixed {
 		return r
 	}
-
-	if d.lastGrant == nil || part != d.lastPart { // most nodes are equal
-		ranks := 1 + d.request.addedRanks
-		sum := *r
-		each := part.Grant(model.Resources{
-			GPUCount:    r.GPUCount / ranks,
-			GPUFraction: r.GPUFraction,
-			GPUType:     r.GPUType,
-		})
-
-		sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli)
-		sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
-		d.lastPart = part
-		d.lastGrant = &sum
+	if d.lastGrant != nil && part == d.lastPart { // most nodes are identical
+		return d.lastGrant
 	}
+
+	// A request may stand for several ranks of a gang, each of which gets the defaults.
+	ranks := 1 + d.request.addedRanks
+	perRank := part.Grant(model.Resources{
+		GPUCount:    r.GPUCount / ranks,
+		GPUFraction: r.GPUFraction,
+		GPUType:     r.GPUType,
+	})
+
+	sum := *r
+	sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*perRank.CPUMilli)
+	sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*perRank.MemoryMiB)
+
+	d.lastPart = part
+	d.lastGrant = &sum
 	return d.lastGrant
 }
 
@@ -67,17 +70,22 @@ func (n *nodeState) totalFor(d *demand) fit.Capacity {
 
 // take subtracts amount from the free capacity. ofGPUPart is how much of it comes out of the GPU part.
 func (n *nodeState) take(amount, ofGPUPart fit.Capacity) {
-	n.free, n.freeRest = n.free.Minus(amount), n.freeRest.Minus(amount).Plus(ofGPUPart)
+	n.free = n.free.Minus(amount)
+	n.freeRest = n.freeRest.Minus(amount).Plus(ofGPUPart)
 }
 
 // holdBack keeps capacity free for a waiting run. spare is what other runs may still use.
 func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
-	if e.usesRestOnly { // a run without GPUs keeps nothing from the GPUs while it waits either
-		n.take(n.free.Min(n.freeRest).Minus(spare.AtLeastZero()).AtLeastZero(), fit.Capacity{})
+	if e.usesRestOnly {
+		// A CPU-only run never takes anything from the GPU part, not even while it's waiting.
+		usable := n.free.Min(n.freeRest)
+		held := usable.Minus(spare.AtLeastZero()).AtLeastZero()
+		n.take(held, fit.Capacity{})
 		n.restReserved = true
 		return
 	}
 
 	n.heldBack = n.free.Minus(spare).AtLeastZero()
-	n.free, n.freeRest = n.free.Minus(n.heldBack), n.freeRest.Minus(e.needsOfRest)
+	n.free = n.free.Minus(n.heldBack)
+	n.freeRest = n.freeRest.Minus(e.needsOfRest)
 }

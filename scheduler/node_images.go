@@ -33,12 +33,12 @@ func importedImageOf(view state.View, workspace, owner string, spec *model.RunSp
 	if copyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
 		return importedImage{}
 	}
-	return importedImage{spec.Image, spec.ImageDigest, workspace, copyable}
+	return importedImage{name: spec.Image, digest: spec.ImageDigest, workspace: workspace, copyable: copyable}
 }
 
 // check returns fit.ImageMissing if node doesn't have the image and can't get it. Other workspaces' images don't count.
 func (i *importedImage) check(node *NodeInfo) fit.Problems {
-	if i.digest == "" || i.copyable && !node.RefusesMemberImages {
+	if i.digest == "" || (i.copyable && !node.RefusesMemberImages) {
 		return 0
 	}
 
@@ -55,7 +55,10 @@ func (i *importedImage) check(node *NodeInfo) fit.Problems {
 
 // hasImage reports whether node already has the requested image, so that the run wouldn't have to pull it.
 func (r *Request) hasImage(node *NodeInfo) bool {
-	return r.ImageDigest != "" && slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
+	if r.ImageDigest == "" {
+		return false
+	}
+	return slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == r.ImageDigest })
 }
 
 // maxImageNodes limits how many nodes preferImage looks at, so that placements don't get slower as the cluster grows.

@@ -55,7 +55,9 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	// Any of the GPU part that isn't still kept free counts as used.
 	active := state.ActiveResources(view, n.ID)
 	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
-	node.Runs, node.UsedOfGPUPart = len(active), node.GPUPart.Total.Minus(kept)
+	node.UsedOfGPUPart = node.GPUPart.Total.Minus(kept)
+
+	node.Runs = len(active)
 	node.calendar = nodeCalendar{Calendar: state.CalendarOf(view, n), gpuPart: node.GPUPart, now: view.At()}
 	node.DetachedVolumesMiB = state.StorageOn(view, n.ID).DetachedMiB
 	return node

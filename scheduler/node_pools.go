@@ -32,12 +32,15 @@ func (d *demand) mayUse(n *nodeState) bool { return d.request.Nodes.Check(n.info
 //
 // If other nodes would be large enough, the code is CodeNoMatchingNode. That code rejects a new run but leaves a
 // waiting one in the queue, because relabeling nodes must not fail waiting runs.
-func explainOnAllowedNodes(nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason) *Reason {
-	if !slices.ContainsFunc(nodes, func(n nodeState) bool { return !d.mayUse(&n) }) {
+func explainOnAllowedNodes(
+	nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason,
+) *Reason {
+	isExcluded := func(n nodeState) bool { return !d.mayUse(&n) }
+	if !slices.ContainsFunc(nodes, isExcluded) {
 		return check(nodes, d, "the cluster")
 	}
 
-	allowed := slices.DeleteFunc(slices.Clone(nodes), func(n nodeState) bool { return !d.mayUse(&n) })
+	allowed := slices.DeleteFunc(slices.Clone(nodes), isExcluded)
 	if len(allowed) == 0 {
 		return &Reason{
 			Code:    CodeNoMatchingNode,
@@ -58,8 +61,9 @@ func explainOnAllowedNodes(nodes []nodeState, d *demand, check func(nodes []node
 		reason.Summary = "waiting for a node: doesn't fit on any eligible node"
 	}
 
+	limits := d.request.Nodes.Limits(settingsOf(nodes))
 	reason.Message = fmt.Sprintf("restricted to %d of %s (%s): %s",
-		len(allowed), words.Count(len(nodes), "node"), d.request.Nodes.Limits(settingsOf(nodes)), reason.Message)
+		len(allowed), words.Count(len(nodes), "node"), limits, reason.Message)
 	return reason
 }
 

@@ -37,7 +37,7 @@ type RunNamer = func(*model.Run) (name, owner string)
 const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
-	beginning, isWhole := queue.Beginning(view, now, maxSimulatedRuns)
+	beginning, whole := queue.Beginning(view, now, maxSimulatedRuns)
 	o := &outlook{
 		present: p.newSimulation(view, now),
 		queue:   beginning,
@@ -47,10 +47,11 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 	}
 
 	o.rest = sync.OnceValue(func() []*model.Run {
-		if isWhole {
+		if whole {
 			return nil
 		}
-		return without(queue.Sort(view, queue.Whole(view).Eligible(view, now, nil)), beginning)
+		eligible := queue.Whole(view).Eligible(view, now, nil)
+		return without(queue.Sort(view, eligible), beginning)
 	})
 
 	o.future = o.present.withQueue(o.simulatedQueue())
@@ -59,11 +60,11 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 
 // without removes some from all, in place, and returns the shortened slice.
 func without(all, some []*model.Run) []*model.Run {
-	isRemoved := make(map[*model.Run]bool, len(some))
+	removed := make(map[*model.Run]bool, len(some))
 	for _, run := range some {
-		isRemoved[run] = true
+		removed[run] = true
 	}
-	return slices.DeleteFunc(all, func(run *model.Run) bool { return isRemoved[run] })
+	return slices.DeleteFunc(all, func(run *model.Run) bool { return removed[run] })
 }
 
 // positions yields the queued runs with their positions, starting at 1. It then yields the pending runs that aren't in
@@ -81,7 +82,9 @@ func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
 		}
 	}
 
-	for _, run := range without(queue.Whole(o.present.view).Runs, slices.Concat(o.queue, o.rest())) {
+	pending := queue.Whole(o.present.view).Runs
+	queued := slices.Concat(o.queue, o.rest())
+	for _, run := range without(pending, queued) {
 		if !yield(run, 0) {
 			return
 		}
@@ -93,7 +96,10 @@ func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queu
 // simulateUntilStart advances the simulation until run starts or it's clear that it won't. complete is false if the run
 // is too far back in the queue to tell.
 func (o *outlook) simulateUntilStart(run *model.Run, position int) (complete bool) {
-	return position > 0 && position <= maxSimulatedRuns && o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
+	if position <= 0 || position > maxSimulatedRuns {
+		return false
+	}
+	return o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
 }
 
 // sharedOutlook returns an outlook, reusing the previous one if it was for the same view and time.
@@ -111,24 +117,29 @@ func (p *Planner) sharedOutlook(view state.View, now time.Time) *outlook {
 // it's in the queue, and no row otherwise.
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Seq[*model.QueueRow] {
 	o := *p.sharedOutlook(view, now)
-	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
+	o.nameOf = nameOf
+	o.causes = map[Request]string{} // causes contain names, so users can't share them
+
 	describe := o.entryOf
 	describeHidden := o.hiddenEntryOf
-	isVisible := map[string]bool{}
+	visible := map[string]bool{} // keyed by workspace
 	return func(yield func(*model.QueueRow) bool) {
 		for run, position := range o.positions {
-			if _, known := isVisible[run.Workspace]; !known {
+			if _, known := visible[run.Workspace]; !known {
 				name, _ := nameOf(run)
-				isVisible[run.Workspace] = name != ""
+				visible[run.Workspace] = name != ""
 			}
 
 			row := &model.QueueRow{Run: run, Position: position, Describe: describe}
-			if !isVisible[run.Workspace] {
+			if !visible[run.Workspace] {
 				row.IsHidden = true
 				row.Describe = describeHidden
 			}
 
-			if (position > 0 || !row.IsHidden) && !yield(row) {
+			if row.IsHidden && position == 0 {
+				continue
+			}
+			if !yield(row) {
 				return
 			}
 		}
@@ -138,23 +149,25 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 // QueueEntry returns the full entry for a pending run, including its blockers and advice on how to start sooner.
 func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nameOf RunNamer) *model.QueueEntry {
 	o := p.newOutlook(view, now, nameOf)
-	at := -1
-	for other, position := range o.positions {
+	position := 0
+	for other, otherPosition := range o.positions {
 		if other.ID == run.ID {
-			at = position - 1
+			position = otherPosition
 			break
 		}
 	}
 
-	simulated := at >= 0 && at < maxSimulatedRuns
-	entry := o.entryOf(run, at+1)
+	simulated := position > 0 && position <= maxSimulatedRuns
+	entry := o.entryOf(run, position)
 	entry.MaxRate = state.MaxRate(view, run.Workspace, &run.Resources) * int64(max(1, run.Size))
 	if !simulated {
 		return entry
 	}
 
+	at := position - 1
 	entry.InTheWay = o.listBlockers(at)
-	if run.Group == "" && (entry.StartsAt.IsZero() || entry.StartsAt.After(now)) {
+	startsLater := entry.StartsAt.IsZero() || entry.StartsAt.After(now)
+	if run.Group == "" && startsLater {
 		entry.Advice = o.advise(at, entry.StartsAt)
 	}
 	return entry
@@ -241,28 +254,32 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 
 // explainUnknownStart says why a run is still waiting after every run with a known end has finished.
 func (o *outlook) explainUnknownStart(run *model.Run) string {
-	w := o.future.waiting[slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })]
+	at := slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })
+	w := o.future.waiting[at]
 	if !slices.Contains(shortfallWaits, w.reason.Code) {
-		return cmp.Or(w.reason.Summary, w.reason.Message)
+		return w.reason.shortText()
+	}
+
+	if o.final == nil {
+		o.final = o.future.newRound()
 	}
 
 	key := w.request.fitKey()
 	key.Gang = w.request.Gang
-	if o.final == nil {
-		o.final = o.future.newRound()
-	}
 	if _, known := o.causes[key]; !known {
-		o.causes[key] = cmp.Or(o.describeEndless(o.final.findBlockers(&w.request)), o.describeEndlessDrain(w))
+		blockers := o.final.findBlockers(&w.request)
+		o.causes[key] = cmp.Or(o.describeEndless(blockers), o.describeEndlessDrain(w))
 	}
-	return cmp.Or(o.causes[key], w.reason.Summary, w.reason.Message)
+	return cmp.Or(o.causes[key], w.reason.shortText())
 }
 
 // describeEndlessDrain returns a message if the run is waiting for a GPU that is drained indefinitely, or "" otherwise.
 func (o *outlook) describeEndlessDrain(w *waitingRun) string {
-	if drains := describeDrainsInTheWay(o.future.nodes, newDemand(&w.request)); drains != "" && w.reason.Code == CodeWaitingForGPU {
-		return cmp.Or(w.reason.Summary, w.reason.Message) + drains
+	drains := describeDrainsInTheWay(o.future.nodes, newDemand(&w.request))
+	if drains == "" || w.reason.Code != CodeWaitingForGPU {
+		return ""
 	}
-	return ""
+	return w.reason.shortText() + drains
 }
 
 // describeEndless says that the blockers have no known end, as in "nb (anna) has no time limit". It returns "" if there
@@ -272,37 +289,38 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 		return ""
 	}
 
-	first := slices.MaxFunc(blockers, func(a, b *allocation) int { // the run that will probably stay longest
-		return cmp.Or(cmp.Compare(boolToInt(a.run.Kind == model.KindInteractive), boolToInt(b.run.Kind == model.KindInteractive)),
-			b.run.Times.Assigned.Compare(a.run.Times.Assigned))
+	// Name the run that will probably stay the longest: interactive runs first, and then the oldest.
+	longest := slices.MinFunc(blockers, func(a, b *allocation) int {
+		return cmp.Or(
+			trueFirst(a.run.Kind == model.KindInteractive, b.run.Kind == model.KindInteractive),
+			a.run.Times.Assigned.Compare(b.run.Times.Assigned),
+		)
 	}).run
 
 	who := "a run in another workspace"
-	comma := ""
-	if name, owner := o.nameOf(first); name != "" {
+	if name, owner := o.nameOf(longest); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
-
-	if !o.future.starts[first.ID].IsZero() {
-		who = who + ", which starts first"
-		comma = ","
+	if !o.future.starts[longest.ID].IsZero() {
+		who += ", which starts first,"
 	}
 
 	switch {
 	case len(blockers) > 1:
-		return fmt.Sprintf("%s and %s have no known end time", who+comma, words.Count(len(blockers)-1, "other run"))
-	case isEnding(first):
-		return who + comma + " is taking too long to stop"
-	case first.IsEndPostponed:
-		return who + comma + " has been extended and may be extended again"
+		return fmt.Sprintf("%s and %s have no known end time", who, words.Count(len(blockers)-1, "other run"))
+	case isEnding(longest):
+		return who + " is taking too long to stop"
+	case longest.IsEndPostponed:
+		return who + " has been extended and may be extended again"
 	}
-	return who + comma + " has no time limit"
+	return who + " has no time limit"
 }
 
 // listBlockers returns the active runs that must finish before the run at the given queue index fits. If the run would
 // fit now, but the resources are reserved for a run ahead of it, the result is that run instead.
 func (o *outlook) listBlockers(at int) (list []model.Blocker) {
-	view, r := o.present.view, o.present.newRound()
+	view := o.present.view
+	r := o.present.newRound()
 	add := func(run *model.Run, node, holds string, end time.Time) {
 		name, owner := o.nameOf(run)
 		list = append(list, model.Blocker{
@@ -325,14 +343,16 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 
 	// No active run is in the way, so replay the queue to see whether an earlier run reserves the place.
 	for _, earlier := range o.queue[:at] {
-		r.placeNext(new(requestAt(view, earlier, r.now)))
+		earlierRequest := requestAt(view, earlier, r.now)
+		r.placeNext(&earlierRequest)
 	}
 
 	// Apply the reserved places that only block this user's runs.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 
-	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
+	res := r.findBlockingPlace(newDemand(&request))
+	if res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
 		add(view.Run(res.request.Run), res.unreserved.info.Name, "reserved resources", time.Time{})
 	}
 	return list

@@ -31,14 +31,24 @@ type endedRun struct {
 // just ended, it prefers one on the same devices, and then one on the same node. A run on another node can be the cause
 // too, by freeing up headroom under a limit or a place for another rank of a gang.
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
+	const (
+		otherNode = iota
+		sameNode
+		sameDevice
+	)
+	isReused := func(held heldDevice) bool {
+		return slices.ContainsFunc(devices, func(d heldDevice) bool { return d.index == held.index })
+	}
+
 	bestScore := -1
 	for i := range s.ended {
 		ended := &s.ended[i]
-		score := 0
+		score := otherNode
 		if ended.run.Node == node {
-			score = 1 + boolToInt(slices.ContainsFunc(ended.devices, func(held heldDevice) bool {
-				return slices.ContainsFunc(devices, func(d heldDevice) bool { return d.index == held.index })
-			}))
+			score = sameNode
+			if slices.ContainsFunc(ended.devices, isReused) {
+				score = sameDevice
+			}
 		}
 
 		if score > bestScore {
@@ -73,7 +83,8 @@ func (o *outlook) explainStart(run *model.Run) string {
 		}
 	}
 
-	switch v := state.VolumeOf(view, run); {
+	v := state.VolumeOf(view, run)
+	switch {
 	case v != nil && v.MoveFailure.RetryAt().Equal(at):
 		return "when the volume move is retried"
 	case place.after != nil:
@@ -87,7 +98,8 @@ func (o *outlook) explainStart(run *model.Run) string {
 func (o *outlook) describeEnd(ended *endedRun) string {
 	view := o.present.view
 	name, _ := o.nameOf(ended.run)
-	if array := view.Instance(ended.run.Array); name == "" {
+	array := view.Instance(ended.run.Array)
+	if name == "" {
 		name = "a run in another workspace"
 	} else if array != nil {
 		name = "a task in " + array.Name

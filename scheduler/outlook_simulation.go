@@ -15,21 +15,26 @@ import (
 // run uses its full time limit and that no new runs arrive. It uses the real code for each round, so all the rules
 // apply, including backfill, preemption and reserved places.
 type simulation struct {
-	view   state.View
-	now    time.Time
-	nodes  []nodeState
-	runs   [][]allocation                     // by index of the node; the inner slices are replaced, never changed
-	totals map[state.RunScope]state.RunTotals // the simulated active runs minus the active runs of the state
+	view  state.View
+	now   time.Time
+	nodes []nodeState
 
-	waiting   []*waitingRun // in the order of the queue
-	decisions []Decision    // memory for each step
-	starts    map[string]time.Time
-	places    map[string]expectedPlace // of the runs in starts
-	ended     []endedRun               // at the time now
-	last      *round                   // of the latest step
-	next      time.Time                // of the next step; zero: nothing changes any more
-	work      int                      // see maxWork
-	version   int                      // rises with each step, and each place or reserved place
+	// runs holds the allocations of each node in nodes. Copies of a simulation share the inner slices, so those must be
+	// replaced and never modified.
+	runs [][]allocation
+
+	// totals is how the simulation's active runs differ from those in the state, for checking limits.
+	totals map[state.RunScope]state.RunTotals
+
+	waiting   []*waitingRun            // in queue order
+	decisions []Decision               // buffer that each step reuses
+	starts    map[string]time.Time     // predicted starts, keyed by run ID
+	places    map[string]expectedPlace // where the runs in starts were placed
+	ended     []endedRun               // the runs that ended at the current time
+	last      *round                   // the round from the latest step
+	next      time.Time                // time of the next step, or zero if nothing else will change
+	work      int                      // effort spent so far, which maxWork limits
+	version   int                      // incremented on every step, placement and reserved place
 }
 
 // waitingRun is a run in a simulation's queue.
@@ -103,7 +108,8 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 		if groups[key] == nil {
 			groups[key] = new(equalRuns)
 		}
-		w.group, c.waiting = groups[key], append(c.waiting, w)
+		w.group = groups[key]
+		c.waiting = append(c.waiting, w)
 	}
 	return c
 }
@@ -137,7 +143,10 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 			s.ended = nil
 		}
 
-		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(s.next) || s.isOnReservedGPU(a.run) })
+		s.end(func(a *allocation) bool {
+			timeIsUp := a.hasEnd() && !a.endsBy.After(s.next)
+			return timeIsUp || s.isOnReservedGPU(a.run)
+		})
 		for i := range s.nodes {
 			s.nodes[i].endDrains(s.now)
 		}
@@ -151,7 +160,10 @@ func (s *simulation) drainEnds(yield func(n *nodeState, device int) bool) {
 	for i := range s.nodes {
 		n := &s.nodes[i]
 		for j := range n.devices {
-			if n.devices[j].status&fit.DeviceDrained != 0 && !n.info.Devices[j].DrainEnd().IsZero() && !yield(n, j) {
+			if n.devices[j].status&fit.DeviceDrained == 0 || n.info.Devices[j].DrainEnd().IsZero() {
+				continue
+			}
+			if !yield(n, j) {
 				return
 			}
 		}
@@ -182,9 +194,11 @@ func (s *simulation) step() (next time.Time) {
 
 	s.version++
 	for i, w := range s.waiting {
-		if at := w.request.volume.retryAt; at.After(s.now) {
-			next = earlierTime(next, at)
-		} else if !at.IsZero() {
+		retryAt := w.request.volume.retryAt
+		if retryAt.After(s.now) {
+			next = earlierTime(next, retryAt)
+		} else if !retryAt.IsZero() {
+			// The failed volume move can be retried now, so the run may fit on more nodes than the rest of its group.
 			w.request.volume = requestAt(s.view, w.run, s.now).volume
 			w.group = new(equalRuns)
 		}
@@ -192,18 +206,20 @@ func (s *simulation) step() (next time.Time) {
 	}
 
 	s.last = r
-	s.work += len(s.waiting) + nodeWork*len(s.nodes)*(1+len(r.unplaceable)+len(r.gangFailures))
+	nodeScans := 1 + len(r.unplaceable) + len(r.gangFailures)
+	s.work += len(s.waiting) + nodeWork*len(s.nodes)*nodeScans
 
-	// A waiting run reclaims borrowed GPUs by stopping the runs that have borrowed them.
-	hasPreempted := s.end(func(a *allocation) bool { return r.preemptions.victims[a.run.ID] })
-	if hasPreempted {
+	// Stop the runs that this round has preempted. That may free more than was needed, so step again right away.
+	preempted := s.end(func(a *allocation) bool { return r.preemptions.victims[a.run.ID] })
+	if preempted {
 		next = s.now
 	}
 
 	// Start the runs that got a place, and keep the rest in the queue.
 	rest := s.waiting[:0]
 	for i, w := range s.waiting {
-		switch d := &decisions[i]; {
+		d := &decisions[i]
+		switch {
 		case d.Node != "":
 			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d)
 		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
@@ -222,7 +238,9 @@ func (s *simulation) step() (next time.Time) {
 // decide is like round.placeNext, with a shortcut for identical runs. Without it, a simulation would take time
 // quadratic in the length of the queue.
 func (s *simulation) decide(r *round, w *waitingRun) Decision {
-	if g := w.group; g.version == s.version && !w.request.HasReservedPlace && !w.request.WaitsSince.Before(g.refused.request.WaitsSince) {
+	g := w.group
+	justRefused := g.version == s.version
+	if justRefused && !w.request.HasReservedPlace && !w.request.WaitsSince.Before(g.refused.request.WaitsSince) {
 		d := Decision{Run: w.run.ID, Reason: g.reason}
 		r.addRunAhead(&w.request, &d)
 		return d
@@ -234,7 +252,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
 		s.version++
 	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.nodes) == 0:
-		*w.group = equalRuns{w, d.Reason, s.version}
+		*w.group = equalRuns{refused: w, reason: d.Reason, version: s.version}
 	}
 	return d
 }
@@ -249,7 +267,10 @@ func (s *simulation) nextChange() (next time.Time) {
 		}
 	}
 
-	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces)...) {
+	// A reserved place lapses when one of its blockers has run for too long to be expected to finish soon.
+	places := slices.Collect(maps.Values(s.last.ownPlaces))
+	places = append(places, s.last.reservedPlaces)
+	for _, res := range slices.Concat(places...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
 				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))
@@ -302,15 +323,15 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 }
 
 // end ends the active runs for which isOver returns true, and reports whether there were any.
-func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
+func (s *simulation) end(isOver func(*allocation) bool) (endedAny bool) {
 	for i, onNode := range s.runs {
 		// onNode is shared. Keep the runs before the first one that ends, clipped so that appending makes a copy.
 		first := 0
 		for first < len(onNode) && !isOver(&onNode[first]) {
 			first++
 		}
-
 		s.runs[i] = slices.Clip(onNode[:first])
+
 		for j := first; j < len(onNode); j++ {
 			a := &onNode[j]
 			if !isOver(a) {
@@ -319,12 +340,13 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 			}
 
 			s.nodes[i].release(a)
-			s.ended = append(s.ended, endedRun{allocation: a, stopped: !a.hasEnd() || a.endsBy.After(s.now)})
-			hasEnded = true
+			early := !a.hasEnd() || a.endsBy.After(s.now)
+			s.ended = append(s.ended, endedRun{allocation: a, stopped: early})
+			endedAny = true
 			if a.run.Phase.IsActive() {
 				addTotals(s.totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
 			}
 		}
 	}
-	return hasEnded
+	return endedAny
 }

@@ -29,7 +29,9 @@ func NewPlanner() *Planner { return &Planner{} }
 // Suggest yields a suggestion for each waiting run, in queue order. It stops after placing maxRoundPlacements runs.
 // The view passed to the next call must include the log entries for these suggestions, or that call will suggest the
 // same nodes and GPUs again. The planner is locked during the iteration, so the loop body must not wait for the log.
-func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) iter.Seq2[*model.Run, state.Suggestion] {
+func (p *Planner) Suggest(
+	view state.View, now time.Time, waiting []*model.Run,
+) iter.Seq2[*model.Run, state.Suggestion] {
 	return func(yield func(*model.Run, state.Suggestion) bool) {
 		if len(waiting) == 0 {
 			return
@@ -49,11 +51,12 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		r.placeReservationHolders(waiting)
 
 		placed := 0
-		placedRanks := map[string]int{}
-		lowest := model.MinPriority
+		placedRanks := map[string]int{} // keyed by array
+		lowestPriority := model.MinPriority
 		for i, run := range waiting {
 			// Never stop in the middle of a gang.
-			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
+			done := placed >= maxRoundPlacements || run.Priority < lowestPriority
+			if done && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
 
@@ -61,10 +64,12 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			d := r.placeNext(&request)
 			if d.Node != "" {
 				placed++
-				// The next tasks of this array enter the queue only with the log entry. A lower priority would take their
-				// GPUs, and be preempted at once.
-				if placedRanks[run.Array]++; run.Array != "" && placedRanks[run.Array] == state.ArrayWindow*max(1, run.Size) {
-					lowest = max(lowest, run.Priority)
+				placedRanks[run.Array]++
+
+				// An array's next tasks only join the queue once this log entry is applied. Don't go on to lower
+				// priorities until then, because they'd take those tasks' GPUs and be preempted right away.
+				if run.Array != "" && placedRanks[run.Array] == state.ArrayWindow*max(1, run.Size) {
+					lowestPriority = max(lowestPriority, run.Priority)
 				}
 			}
 
@@ -80,20 +85,27 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 // resetNodes marks the nodes that round r has changed as stale, so that the next cache update discards the round's
 // placements and reserved places.
 func (p *Planner) resetNodes(r *round) {
-	for _, node := range r.changedNodes {
-		p.cache.stale[node] = true
+	for _, id := range r.changedNodes {
+		p.cache.stale[id] = true
 	}
 }
 
 // updateMix recomputes the request statistics that scoring uses, once the log has grown by about as many entries as
 // there are requests.
 func (p *Planner) updateMix(view state.View) {
-	index := view.Index()
-	recent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
-	// The statistics help to choose between nodes, so a single node needs none.
-	if recent || len(p.cache.nodes) < 2 {
+	// The statistics only help to choose between nodes.
+	if len(p.cache.nodes) < 2 {
 		return
 	}
+
+	index := view.Index()
+	if p.scores.Mix != nil && index >= p.mixIndex {
+		interval := uint64(score.MinRequests + p.scores.Mix.Total())
+		if index-p.mixIndex < interval {
+			return
+		}
+	}
+
 	p.scores.Mix = countRequests(view)
 	p.mixIndex = index
 }
@@ -120,21 +132,27 @@ func countRequests(view state.View) *score.Mix {
 // nodes that aren't accepting runs don't count. Neither do nodes that can't get a run's volume, unless the run may fail
 // over without it.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
-	ranks := view.StartsWith(run)
-	byRequest := map[Request]int{} // ranks of a gang differ only in their volumes
-	for _, m := range ranks {
-		request := RequestForRun(view, m)
+	// Count the ranks that each request has to hold. Ranks only differ in their volumes. Every rank counts toward the
+	// unrestricted request, and a rank whose volume limits its nodes also counts toward a restricted one.
+	byRequest := map[Request]int{}
+	for _, rank := range view.StartsWith(run) {
+		request := RequestForRun(view, rank)
 		anywhere := request.withoutNode()
 		anywhere.volume = volumeInput{}
 		byRequest[anywhere.fitKey()]++
-		switch limited := anywhere.fitKey(); {
-		case state.FailsOver(view, m):
+
+		if state.FailsOver(view, rank) {
+			continue
+		}
+
+		restricted := anywhere.fitKey()
+		switch {
 		case request.isBound():
-			limited.Node = request.Node
-			byRequest[limited]++
+			restricted.Node = request.Node
+			byRequest[restricted]++
 		case request.volume.needsWorker:
-			limited.volume.needsWorker = true
-			byRequest[limited]++
+			restricted.volume.needsWorker = true
+			byRequest[restricted]++
 		}
 	}
 
@@ -145,7 +163,8 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	for request, count := range byRequest {
 		d := newDemand(&request)
 		for i := 0; i < len(p.cache.nodes) && count > 0; i++ {
-			if n := &p.cache.nodes[i]; n.info.Status == 0 && d.acceptsNode(n) {
+			n := &p.cache.nodes[i]
+			if n.info.Status == 0 && d.acceptsNode(n) {
 				idle := n.withoutRuns(d)
 				count -= d.maxRunsOn(&idle)
 			}

@@ -26,8 +26,14 @@ type claim struct {
 
 // mayStop reports whether the claim allows run to be preempted.
 func (c claim) mayStop(run *model.Run) bool {
-	g := c.preemptReason.Against(run, c.waiting)
-	return g != 0 && (g != model.PreemptOwnArray || c.limited) && (c.among == nil || c.among[run.ID])
+	reason := c.preemptReason.Against(run, c.waiting)
+	if reason == 0 {
+		return false
+	}
+	if reason == model.PreemptOwnArray && !c.limited {
+		return false
+	}
+	return c.among == nil || c.among[run.ID]
 }
 
 // claimantOf is like runOf, but for a dry run it returns a stand-in that has no ID.
@@ -71,11 +77,15 @@ func newPreemptions() preemptions {
 // preempt finds victims for a run, or for all ranks of a gang, and holds the places that they will free. It returns nil
 // if the run has no reason to preempt, or if preempting wouldn't help. limited is true if a limit holds the run back.
 func (r *round) preempt(ranks []Request, limited bool) []Decision {
-	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
-		c := claim{preemptReason: g, waiting: r.claimantOf(&ranks[0]), limited: limited}
-		if !r.isWorthSearching(&ranks[0], len(ranks), c) || g == model.PreemptOvertakers && !limited && r.startsSoon(&ranks[0]) {
+	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
+		c := claim{preemptReason: reason, waiting: r.claimantOf(&ranks[0]), limited: limited}
+		if !r.isWorthSearching(&ranks[0], len(ranks), c) {
 			continue
 		}
+		if reason == model.PreemptOvertakers && !limited && r.startsSoon(&ranks[0]) {
+			continue
+		}
+
 		if decisions := r.preemptFor(ranks, c); decisions != nil {
 			return decisions
 		}
@@ -111,7 +121,9 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	}
 
 	hasVictims := slices.ContainsFunc(plans, func(p *preemptionPlan) bool { return len(p.victims) > 0 })
-	if plans != nil && !hasVictims && c.preemptReason.Rule().FollowsQueue && !shape.claimed && !c.overBudget { // it waits its turn like any run
+	needless := plans != nil && !hasVictims && !shape.claimed && !c.overBudget
+	if needless && c.preemptReason.Rule().FollowsQueue {
+		// No run has to be stopped, so this one waits in line like any other.
 		r.preemptions.needless++
 		r.preemptions.failed[shape] = r.preemptions.needless > maxNeedlessSearches
 		return nil
@@ -131,8 +143,9 @@ func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions
 
 	r.preemptions.sparedUntil = earlierTime(r.preemptions.sparedUntil, until)
 	reason := &Reason{
-		Code:    model.ReasonCrashLoop,
-		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until),
+		Code: model.ReasonCrashLoop,
+		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " +
+			words.Time(until),
 	}
 
 	for i := range ranks {
@@ -161,7 +174,11 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 
 	// A budget may deny the run at these places. A higher priority can preempt more runs to free up the money.
 	limit := r.checkPreemptionAdmission(decisions)
-	freesBudget := limit.isOfBudget() && c.preemptReason == model.PreemptForPriority && r.addBudgetVictims(plans, decisions, c)
+	freesBudget := false
+	if limit.isOfBudget() && c.preemptReason == model.PreemptForPriority {
+		freesBudget = r.addBudgetVictims(plans, decisions, c)
+	}
+
 	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
 		r.preemptions.spared[shape] = victimsOf(plans)
 		return waits
@@ -226,7 +243,13 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 // useGuarantee counts a run's GPUs against its workspace's guarantee if the run starts or preempts for the guarantee.
 // It skips a run that already preempted for the guarantee in an earlier round.
 func (r *round) useGuarantee(request *Request, d *Decision) {
-	if !request.IsGuaranteed && (d.Reason == nil || d.HasReservedPlace && d.PreemptReason == model.PreemptForGuarantee) {
+	if request.IsGuaranteed {
+		return
+	}
+
+	starts := d.Reason == nil
+	preempts := d.HasReservedPlace && d.PreemptReason == model.PreemptForGuarantee
+	if starts || preempts {
 		r.preemptions.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
 	}
 }
@@ -234,8 +257,9 @@ func (r *round) useGuarantee(request *Request, d *Decision) {
 // canPreempt reports whether the run has any reason to preempt others. size is the number of identical runs that start
 // together.
 func (r *round) canPreempt(request *Request, size int) bool {
-	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
-		if r.isWorthSearching(request, size, claim{preemptReason: g, waiting: r.claimantOf(request)}) {
+	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
+		c := claim{preemptReason: reason, waiting: r.claimantOf(request)}
+		if r.isWorthSearching(request, size, c) {
 			return true
 		}
 	}
@@ -244,19 +268,32 @@ func (r *round) canPreempt(request *Request, size int) bool {
 
 // isWorthSearching reports whether a search for victims is allowed and could succeed.
 func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
-	var hasReason bool
-	if needs := request.Resources.GPUMilli() * int64(size); c.preemptReason == model.PreemptForGuarantee {
-		hasReason = (!c.limited || state.HasPreemptReason(r.view, c.waiting, c.preemptReason, true)) &&
-			needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
-	} else {
-		hasReason = state.HasPreemptReason(r.view, c.waiting, c.preemptReason, c.limited)
+	if !r.hasPreemptReason(request, size, c) {
+		return false
 	}
-	return hasReason && r.preemptions.count < maxPreemptions && !r.preemptions.failed[r.shapeOf(request, size, c)] &&
-		(!c.preemptReason.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil)
+	if r.preemptions.count >= maxPreemptions || r.preemptions.failed[r.shapeOf(request, size, c)] {
+		return false
+	}
+
+	// A claim that follows the queue can't take headroom that is kept for a run ahead of it.
+	return !c.preemptReason.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil
 }
 
-// claimShape is equal for claims with the same victims. Of a user's equal runs, an earlier run in the queue has the
-// older claim to its turn, so later runs have no further victims.
+// hasPreemptReason reports whether the claim's reason applies to the run.
+func (r *round) hasPreemptReason(request *Request, size int, c claim) bool {
+	if c.preemptReason != model.PreemptForGuarantee {
+		return state.HasPreemptReason(r.view, c.waiting, c.preemptReason, c.limited)
+	}
+	if c.limited && !state.HasPreemptReason(r.view, c.waiting, c.preemptReason, true) {
+		return false
+	}
+
+	needs := request.Resources.GPUMilli() * int64(size)
+	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
+}
+
+// claimShape is a cache key for claims that would find the same victims. Among a user's identical runs, the earlier one
+// in the queue has been overtaken for longer, so the later ones can't have any additional victims.
 type claimShape struct {
 	gangShape
 	preemptReason model.PreemptReason
@@ -266,10 +303,18 @@ type claimShape struct {
 }
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
-	shape := claimShape{gangShape{r.refusalKey(request), size}, c.preemptReason, c.waiting.ActivePreemptReason() == c.preemptReason, c.overBudget, c.waiting.BudgetID()}
+	shape := claimShape{
+		gangShape:     gangShape{r.refusalKey(request), size},
+		preemptReason: c.preemptReason,
+		claimed:       c.waiting.ActivePreemptReason() == c.preemptReason,
+		overBudget:    c.overBudget,
+		budget:        c.waiting.BudgetID(),
+	}
 	shape.rank.Workspace = request.Workspace
 	shape.rank.Priority = request.Priority
-	if c.limited || c.overBudget || size > 1 || c.preemptReason == model.PreemptOvertakers {
+
+	dependsOnUser := c.limited || c.overBudget || size > 1 || c.preemptReason == model.PreemptOvertakers
+	if dependsOnUser {
 		shape.rank.User = request.User
 	}
 	return shape
@@ -287,21 +332,28 @@ func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 // the victims if the state has to change, which is to warn them, to stop them, or to update the waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim) []Decision {
 	victims := victimsOf(plans)
-	end, areWarned := state.PreemptionEnd(c.preemptReason, victims, r.now)
-	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)
-	startsBy := time.Time{}
+	end, warned := state.PreemptionEnd(c.preemptReason, victims, r.now)
+	dueToStop := len(victims) > 0 && !end.After(r.now)
+	changesState := !warned || dueToStop
+
+	// The run can start once the longest grace period is over.
+	var startsBy time.Time
 	for _, v := range victims {
-		if killed := end.Add(time.Duration(v.Spec.StopGrace) * time.Second); killed.After(startsBy) {
-			startsBy = killed
-		}
+		grace := time.Duration(v.Spec.StopGrace) * time.Second
+		startsBy = laterTime(startsBy, end.Add(grace))
 	}
 
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
 		reason := p.reason(r.nodes[p.node].info.Name, c)
 		run := r.view.Run(places[i].Run)
-		changesState = changesState || run == nil || run.Message != reason.Message ||
-			run.ActivePreemptReason() != c.preemptReason || run.Guaranteed != (c.preemptReason == model.PreemptForGuarantee)
+		upToDate := run != nil &&
+			run.Message == reason.Message &&
+			run.ActivePreemptReason() == c.preemptReason &&
+			run.Guaranteed == (c.preemptReason == model.PreemptForGuarantee)
+		if !upToDate {
+			changesState = true
+		}
 
 		decisions[i] = Decision{
 			Run:              places[i].Run,

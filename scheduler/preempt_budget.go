@@ -31,7 +31,10 @@ func (r *round) preemptionBudget(ranks []Request) []Decision {
 func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c claim) bool {
 	ranks := placementsOf(places)
 	isEnough := func(leaving []*allocation) bool { return r.view.IsAdmittedWithout(ranks, runsOf(leaving), r.now) }
-	return r.addVictims(plans, c, isEnough) && (len(victimsOf(plans)) > 0 || c.waiting.IsPreempting())
+	if !r.addVictims(plans, c, isEnough) {
+		return false
+	}
+	return len(victimsOf(plans)) > 0 || c.waiting.IsPreempting()
 }
 
 // checkClaimedBudget returns a reason if the run must wait for a higher-priority run to get its budget. Otherwise,
@@ -39,7 +42,8 @@ func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c c
 func (r *round) checkClaimedBudget(request *Request) *Reason {
 	isOutranked := func(waiting *model.Run) bool {
 		run := r.claimantOf(request)
-		return run.Preemptible && run.HoldingPriority() < waiting.Priority && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
+		outranked := run.Preemptible && run.HoldingPriority() < waiting.Priority
+		return outranked && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
 	}
 	if !slices.ContainsFunc(r.preemptions.ofBudget, isOutranked) {
 		return nil

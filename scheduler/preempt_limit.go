@@ -14,7 +14,8 @@ import (
 // preemptUnderLimit decides for a run or gang that a limit holds back and that may preempt other runs. ok is false for
 // all other runs.
 func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool) {
-	if decision, ok = r.gangDecisions[request.Run]; ok {
+	decision, ok = r.gangDecisions[request.Run]
+	if ok {
 		return decision, decision.PreemptReason.IsValid()
 	}
 
@@ -27,7 +28,13 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) { // limits don't apply there
 		return decision, false
 	}
-	if !run.IsPreempting() && !r.exceedsLimits(ranks, nil, nil) || !r.exceedsLimits(ranks, r.placed, nil) {
+
+	// The active runs alone must hold the run back, unless it's already preempting. And it must still be held back once
+	// this round's placements are counted.
+	if !run.IsPreempting() && !r.exceedsLimits(ranks, nil, nil) {
+		return decision, false
+	}
+	if !r.exceedsLimits(ranks, r.placed, nil) {
 		return decision, false
 	}
 
@@ -71,11 +78,13 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 
 // exceedsLimits reports whether a run or gang would exceed a limit, given the active runs plus those in placed, minus
 // those that are leaving.
-func (r *round) exceedsLimits(ranks []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation) bool {
+func (r *round) exceedsLimits(
+	ranks []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation,
+) bool {
 	totals := map[state.RunScope]state.RunTotals{}
 	maps.Copy(totals, placed)
-	for _, m := range ranks[1:] {
-		addTotals(totals, m.Workspace, m.User, &m.Resources, 1)
+	for _, rank := range ranks[1:] {
+		addTotals(totals, rank.Workspace, rank.User, &rank.Resources, 1)
 	}
 	for _, a := range leaving {
 		addTotals(totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
@@ -90,9 +99,16 @@ func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c cla
 	if !r.addLimitVictims(plans, c) {
 		return nil
 	}
-	if added := plans[0].victims[planned:]; len(added) > 0 && len(victimsOf(plans)) > len(added) {
+
+	// The added victims may free up a place too. If so, the victims on the nodes that were chosen first can stay.
+	added := plans[0].victims[planned:]
+	if len(added) > 0 && len(victimsOf(plans)) > len(added) {
 		c = c.only(state.WithGangs(r.view, runsOf(added)))
-		if fewer := r.planConnectedPreemption(ranks, c); fewer != nil && r.addLimitVictims(fewer, c) {
+		fewer := r.planConnectedPreemption(ranks, c)
+		if fewer == nil {
+			return plans
+		}
+		if r.addLimitVictims(fewer, c) {
 			return fewer
 		}
 	}
@@ -103,7 +119,10 @@ func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c cla
 func (r *round) addLimitVictims(plans []*preemptionPlan, c claim) bool {
 	ranks := r.view.StartsWith(c.waiting)
 	isEnough := func(leaving []*allocation) bool { return !r.exceedsLimits(ranks, r.placed, leaving) }
-	return isEnough(nil) || r.addVictims(plans, c, isEnough)
+	if isEnough(nil) {
+		return true
+	}
+	return r.addVictims(plans, c, isEnough)
 }
 
 // addVictims adds victims from any node to the first plan until canStart returns true, and reports whether that worked.
@@ -113,9 +132,13 @@ func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leavi
 	var leaving, candidates []*allocation
 	for i := range r.nodes {
 		for _, a := range r.allocationsOn(&r.nodes[i]) {
+			if !a.run.Phase.IsActive() {
+				continue
+			}
+
+			isThisRun := func(v *model.Run) bool { return v.ID == a.run.ID }
 			switch {
-			case !a.run.Phase.IsActive():
-			case r.isLeaving(&a) || slices.ContainsFunc(planned, func(v *model.Run) bool { return v.ID == a.run.ID }):
+			case r.isLeaving(&a) || slices.ContainsFunc(planned, isThisRun):
 				leaving = append(leaving, &a)
 			case c.mayStop(a.run) && !state.IsInOwnReservation(r.view, a.run, r.now):
 				candidates = append(candidates, &a)
@@ -124,7 +147,8 @@ func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leavi
 	}
 
 	isEnough := func(victims []*allocation) bool {
-		return canStart(append(withGangs(candidates, victims), leaving...))
+		stopped := withGangs(candidates, victims)
+		return canStart(append(stopped, leaving...))
 	}
 	if !isEnough(candidates) {
 		return false

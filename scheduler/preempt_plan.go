@@ -67,9 +67,10 @@ func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 	leaving := map[string]bool{}
 	for i := range ranks {
-		request, run := ranks[i], r.view.Run(ranks[i].Run)
-		isFirstSearch := run == nil || !run.IsPreempting()
-		if isFirstSearch && c.preemptReason == model.PreemptOvertakers {
+		request := ranks[i]
+		run := r.view.Run(request.Run)
+		firstSearch := run == nil || !run.IsPreempting()
+		if firstSearch && c.preemptReason == model.PreemptOvertakers {
 			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
 		}
 
@@ -81,7 +82,7 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 			}
 
 			n := r.nodes[at].clone()
-			if isFirstSearch { // check reservations for a start after the victims have ended
+			if firstSearch { // check reservations against the time when the victims will be gone
 				n.calendar.start = r.now.Add(c.preemptReason.Rule().WarningTime + maxStopTime)
 			}
 
@@ -92,8 +93,9 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 				}
 			}
 
-			if p := r.planOnNode(&n, d, c, leaving); p != nil && (best == nil || p.cost.compare(best.cost) < 0) {
-				best = p
+			plan := r.planOnNode(&n, d, c, leaving)
+			if plan != nil && (best == nil || plan.cost.compare(best.cost) < 0) {
+				best = plan
 			}
 		}
 
@@ -112,40 +114,51 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 // isLeaving reports whether a run is stopping or is already another run's victim. A stopping run with no expected end
 // is stuck, and doesn't count.
 func (r *round) isLeaving(a *allocation) bool {
-	return isEnding(a.run) && a.hasEnd() || r.preemptions.victims[a.run.ID]
+	stopping := isEnding(a.run) && a.hasEnd()
+	return stopping || r.preemptions.victims[a.run.ID]
 }
 
 // planOnNode returns the cheapest plan on node n, or nil if there is none. leaving holds the IDs of the victims of
 // earlier ranks.
 func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]bool) *preemptionPlan {
-	var ending, borrowed []*allocation
-	isOffLimits := d.request.volume.hasFreeNode || c.preemptReason.Rule().FollowsQueue && r.reservedPlaceOn(n) != nil
+	// Stop nothing if the run could move to a free node, or if it must yield to an earlier run's reserved place.
+	yieldsToPlace := c.preemptReason.Rule().FollowsQueue && r.reservedPlaceOn(n) != nil
+	offLimits := d.request.volume.hasFreeNode || yieldsToPlace
+	forGuarantee := c.preemptReason == model.PreemptForGuarantee
+
+	var ending, candidates []*allocation
 	for _, a := range r.allocationsOn(n) {
 		switch {
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
-		case c.mayStop(a.run) && !isOffLimits && (c.preemptReason != model.PreemptForGuarantee || a.run.Resources.GPUCount > 0):
-			borrowed = append(borrowed, &a)
+		case forGuarantee && a.run.Resources.GPUCount <= 0:
+			// A guarantee only preempts runs that use GPUs.
+		case !offLimits && c.mayStop(a.run):
+			candidates = append(candidates, &a)
 		}
 	}
 
-	without := func(victims []*allocation) *nodeState { return n.without(ending, withGangs(borrowed, victims)) }
+	without := func(victims []*allocation) *nodeState { return n.without(ending, withGangs(candidates, victims)) }
 	fits := func(victims []*allocation) bool { return d.fitsOn(without(victims)) }
-	if !fits(borrowed) {
+	if !fits(candidates) {
 		return nil
 	}
 
-	victims := c.chooseVictims(r.now, borrowed, fits)
-	if c.preemptReason == model.PreemptForGuarantee && !n.info.GPUPart.CanPreemptFrom(&d.request.Resources, runsOf(victims)) {
+	victims := c.chooseVictims(r.now, candidates, fits)
+	if forGuarantee && !n.info.GPUPart.CanPreemptFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}
 
 	cost := c.costOf(r.now, victims...)
-	cost.moves = boolToInt(d.request.Node != n.info.ID)
+	if d.request.Node != n.info.ID {
+		cost.moves = 1
+	}
+
+	afterStops := d.candidateOn(without(victims))
 	return &preemptionPlan{
 		demand:  d,
 		node:    n.index,
-		devices: chooseDevices(d.candidateOn(without(victims))),
+		devices: chooseDevices(afterStops),
 		victims: victims,
 		stopped: state.WithGangs(r.view, runsOf(victims)),
 		cost:    cost,

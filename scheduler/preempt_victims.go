@@ -35,13 +35,20 @@ type victimCost struct {
 // harmOf returns the parts of the victims' cost that don't depend on the claim.
 func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	for _, a := range victims {
-		run, work := a.run, a.run.LostWork(now)
+		run := a.run
+		work := run.LostWork(now)
 		c.work += work
 		c.runs += max(1, run.Size)
-		c.notPreemptible += boolToInt(!run.Preemptible)
-		c.interactive += boolToInt(run.Kind == model.KindInteractive)
 		c.priority += run.Priority
 		c.assigned = earlierTime(c.assigned, run.Times.Assigned)
+
+		if !run.Preemptible {
+			c.notPreemptible++
+		}
+		if run.Kind == model.KindInteractive {
+			c.interactive++
+		}
+
 		if w := run.Warnings.Of(model.ReasonGPUsReclaimed); w == nil {
 			c.unwarnedWork += work
 		} else {
@@ -54,21 +61,31 @@ func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 // costOf returns the cost of stopping victims for this claim.
 func (c claim) costOf(now time.Time, victims ...*allocation) victimCost {
 	cost := harmOf(now, victims)
-	if c.preemptReason.Rule().FollowsQueue {
-		for _, a := range victims {
-			if !a.run.IsIdleService() { // it loses no work, so it goes first
-				cost.topPriority = max(cost.topPriority, a.run.Priority-model.MinPriority+1)
-			}
+	if !c.preemptReason.Rule().FollowsQueue {
+		return cost
+	}
+
+	for _, a := range victims {
+		if !a.run.IsIdleService() { // an idle service loses no work, so it's stopped first whatever its priority
+			cost.topPriority = max(cost.topPriority, a.run.Priority-model.MinPriority+1)
 		}
 	}
 	return cost
 }
 
 func (c victimCost) compare(o victimCost) int {
-	return cmp.Or(cmp.Compare(c.topPriority, o.topPriority),
-		cmp.Compare(c.unwarnedWork, o.unwarnedWork), cmp.Compare(c.work, o.work), cmp.Compare(c.runs, o.runs), c.warnedUntil.Compare(o.warnedUntil),
-		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority),
-		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
+	return cmp.Or(
+		cmp.Compare(c.topPriority, o.topPriority),
+		cmp.Compare(c.unwarnedWork, o.unwarnedWork),
+		cmp.Compare(c.work, o.work),
+		cmp.Compare(c.runs, o.runs),
+		c.warnedUntil.Compare(o.warnedUntil),
+		cmp.Compare(c.notPreemptible, o.notPreemptible),
+		cmp.Compare(c.interactive, o.interactive),
+		cmp.Compare(c.priority, o.priority),
+		cmp.Compare(c.moves, o.moves),
+		o.assigned.Compare(c.assigned), // later is cheaper
+	)
 }
 
 // maxComparedVictims is the number of candidates above which chooseVictims takes a shortcut to save time. There can be
@@ -79,10 +96,14 @@ const maxComparedVictims = 32
 //
 // It makes two attempts. One spares the most expensive runs first. The other spares the smallest runs first, because
 // stopping one large run can be cheaper than stopping the many small ones that it would take otherwise.
-func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
-	compare := func(a, b []*allocation) int { return c.costOf(now, a...).compare(c.costOf(now, b...)) }
-	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return c.costOf(now, b).compare(c.costOf(now, a)) })
-	if len(byCost) > maxComparedVictims { // only the cheapest runs that are enough
+func (c claim) chooseVictims(
+	now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool,
+) []*allocation {
+	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int {
+		return c.costOf(now, b).compare(c.costOf(now, a)) // most expensive first
+	})
+	if len(byCost) > maxComparedVictims {
+		// Only keep as many of the cheapest runs as it takes.
 		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
 		byCost = byCost[len(byCost)-needed:]
 	}
@@ -95,13 +116,19 @@ func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough f
 	if slices.Equal(bySize, byCost) {
 		return victims
 	}
-	return slices.MinFunc([][]*allocation{victims, spareVictims(bySize, isEnough)}, compare)
+
+	alternative := spareVictims(bySize, isEnough)
+	if c.costOf(now, alternative...).compare(c.costOf(now, victims...)) < 0 {
+		return alternative
+	}
+	return victims
 }
 
 // spareVictims drops every victim that doesn't have to be stopped, trying them in order.
 func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
 	for i := 0; i < len(victims); {
-		if fewer := slices.Delete(slices.Clone(victims), i, i+1); isEnough(fewer) {
+		fewer := slices.Delete(slices.Clone(victims), i, i+1)
+		if isEnough(fewer) {
 			victims = fewer
 		} else {
 			i++
@@ -112,11 +139,13 @@ func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bo
 
 // withGangs returns the runs in all that are victims or are in a victim's gang, since a gang stops as a whole.
 func withGangs(all, victims []*allocation) []*allocation {
-	isVictim := map[string]bool{} // by gang or run
+	gangOrRun := func(a *allocation) string { return cmp.Or(a.run.Group, a.run.ID) }
+
+	stopped := map[string]bool{}
 	for _, v := range victims {
-		isVictim[cmp.Or(v.run.Group, v.run.ID)] = true
+		stopped[gangOrRun(v)] = true
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(a *allocation) bool { return !isVictim[cmp.Or(a.run.Group, a.run.ID)] })
+	return slices.DeleteFunc(slices.Clone(all), func(a *allocation) bool { return !stopped[gangOrRun(a)] })
 }
 
 func runsOf(all []*allocation) []*model.Run {

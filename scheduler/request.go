@@ -64,7 +64,8 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	owner := run.User
 	hasRetry := false
 	if inst != nil {
-		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
+		owner = inst.Owner
+		hasRetry = inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
 
 	r := Request{
@@ -81,9 +82,12 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		Gang:             run.Group,
 		IsGangRank:       run.Group != "",
 		calendarInput:    calendarInputOf(view, run, now),
-	}.withSpec(view, &run.Spec, owner)
+	}
+	r = r.withSpec(view, &run.Spec, owner)
 
-	if inst == nil || inst.Volume == "" && inst.FromBackup == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
+	hasFiles := inst != nil && (inst.Volume != "" || inst.FromBackup != "")
+	mountsVolume := run.Spec.VolumePath != "" && run.Resources.StorageMiB != 0
+	if !hasFiles || !mountsVolume {
 		return r
 	}
 
@@ -101,7 +105,8 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 	r.OnFault = spec.OnFault
 	r.ImageDigest = spec.ImageDigest
 	r.Nodes = state.NodeRuleOf(view, r.Workspace, &r.Resources)
-	r.Shares, r.Image = fit.SharesOf(view.Workspace(r.Workspace), spec.Shares), importedImageOf(view, r.Workspace, owner, spec)
+	r.Shares = fit.SharesOf(view.Workspace(r.Workspace), spec.Shares)
+	r.Image = importedImageOf(view, r.Workspace, owner, spec)
 	return r
 }
 
@@ -130,7 +135,10 @@ func (r *Request) fitKey() Request {
 // endsBefore reports whether the run, if placed now, has a time limit that expires by start. Any time limit will do if
 // start is zero (unknown).
 func (r *Request) endsBefore(start, now time.Time) bool {
-	return r.TimeLimit > 0 && (start.IsZero() || !now.Add(r.delay+r.TimeLimit).After(start))
+	if r.TimeLimit <= 0 {
+		return false
+	}
+	return start.IsZero() || !now.Add(r.delay+r.TimeLimit).After(start)
 }
 
 // waited returns how long the run has waited.
@@ -144,11 +152,16 @@ func (r *Request) waited(now time.Time) time.Duration {
 // RequestForNewInstance returns the request for a new instance's first run. It doesn't check that the volume or backup
 // named in the command exists, because the state rejects such a command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
-	return Request{
+	r := Request{
 		Run:       c.Run,
 		Workspace: c.Workspace,
 		Priority:  c.Priority,
 		Resources: c.Resources,
 		HasRetry:  c.RestartPolicy.AllowsRestart(c.Kind, 0),
-	}.withSpec(view, &c.Spec, "").withVolume(view, &model.Instance{Volume: c.Volume, FromBackup: c.Volume}, view.At())
+	}
+	r = r.withSpec(view, &c.Spec, "")
+
+	// c.Volume can name either a volume or a backup.
+	inst := &model.Instance{Volume: c.Volume, FromBackup: c.Volume}
+	return r.withVolume(view, inst, view.At())
 }

@@ -126,7 +126,9 @@ func (r *round) placeNext(request *Request) Decision {
 		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
-	return r.withMoveObstacle(request, withConfinement(request, decision))
+
+	decision = withConfinement(request, decision)
+	return r.withMoveObstacle(request, decision)
 }
 
 // placeWithinLimits applies limits and budgets to a run, and calls place if they allow it.
@@ -150,19 +152,19 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 
 	// Skip the search if an identical run has already been denied.
 	key := denialKey{Request: request.fitKey()}
-	if run := r.runOf(request); run != nil {
-		key.kind, key.array = run.Kind, cmp.Or(run.Array, run.BudgetID())
-	}
-
 	key.Workspace = request.Workspace
 	key.User = request.User
+	if run := r.runOf(request); run != nil {
+		key.kind = run.Kind
+		key.array = cmp.Or(run.Array, run.BudgetID())
+	}
 	if reason := r.deniedRequests[key]; reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 
 	decision := r.place(request)
 	switch {
-	case decision.Node != "", decision.HasReservedPlace:
+	case decision.Node != "" || decision.HasReservedPlace:
 		r.countPlaced(request.Workspace, request.User, &request.Resources, 1)
 		r.useGuarantee(request, &decision)
 	case model.Code(decision.Reason.Code).IsAdmission():
@@ -203,8 +205,9 @@ func (r *round) place(request *Request) Decision {
 		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
 		r.calendar.reasons[key] = reason
 	}
-
-	decision.Reason = cmp.Or(reason, decision.Reason)
+	if reason != nil {
+		decision.Reason = reason
+	}
 	return decision
 }
 
@@ -217,7 +220,8 @@ func (r *round) findPlace(request *Request) Decision {
 
 	// Reuse the refusal of an identical request, unless this one has waited longer or can preempt.
 	waited := request.waited(r.now)
-	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.canPreempt(request, 1) {
+	known, refused := r.unplaceable[r.refusalKey(request)]
+	if refused && waited <= known.waited && !r.canPreempt(request, 1) {
 		return r.refuse(request, known.reason)
 	}
 
@@ -243,7 +247,7 @@ func (r *round) findPlace(request *Request) Decision {
 	}
 
 	reason := r.explain(d)
-	expected := (*model.ExpectedPlace)(nil)
+	var expected *model.ExpectedPlace
 	if !reason.Final() {
 		decision, ok = r.reserve(d, reason)
 		if ok {
@@ -303,29 +307,41 @@ func (r *round) checkLimits(request *Request) *Reason {
 
 	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}
 	reason, known := r.limitReasons[key]
-	if !known {
-		if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
-			reason = &Reason{
-				Code:    CodeWaitingForTurn,
-				Message: "waiting behind earlier runs, which will use up the limit on GPUs or concurrent runs",
-			}
-		}
-		r.limitReasons[key] = reason
+	if known {
+		return reason
 	}
+
+	if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
+		reason = &Reason{
+			Code:    CodeWaitingForTurn,
+			Message: "waiting behind earlier runs, which will use up the limit on GPUs or concurrent runs",
+		}
+	}
+	r.limitReasons[key] = reason
 	return reason
 }
 
 // refuse returns the decision that the run has to wait. It appends the reason's advice, if any, to the message.
 func (r *round) refuse(request *Request, reason *Reason) Decision {
-	if reason.AdviceFormat != "" {
-		if run := r.runOf(request); run != nil && r.view.Instance(run.Instance) != nil {
-			advised := *reason
-			advised.Message = reason.Message + fmt.Sprintf(reason.AdviceFormat, r.view.Instance(run.Instance).Name)
-			advised.AdviceFormat = ""
-			reason = &advised
-		}
+	decision := Decision{Run: request.Run, Reason: reason}
+	if reason.AdviceFormat == "" {
+		return decision
 	}
-	return Decision{Run: request.Run, Reason: reason}
+
+	run := r.runOf(request)
+	if run == nil {
+		return decision
+	}
+	inst := r.view.Instance(run.Instance)
+	if inst == nil {
+		return decision
+	}
+
+	advised := *reason // other runs share the original
+	advised.Message += fmt.Sprintf(reason.AdviceFormat, inst.Name)
+	advised.AdviceFormat = ""
+	decision.Reason = &advised
+	return decision
 }
 
 // explain returns the reason why a run doesn't fit on any node. It counts reserved places as free. Otherwise, a run
@@ -345,14 +361,18 @@ func (r *round) explain(d *demand) *Reason {
 func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	n.allocate(d, chosen)
 	r.markChanged(n)
-	if res := r.reservedPlaceOn(n); res != nil {
-		res.unreserved.allocate(d, chosen)
-		res.spare = res.spare.Minus(d.addsTo(n))
-		if res.earliest.usesRestOnly {
-			res.spare = res.spare.Plus(d.ofGPUPart(n))
-		}
-		r.applyReservedPlace(res)
+
+	res := r.reservedPlaceOn(n)
+	if res == nil {
+		return
 	}
+
+	res.unreserved.allocate(d, chosen)
+	res.spare = res.spare.Minus(d.addsTo(n))
+	if res.earliest.usesRestOnly {
+		res.spare = res.spare.Plus(d.ofGPUPart(n))
+	}
+	r.applyReservedPlace(res)
 }
 
 // changeNode applies change to a node in such a way that it survives lifting the node's reserved place.

@@ -45,10 +45,10 @@ func TransferTime(mib int64) time.Duration {
 func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time) Request {
 	v := view.Volume(inst.Volume)
 	if v == nil {
-		if c := view.Backup(inst.FromBackup); c != nil {
-			r.Resources.StorageMiB = max(r.Resources.StorageMiB, c.SizeMiB)
+		if backup := view.Backup(inst.FromBackup); backup != nil {
+			r.Resources.StorageMiB = max(r.Resources.StorageMiB, backup.SizeMiB)
 			r.volume = volumeInput{
-				transferTime: TransferTime(c.DataMiB),
+				transferTime: TransferTime(backup.DataMiB),
 				needsWorker:  !state.MayGoToServers(view, inst),
 				whyNoServer:  state.WhyServersRefuse(view, inst),
 			}
@@ -56,19 +56,24 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 		return r
 	}
 
-	r.Node, r.ExistingVolumeMiB, r.Resources.StorageMiB = v.Node, v.PromisedMiB(), max(r.Resources.StorageMiB, v.SizeMiB)
-	switch f := v.MoveFailure; {
+	r.Node = v.Node
+	r.ExistingVolumeMiB = v.PromisedMiB()
+	r.Resources.StorageMiB = max(r.Resources.StorageMiB, v.SizeMiB)
+
+	failure := v.MoveFailure
+	switch {
 	case state.MayMove(view, v, now):
 		r.volume = volumeInput{
 			mayMove:      true,
 			transferTime: TransferTime(v.PromisedMiB()),
 			needsWorker:  !state.MayGoToServers(view, inst),
 		}
-	case f != nil && state.MayMove(view, v, f.RetryAt()):
+	case failure != nil && state.MayMove(view, v, failure.RetryAt()):
 		r.volume = volumeInput{
-			retryAt: f.RetryAt(),
+			retryAt: failure.RetryAt(),
 			whyBound: fmt.Sprintf(
-				"The volume move failed (%s) and will be retried at %s. To retry now: berth volume move %s", f.Message, words.Time(f.RetryAt()), v.Name),
+				"The volume move failed (%s) and will be retried at %s. To retry now: berth volume move %s",
+				failure.Message, words.Time(failure.RetryAt()), v.Name),
 		}
 	default:
 		r.volume.whyBound = "Wait for that node, or " + state.AdviseRestore(view, v)
@@ -106,7 +111,13 @@ func (r Request) withFailover() Request {
 
 // acceptsNode reports whether the run's volume is on node n or may go there.
 func (d *demand) acceptsNode(n *nodeState) bool {
-	return d.request.Node == n.info.ID || !d.request.isBound() && (n.info.IsWorker || !d.request.volume.needsWorker)
+	if d.request.Node == n.info.ID {
+		return true
+	}
+	if d.request.isBound() {
+		return false
+	}
+	return n.info.IsWorker || !d.request.volume.needsWorker
 }
 
 // timeToMove returns the expected duration of the transfer that a placed run is waiting for, or 0 if there is none.

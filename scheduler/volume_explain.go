@@ -13,15 +13,20 @@ import (
 // run is only waiting for resources, or can use other nodes.
 func explainVolume(nodes []nodeState, d *demand) *Reason {
 	request := d.request
+	if request.Node == "" {
+		return nil
+	}
+
 	isOtherChoice := func(n nodeState) bool { return n.info.ID != request.Node && canEverFit(d.candidateOn(&n)) }
-	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(nodes, isOtherChoice) {
+	if request.volume.mayMove && slices.ContainsFunc(nodes, isOtherChoice) {
 		return nil
 	}
 
 	name := request.Node
 	problem := "is no longer in the cluster"
 	if i, found := findNode(nodes, request.Node); found {
-		name, problem = nodes[i].info.Name, d.candidateOn(&nodes[i]).describeHome()
+		name = nodes[i].info.Name
+		problem = d.candidateOn(&nodes[i]).describeHome()
 	}
 	if problem == "" {
 		return nil
@@ -39,19 +44,25 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 // and no other node is free.
 func (c candidate) describeHome() string {
 	for _, f := range filters {
-		switch {
-		case f.canEverPass(c):
-		case f.describe != nil:
-			return f.describe(c)
-		default:
-			has, needs := formatPair(f, f.capacity(c), f.requested(c))
-			return "has only " + has + c.restText() + " (needs " + needs + ")"
+		if f.canEverPass(c) {
+			continue
 		}
+		if f.describe != nil {
+			return f.describe(c)
+		}
+		has, needs := formatPair(f, f.capacity(c), f.requested(c))
+		return "has only " + has + c.restText() + " (needs " + needs + ")"
 	}
 
-	if closed := statusText(cmp.Or(c.node.info.Status&fit.NodeUnreachable, c.node.info.Status)); closed != "" {
-		return "is " + closed
+	// If the node is unreachable, say so in preference to any other problem.
+	status := c.node.info.Status
+	if status&fit.NodeUnreachable != 0 {
+		status = fit.NodeUnreachable
 	}
+	if text := statusText(status); text != "" {
+		return "is " + text
+	}
+
 	if c.demand.request.volume.hasFreeNode {
 		return "is busy"
 	}
@@ -64,8 +75,19 @@ func describeMoveObstacle(nodes []nodeState, request *Request) string {
 	if !request.volume.retryAt.IsZero() {
 		return request.volume.whyBound
 	}
-	for i := 0; request.volume.needsWorker && i < len(nodes); i++ {
-		if n := &nodes[i]; !n.info.IsWorker && n.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
+	if !request.volume.needsWorker {
+		return ""
+	}
+
+	// Look for a server that could take the run if it weren't for the volume.
+	for i := range nodes {
+		n := &nodes[i]
+		if n.info.IsWorker {
+			continue
+		}
+
+		anywhere := request.withFailover()
+		if n.isBlockedByRunsOnly(newDemand(&anywhere)) {
 			return "Node " + n.info.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
 		}
 	}
@@ -73,23 +95,28 @@ func describeMoveObstacle(nodes []nodeState, request *Request) string {
 }
 
 // nodeWaits lists the codes that mean a run might start sooner on another node.
-var nodeWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
+var nodeWaits = append([]Code{
+	CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage,
+}, resourceWaits...)
 
 // withMoveObstacle appends the result of describeMoveObstacle to the reason in d.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	if d.Reason == nil || !slices.Contains(nodeWaits, d.Reason.Code) {
 		return d
 	}
-	if d.Reason.Code == CodeWaitingForVolume && !request.volume.retryAt.IsZero() { // explainVolume has named the failed move
+	if d.Reason.Code == CodeWaitingForVolume && !request.volume.retryAt.IsZero() {
+		return d // explainVolume has already mentioned the failed move
+	}
+
+	text := describeMoveObstacle(r.nodes, request)
+	if text == "" {
 		return d
 	}
 
-	if text := describeMoveObstacle(r.nodes, request); text != "" {
-		summary := cmp.Or(d.Reason.Summary, d.Reason.Message)
-		if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would
-			summary += ". " + text
-		}
-		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: summary}
+	summary := d.Reason.shortText()
+	if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would
+		summary += ". " + text
 	}
+	d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: summary}
 	return d
 }

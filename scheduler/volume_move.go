@@ -48,25 +48,36 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	}
 
 	home := &r.nodes[at]
-	d := newDemand(new(request.boundToNode()))
-	ranks = slices.DeleteFunc(slices.Clone(ranks), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
-	switch {
-	case r.fitsAtHome(home, d, ranks):
-	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, ranks):
-		return &moving
-	default:
-		if free := bestFit(r.nodes, newDemand(&moving)); free != nil && free != home {
-			d.request.volume = volumeInput{hasFreeNode: true, whyBound: r.adviseMove(request, free)}
-		}
+	bound := request.boundToNode()
+	d := newDemand(&bound)
+
+	// Only the ranks that stay on the same node compete with this run.
+	ranks = slices.DeleteFunc(slices.Clone(ranks), func(rank *Request) bool {
+		return !rank.isBound() || rank.Node != request.Node
+	})
+	if r.fitsAtHome(home, d, ranks) {
+		return &bound
 	}
-	return d.request
+
+	worthWaiting := r.isRestarting(home) || r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, ranks)
+	if !worthWaiting {
+		return &moving
+	}
+
+	// The run waits at home. If another node is free, tell the owner how to move there anyway.
+	if free := bestFit(r.nodes, newDemand(&moving)); free != nil && free != home {
+		bound.volume = volumeInput{hasFreeNode: true, whyBound: r.adviseMove(request, free)}
+	}
+	return &bound
 }
 
 // adviseMove says how long it would take to move the run's volume, and gives the command that moves it to another node.
 func (r *round) adviseMove(request *Request, to *nodeState) string {
-	text := fmt.Sprintf("Moving the volume (%s) would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
+	text := fmt.Sprintf("Moving the volume (%s) would take about %s",
+		words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
 	if run := r.runOf(request); run != nil {
-		text += fmt.Sprintf(". To move it anyway: berth volume move %s %s", r.view.Instance(run.Instance).Name, to.info.Name)
+		name := r.view.Instance(run.Instance).Name
+		text += fmt.Sprintf(". To move it anyway: berth volume move %s %s", name, to.info.Name)
 	}
 	return text
 }
@@ -97,7 +108,8 @@ func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []
 	later.calendar.now = end
 	later.endDrains(end)
 	for i := range allocations {
-		if a := &allocations[i]; a.hasEnd() && !a.endsBy.After(end) {
+		a := &allocations[i]
+		if a.hasEnd() && !a.endsBy.After(end) {
 			later.release(a)
 		}
 	}
@@ -111,7 +123,8 @@ func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 	}
 
 	for i := 0; i < len(others) && d.fitsOn(n); i++ {
-		if c := newDemand(others[i]).candidateOn(n); firstFailedFilter(c) == nil {
+		c := newDemand(others[i]).candidateOn(n)
+		if firstFailedFilter(c) == nil {
 			n.allocate(c.demand, c.freeDevices[:c.demand.count])
 		}
 	}
@@ -120,7 +133,10 @@ func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 
 // addRunAhead records request if it's waiting for resources, since it will take them before later runs in the queue.
 func (r *round) addRunAhead(request *Request, d *Decision) {
-	if len(r.runsAhead) < maxRunsAhead && d.Reason != nil && (d.Reason.Code == CodeWaitingForVolume || slices.Contains(resourceWaits, d.Reason.Code)) {
+	if d.Reason == nil || len(r.runsAhead) >= maxRunsAhead {
+		return
+	}
+	if d.Reason.Code == CodeWaitingForVolume || slices.Contains(resourceWaits, d.Reason.Code) {
 		r.runsAhead = append(r.runsAhead, request)
 	}
 }
@@ -130,5 +146,8 @@ func (r *round) isWorthStaying(home, other *earliestStart, request *Request) boo
 	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
 		return !r.isLikelySooner(other, home, request)
 	}
-	return min(home.start.Sub(other.start), home.start.Sub(r.now)) <= request.maxHomeWait()
+
+	// other.start is in the past if the other node is already free.
+	extraWait := min(home.start.Sub(other.start), home.start.Sub(r.now))
+	return extraWait <= request.maxHomeWait()
 }

@@ -139,11 +139,12 @@ func (f *fairShare) userOf(workspace, name string) *user {
 		person: getOrCreate(f.accounts, state.RunScope{User: name}),
 	}
 
-	switch m := f.view.Member(workspace, name); {
-	case m != nil && m.IsConfirmed && owner.User == "":
+	member := f.view.Member(workspace, name)
+	confirmed := member != nil && member.IsConfirmed && owner.User == ""
+	if confirmed {
 		u.account = u.person
 		u.use = &u.person.use
-	default:
+	} else {
 		if !state.IsIndividual(f.view, name) {
 			u.person = &account{}
 		}

@@ -32,9 +32,10 @@ func Whole(view state.View) Pending { return Pending{Runs: slices.Collect(view.P
 // length of the queue. If many identical runs are new, it returns all runs, because each needs a place or a reason.
 func Front(view state.View) Pending {
 	front := frontOf(view, groupDepth)
-	if slices.ContainsFunc(front.Runs, func(r *model.Run) bool {
+	hidesNewRuns := func(r *model.Run) bool {
 		return front.StandsForUnread(r) && r.Reason == model.ReasonWaitingForPlacement
-	}) {
+	}
+	if slices.ContainsFunc(front.Runs, hidesNewRuns) {
 		return Whole(view)
 	}
 	return front
@@ -51,13 +52,16 @@ func frontOf(view state.View, depth int) Pending {
 
 	p := Pending{isBeforeUnread: map[*model.Run]bool{}}
 	for run, hasMore := range view.FirstPendingRuns(depth) {
-		if p.Runs = append(p.Runs, run); hasMore {
+		p.Runs = append(p.Runs, run)
+		if hasMore {
 			p.isBeforeUnread[run] = true
 		}
 	}
 
 	slices.SortFunc(p.Runs, func(a, b *model.Run) int {
-		return cmp.Or(cmp.Compare(cmp.Or(a.QueueKey, a.ID), cmp.Or(b.QueueKey, b.ID)), cmp.Compare(a.ID, b.ID))
+		keyA := cmp.Or(a.QueueKey, a.ID)
+		keyB := cmp.Or(b.QueueKey, b.ID)
+		return cmp.Or(cmp.Compare(keyA, keyB), cmp.Compare(a.ID, b.ID))
 	})
 	return p
 }
@@ -73,10 +77,12 @@ func Beginning(view state.View, now time.Time, count int) (sorted []*model.Run, 
 	for depth := 2 * groupDepth; ; depth *= 4 {
 		front := frontOf(view, depth)
 		sorted = Sort(view, front.Eligible(view, now, nil))
-		switch last := slices.IndexFunc(sorted, front.StandsForUnread); {
-		case last < 0:
+
+		last := slices.IndexFunc(sorted, front.StandsForUnread)
+		if last < 0 {
 			return sorted, true
-		case last+1 >= count:
+		}
+		if last+1 >= count {
 			return sorted[:last+1], false
 		}
 	}

@@ -44,7 +44,9 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 
 // stuckReasons lists the waits that a guarantee can't help with. A run that is waiting for one of these reasons leaves
 // the guarantee to the runs behind it.
-var stuckReasons = []string{"waiting_for_node", "waiting_for_volume", "waiting_for_share", "waiting_for_image", model.ReasonCrashLoop}
+var stuckReasons = []string{
+	"waiting_for_node", "waiting_for_volume", "waiting_for_share", "waiting_for_image", model.ReasonCrashLoop,
+}
 
 // goesFirst reports whether r is preempting for a reason that puts it ahead of the whole queue.
 func goesFirst(r *model.Run) bool { return r.IsPreempting() && !r.PreemptReason.Rule().FollowsQueue }
@@ -53,28 +55,32 @@ func goesFirst(r *model.Run) bool { return r.IsPreempting() && !r.PreemptReason.
 // first run of a gang stands for the whole gang.
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	ranks := map[*model.Run]guaranteeRank{}
-	left := map[string]int64{}
-	hasSeenGang := map[string]bool{}
+	left := map[string]int64{} // unused guarantee in thousandths of a GPU, keyed by workspace
+	seenGangs := map[string]bool{}
 	for _, r := range sorted {
 		if goesFirst(r) {
 			ranks[r] = preemptsForGPUs
+			continue
 		}
-		if goesFirst(r) || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
+		if r.Resources.GPUCount == 0 || seenGangs[r.Group] {
 			continue
 		}
 
 		if r.Group != "" {
-			hasSeenGang[r.Group] = true
+			seenGangs[r.Group] = true
 		}
 		if _, known := left[r.Workspace]; !known {
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}
 
-		if needs := r.Resources.GPUMilli() * int64(max(1, r.Size)); needs <= left[r.Workspace] {
-			if !slices.Contains(stuckReasons, r.Reason) {
-				left[r.Workspace] -= needs
-			}
-			ranks[r] = withinGuarantee
+		needs := r.Resources.GPUMilli() * int64(max(1, r.Size))
+		if needs > left[r.Workspace] {
+			continue
+		}
+
+		ranks[r] = withinGuarantee
+		if !slices.Contains(stuckReasons, r.Reason) {
+			left[r.Workspace] -= needs
 		}
 	}
 	return ranks

@@ -30,7 +30,9 @@ type admissionKey struct {
 //   - A run for which a GPU limit has some headroom, but not enough (state.GPUShortfall), is both returned and
 //     reported, so that the scheduler can keep smaller runs from taking that headroom. Of a user's identical runs, only
 //     the first is returned.
-func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
+func (p Pending) Eligible(
+	view state.View, now time.Time, report func(*model.Run, state.Suggestion),
+) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 
 	// In a long queue, most runs have the same key as the previous run, and can reuse its denial without a lookup.
@@ -42,17 +44,27 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			continue
 		}
 
-		hasShortfall := false
-		key := admissionKey{r.Workspace, r.User, r.BudgetID(), state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
-			r.Resources.GPUType, r.Resources.GPUVendor, r.Resources.GPUMemoryMiB}
+		key := admissionKey{
+			workspace:       r.Workspace,
+			user:            r.User,
+			array:           r.BudgetID(),
+			gpuMilli:        state.ResourceTotalsOf(&r.Resources).GPUMilli,
+			gangSize:        r.Size,
+			countedForMonth: r.CountedForMonth,
+			gpuType:         r.Resources.GPUType,
+			gpuVendor:       r.Resources.GPUVendor,
+			gpuMemoryMiB:    r.Resources.GPUMemoryMiB,
+		}
 
+		hasShortfall := false
 		if key != lastKey {
-			known := false
+			var known bool
 			denial, known = denials[key]
 			if !known {
 				denial = view.CheckAdmission(r, nil, now)
 				denials[key] = denial
-				hasShortfall = denial != nil && denial.Code == model.CodeConcurrency && state.FindGPUShortfall(view, r) != nil
+				overLimit := denial != nil && denial.Code == model.CodeConcurrency
+				hasShortfall = overLimit && state.FindGPUShortfall(view, r) != nil
 			}
 			lastKey = key
 		}
@@ -91,13 +103,16 @@ func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 
 // Overdue returns the runs that become overdue now. Only each person's oldest run is considered.
 func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
-	isDecided := map[string]bool{}
+	decided := map[string]bool{}
 	for _, r := range p.Runs {
-		if person := state.PersonOf(view, r.User); state.HasWaitedLong(r, now) && !isDecided[person] {
-			isDecided[person] = true
-			if state.MayBecomeOverdue(view, r, now) {
-				runs = append(runs, r)
-			}
+		person := state.PersonOf(view, r.User)
+		if !state.HasWaitedLong(r, now) || decided[person] {
+			continue
+		}
+
+		decided[person] = true
+		if state.MayBecomeOverdue(view, r, now) {
+			runs = append(runs, r)
 		}
 	}
 	return runs

@@ -13,7 +13,8 @@ import (
 
 // rule explains the scores to users.
 var rule = fmt.Sprintf("The lowest score goes first. A score is recent GPU time (with a half-life of %.0f days), "+
-	"plus %.0f hours for each GPU (or its equivalent in CPUs or memory) currently in use.", halfLife.Hours()/24, heldWeight.Hours())
+	"plus %.0f hours for each GPU (or its equivalent in CPUs or memory) currently in use.",
+	halfLife.Hours()/24, heldWeight.Hours())
 
 // Report returns each user's score and next position in the queue, using the same computation as Sort. It only names
 // users in workspaces for which includes returns true.
@@ -34,11 +35,18 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 
 	// Find each user's first run in the queue.
 	var inTurn []*user
-	for i, r := range f.sort(Whole(view).Eligible(view, now, nil)) {
-		if u := f.userOf(r.Workspace, r.User); rows[u].Position == 0 {
-			inTurn = append(inTurn, u)
-			rows[u].Position, rows[u].NextInstance, rows[u].NextName = i+1, r.Instance, view.Instance(r.Instance).Name
+	eligible := Whole(view).Eligible(view, now, nil)
+	for i, r := range f.sort(eligible) {
+		u := f.userOf(r.Workspace, r.User)
+		row := rows[u]
+		if row.Position != 0 {
+			continue
 		}
+
+		inTurn = append(inTurn, u)
+		row.Position = i + 1
+		row.NextInstance = r.Instance
+		row.NextName = view.Instance(r.Instance).Name
 	}
 
 	for i, u := range inTurn {
@@ -90,7 +98,12 @@ func compareRows(a, b *model.FairShareUser) int {
 	if (a.Position == 0) != (b.Position == 0) {
 		return cmp.Compare(b.Position, a.Position)
 	}
-	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.ScoreMS, b.ScoreMS), cmp.Compare(a.User, b.User), cmp.Compare(a.Workspace, b.Workspace))
+	return cmp.Or(
+		cmp.Compare(a.Position, b.Position),
+		cmp.Compare(a.ScoreMS, b.ScoreMS),
+		cmp.Compare(a.User, b.User),
+		cmp.Compare(a.Workspace, b.Workspace),
+	)
 }
 
 // explainTurn says why inTurn[i] is behind the previous user or, if it's first, why it's ahead of the second. It never
@@ -109,37 +122,40 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 
 // explainOrder says why a's first run is ahead of b's. before is the explanation for a, and behind is the one for b.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
-	x := a.first
-	y := b.first
-	// A group is a workspace, or all workspaces that one user has created. Between groups, the score of the user's
-	// account decides. Several users can share an account, so that nobody gets more turns by inventing users.
+	first := a.first
+	second := b.first
+
+	// Between groups, the account's score decides instead of the user's own. Several users can share an account, so
+	// that nobody gets more turns by inventing users.
 	if a.group != b.group {
-		x.score, y.score = x.accountScore, y.accountScore
+		first.score = first.accountScore
+		second.score = second.accountScore
 	}
 
+	samePriority := first.run.Priority == second.run.Priority
 	switch {
-	case x.run.IsPreempting() && !x.run.Guaranteed:
+	case first.run.IsPreempting() && !first.run.Guaranteed:
 		return "preempting other runs", "behind a run that is preempting others"
-	case x.run.Guaranteed, x.run.Priority == y.run.Priority && f.ranks[x.run] > f.ranks[y.run]:
+	case first.run.Guaranteed || (samePriority && f.ranks[first.run] > f.ranks[second.run]):
 		return "within the workspace's GPU guarantee", "behind a run with guaranteed GPUs"
-	case x.run.Priority != y.run.Priority:
+	case !samePriority:
 		return "higher priority", "lower priority"
-	case !x.run.OverdueSince.IsZero():
+	case !first.run.OverdueSince.IsZero():
 		return "overdue", "behind an overdue run"
-	case claimOf(x.run) != claimOf(y.run):
+	case claimOf(first.run) != claimOf(second.run):
 		return "resources are reserved for it", "behind a run with reserved resources"
-	case x.score == y.score:
+	case first.score == second.score:
 		return "same score, older run", "same score, newer run"
-	case x.score > y.score:
+	case first.score > second.score:
 		return "this group's turn", "behind a user in the same group"
 	}
 
 	before = "lowest score"
 	behind = "higher score"
-	if x.score != a.first.score {
+	if first.score != a.first.score {
 		before = "lowest group score"
 	}
-	if y.score != b.first.score {
+	if second.score != b.first.score {
 		behind = "higher group score"
 	}
 	return before, behind

@@ -15,8 +15,13 @@ import (
 // older ones. The ranks of a gang stay together. Sort takes O(n log n) time, since there may be 100,000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
-	if slices.ContainsFunc(runs, func(r *model.Run) bool { return r.User != runs[0].User || r.Workspace != runs[0].Workspace }) {
-		f.read(view.At()) // the order of the runs of one user doesn't depend on scores
+
+	// Scores don't matter if all runs belong to one user, so don't load them in that case.
+	severalUsers := slices.ContainsFunc(runs, func(r *model.Run) bool {
+		return r.User != runs[0].User || r.Workspace != runs[0].Workspace
+	})
+	if severalUsers {
+		f.read(view.At())
 	}
 	return f.sort(runs)
 }
@@ -83,13 +88,19 @@ func comparePriority(a, b *model.Run) int {
 	return cmp.Compare(claimOf(b), claimOf(a))
 }
 
-// claimOf returns how strong the claim of a run to free resources is: 0 without a reserved place.
+// These constants say how strong a run's claim to free resources is. A higher claim goes first.
+const (
+	claimNone = iota
+	claimReservedPlace
+	claimPreempting
+)
+
 func claimOf(run *model.Run) int {
 	switch {
 	case !run.PlaceReserved:
-		return 0
+		return claimNone
 	case run.IsPreempting():
-		return 2
+		return claimPreempting
 	}
-	return 1
+	return claimReservedPlace
 }

@@ -51,7 +51,8 @@ func (h *turnHeap[T]) Less(i, j int) bool {
 func (h *turnHeap[T]) Swap(i, j int) {
 	items := *h
 	items[i], items[j] = items[j], items[i]
-	items[i].key().index, items[j].key().index = i, j
+	items[i].key().index = i
+	items[j].key().index = j
 }
 
 func (h *turnHeap[T]) Push(item any) { *h = append(*h, item.(T)) }

@@ -42,22 +42,29 @@ func (u *use) add(other use) {
 
 // score combines recent GPU time and held resources into a single GPU time, in ms.
 func (u *use) score(capacity *state.ResourceTotals) float64 {
-	return u.recentGPUMS + u.dominantMilli(capacity)*float64(heldWeight.Milliseconds()/gpu.MilliPerDevice)
+	msPerMilli := float64(heldWeight.Milliseconds() / gpu.MilliPerDevice)
+	return u.recentGPUMS + u.dominantMilli(capacity)*msPerMilli
 }
 
 // dominantMilli returns the dominant share of the held resources, as in Dominant Resource Fairness, in thousandths of a
 // GPU. For example, a quarter of the cluster's CPUs or memory counts the same as a quarter of its GPUs.
 func (u *use) dominantMilli(capacity *state.ResourceTotals) float64 {
 	asGPUMilli := func(held, total int64) float64 {
-		return float64(held) / float64(max(total, 1)) * float64(max(capacity.GPUMilli, gpu.MilliPerDevice))
+		share := float64(held) / float64(max(total, 1))
+		return share * float64(max(capacity.GPUMilli, gpu.MilliPerDevice))
 	}
-	return max(float64(u.held.GPUMilli), asGPUMilli(u.held.CPUMilli, capacity.CPUMilli), asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB))
+	return max(
+		float64(u.held.GPUMilli),
+		asGPUMilli(u.held.CPUMilli, capacity.CPUMilli),
+		asGPUMilli(u.held.MemoryMiB, capacity.MemoryMiB),
+	)
 }
 
 // decay returns the fraction of a UTC day's GPU time that still counts. The ledger only records days, so all of a day's
 // GPU time is treated as if it had been used at noon.
 func decay(day model.Day, now time.Time) float64 {
-	age := now.Sub(day.Start().Add(12 * time.Hour))
+	noon := day.Start().Add(12 * time.Hour)
+	age := now.Sub(noon)
 	return math.Exp2(-max(0, age.Hours()) / halfLife.Hours())
 }
 
@@ -71,17 +78,23 @@ func (f *fairShare) readUse(now time.Time) {
 				break
 			}
 			if sum.GPUMS > 0 {
-				f.userOf(w.ID, sum.User).add(use{recentGPUMS: float64(sum.GPUMS) * f.gpuFraction(sum.GPUType) * decay(sum.Day, now)})
+				gpuMS := float64(sum.GPUMS) * f.gpuFraction(sum.GPUType) * decay(sum.Day, now)
+				f.userOf(w.ID, sum.User).add(use{recentGPUMS: gpuMS})
 			}
 		}
 
 		for run := range f.view.ActiveRuns(w.ID) {
-			if meter := billing.Meters.Get(f.view, run.ID); meter != nil && run.Node != "" {
-				active := f.activeUse(run, meter, now)
-				f.userOf(w.ID, run.User).add(active)
-				if run.Kind == model.KindInteractive || now.Sub(run.Times.Assigned) >= lastingJobAge {
-					f.attainable[run.Node] -= active.held.GPUMilli
-				}
+			meter := billing.Meters.Get(f.view, run.ID)
+			if meter == nil || run.Node == "" {
+				continue
+			}
+
+			active := f.activeUse(run, meter, now)
+			f.userOf(w.ID, run.User).add(active)
+
+			lasting := run.Kind == model.KindInteractive || now.Sub(run.Times.Assigned) >= lastingJobAge
+			if lasting {
+				f.attainable[run.Node] -= active.held.GPUMilli
 			}
 		}
 	}
@@ -99,7 +112,8 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 		u.held = state.ResourceTotalsOf(run.Resources.AtLeast())
 		u.held.GPUMilli = int64(math.Round(gpuMilli))
 		if start := run.Times.Running; !start.IsZero() {
-			ms += float64(max(0, now.Sub(start).Milliseconds()-meter.ChargedMS-meter.Unused.BrokenMS))
+			unchargedMS := now.Sub(start).Milliseconds() - meter.ChargedMS - meter.Unused.BrokenMS
+			ms += float64(max(0, unchargedMS))
 		}
 	}
 
@@ -112,7 +126,8 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 // runs back in the queue for all that time.
 func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(run.Resources.AtLeast())
-	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
+	gpuMilli := float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)
+	held.GPUMilli = int64(math.Round(gpuMilli))
 	if held.GPUMilli > f.largestMilli && !run.PlaceReserved {
 		return use{}
 	}
@@ -131,7 +146,8 @@ func (f *fairShare) readHardware() {
 	}
 
 	for d := range f.view.Devices() {
-		if n := f.view.Node(d.Node); state.IsWholeGPU(d) && n != nil && !n.NoRuns {
+		n := f.view.Node(d.Node)
+		if state.IsWholeGPU(d) && n != nil && !n.NoRuns {
 			f.capacity.GPUMilli += gpu.MilliPerDevice
 			f.attainable[d.Node] += gpu.MilliPerDevice
 		}
@@ -152,12 +168,12 @@ func (f *fairShare) gpuFraction(types string) float64 {
 	if types == "" {
 		return 1
 	}
-	fraction, known := f.fractions[types]
-	if known {
+	if fraction, known := f.fractions[types]; known {
 		return fraction
 	}
 
 	_, largest := gpu.Sevenths(strings.ReplaceAll(types, "+", ","))
-	f.fractions[types] = float64(largest) / gpu.SeventhsPerCard
-	return f.fractions[types]
+	fraction := float64(largest) / gpu.SeventhsPerCard
+	f.fractions[types] = fraction
+	return fraction
 }

@@ -99,7 +99,8 @@ func (g *nodeGroups) add(node int, class *nodeClass) {
 	}
 
 	i, _ := slices.BinarySearch(group.nodes, node)
-	group.nodes, g.byNode[node] = slices.Insert(group.nodes, i, node), group
+	group.nodes = slices.Insert(group.nodes, i, node)
+	g.byNode[node] = group
 }
 
 func (g *nodeGroups) remove(node int) {
@@ -137,7 +138,9 @@ func (s *Scorer) classOf(nodes Nodes, node int) *nodeClass {
 		if d.HeldMilli > 0 {
 			held++
 		}
-		if d.Info.Parent != "" || fit.HardwareOf(&d.Info.Info) != fit.HardwareOf(&n.Devices[0].Info.Info) {
+
+		isSlice := d.Info.Parent != ""
+		if isSlice || fit.HardwareOf(&d.Info.Info) != fit.HardwareOf(&n.Devices[0].Info.Info) {
 			class.uniqueNode = node + 1
 		}
 	}
@@ -151,7 +154,10 @@ func (s *Scorer) classOf(nodes Nodes, node int) *nodeClass {
 
 // mayFit reports whether shape p fits on the group's nodes, storage aside. It's always true for a unique node.
 func (g *nodeGroup) mayFit(p *shape) bool {
-	return g.uniqueNode > 0 || g.fits(p) && (g.allowsSharing || p.wantsWholeGPUs())
+	if g.uniqueNode > 0 {
+		return true
+	}
+	return g.fits(p) && (g.allowsSharing || p.wantsWholeGPUs())
 }
 
 // EqualNodes returns the nodes on which a run costs the same as on the given node, in ascending order. The caller must

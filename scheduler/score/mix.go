@@ -46,7 +46,10 @@ func (m *Mix) Add(r model.Resources) {
 	if m.total == maxRequests {
 		m.halve()
 	}
-	if m.total >= MinRequests && m.total-m.entriesTotal >= min(updateInterval, m.entriesTotal/2) {
+
+	// Rebuild the entries whenever the total has grown by half, or by updateInterval if that's less.
+	added := m.total - m.entriesTotal
+	if m.total >= MinRequests && added >= min(updateInterval, m.entriesTotal/2) {
 		m.updateEntries()
 	}
 }
@@ -71,11 +74,13 @@ func (m *Mix) halve() {
 // updateEntries rebuilds the entries. It must allocate a new slice, because a Scorer keeps the old one and detects
 // changes by comparing their addresses.
 func (m *Mix) updateEntries() {
+	byCount := slices.SortedFunc(maps.Keys(m.counts), func(a, b model.Resources) int {
+		return cmp.Or(cmp.Compare(m.counts[b], m.counts[a]), compareResources(&a, &b))
+	})
+
 	m.entriesTotal = m.total
 	m.entries = make([]mixEntry, 0, len(m.counts))
-	for _, r := range slices.SortedFunc(maps.Keys(m.counts), func(a, b model.Resources) int {
-		return cmp.Or(cmp.Compare(m.counts[b], m.counts[a]), compareResources(&a, &b))
-	}) {
+	for _, r := range byCount {
 		m.entries = append(m.entries, mixEntry{r, float64(m.counts[r]) / float64(m.total)})
 	}
 }

@@ -26,7 +26,8 @@ func (s *Scorer) setPrices() {
 		}
 
 		// places is a fixed-point number in which onePlace stands for 1.
-		price := scarcity * p.frequency * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
+		supply := math.Pow(float64(places)/onePlace+priceOffset, steepness)
+		price := scarcity * p.frequency * p.gpuMilli() / onePlace / supply
 		s.multiGPU = append(s.multiGPU, pricedShape{*p, price})
 	}
 }

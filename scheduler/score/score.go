@@ -97,16 +97,19 @@ func (s *Scorer) Prepare(nodes Nodes) bool {
 	}
 
 	s.updateGroups(nodes)
-	isNewMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
+
+	// A Mix allocates new entries whenever they change.
+	newMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
-	if isNewMix || s.choices > nodes.Len()/nodesPerChoice {
-		s.refresh(isNewMix)
+	if newMix || s.choices > nodes.Len()/nodesPerChoice {
+		s.refresh(newMix)
 	}
 	return true
 }
 
-func (s *Scorer) refresh(isNewMix bool) {
-	if isNewMix || len(s.kinds) > s.shapeKinds || len(s.wastes) > maxSummaries {
+// refresh recomputes the prices, after reloading the mix if necessary.
+func (s *Scorer) refresh(newMix bool) {
+	if newMix || len(s.kinds) > s.shapeKinds || len(s.wastes) > maxSummaries {
 		s.loadMix()
 		s.wastes = map[summary]float64{}
 	}
@@ -126,8 +129,11 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 	best := -1
 	lowest := math.Inf(1)
 	for _, g := range s.groups.all {
-		// A unique node, such as one with mixed GPUs, is alone in its group. Its summary doesn't show whether a run fits.
-		if !g.mayFit(&wanted) || g.uniqueNode > 0 && g.firstFitting(nodes) < 0 {
+		if !g.mayFit(&wanted) {
+			continue
+		}
+		// The summary of a unique node, such as one with mixed GPUs, doesn't show whether the run fits.
+		if g.uniqueNode > 0 && g.firstFitting(nodes) < 0 {
 			continue
 		}
 
@@ -138,11 +144,15 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 		}
 
 		cost := cached.cost
-		if cost > lowest || cost == lowest && !nodes.Less(g.nodes[0], best) {
-			continue // by nodes.Less, no node of the group is better than the first
+		if cost > lowest {
+			continue
+		}
+		if cost == lowest && !nodes.Less(g.nodes[0], best) {
+			continue // if the group's first node loses the tie, so do the others
 		}
 
-		if n := g.firstFitting(nodes); n >= 0 && (cost < lowest || nodes.Less(n, best)) {
+		n := g.firstFitting(nodes)
+		if n >= 0 && (cost < lowest || nodes.Less(n, best)) {
 			best = n
 			lowest = cost
 		}
@@ -152,16 +162,16 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 
 // shapeID returns the number under which groups cache a shape's costs.
 func (s *Scorer) shapeID(wanted shape) uint32 {
-	id, known := s.shapeIDs[wanted]
-	if !known {
-		if s.shapeIDs == nil || len(s.shapeIDs) > maxRequests {
-			s.shapeIDs = map[shape]uint32{}
-		}
-		s.lastShapeID++
-		id = s.lastShapeID
-		s.shapeIDs[wanted] = id
+	if id, known := s.shapeIDs[wanted]; known {
+		return id
 	}
-	return id
+
+	if s.shapeIDs == nil || len(s.shapeIDs) > maxRequests {
+		s.shapeIDs = map[shape]uint32{}
+	}
+	s.lastShapeID++
+	s.shapeIDs[wanted] = s.lastShapeID
+	return s.lastShapeID
 }
 
 // cost returns how much GPU capacity future runs lose, in thousandths, if a run is placed on one of the group's nodes.
@@ -208,10 +218,12 @@ func (s *Scorer) waste(n summary) float64 {
 	return w
 }
 
-func (s *Scorer) unusedAfter(n summary, moves *[sequenceLength]uint16) int {
-	for _, i := range moves {
-		if n.cpu < s.smallest.cpu || n.memory < s.smallest.memory || n.idleDevices == 0 && n.partlyFree[0] < s.smallest.milli {
-			break // no shape with GPUs fits any more
+// unusedAfter returns how many thousandths of a GPU are still free after filling n from one sequence of requests.
+func (s *Scorer) unusedAfter(n summary, sequence *[sequenceLength]uint16) int {
+	for _, i := range sequence {
+		outOfGPUs := n.idleDevices == 0 && n.partlyFree[0] < s.smallest.milli
+		if outOfGPUs || n.cpu < s.smallest.cpu || n.memory < s.smallest.memory {
+			break // no shape with GPUs fits anymore
 		}
 		if p := &s.shapes[i]; n.fits(p) {
 			n.allocate(p)

@@ -35,7 +35,7 @@ func (p *shape) gpuMilli() float64 { return float64(p.count) * float64(p.milli) 
 
 func (p *shape) wantsWholeGPUs() bool { return p.milli == gpu.MilliPerDevice }
 
-func (p *shape) acceptsKind(kind int16) bool { return p.count == 0 || p.kinds>>kind&1 == 1 }
+func (p *shape) acceptsKind(kind int16) bool { return p.count == 0 || (p.kinds>>kind)&1 == 1 }
 
 func (s *Scorer) summarize(n *Node) summary {
 	out := summary{cpu: n.CPUMilli, memory: n.MemoryMiB}
@@ -49,11 +49,12 @@ func (s *Scorer) summarize(n *Node) summary {
 			out.devices++
 		}
 
-		switch {
-		case !d.HasRoom:
-		case d.HeldMilli == 0:
+		if !d.HasRoom {
+			continue
+		}
+		if d.HeldMilli == 0 {
 			out.idleDevices++
-		default:
+		} else {
 			out.addPartlyFree(int16(gpu.MilliPerDevice - d.HeldMilli))
 		}
 	}
@@ -61,17 +62,19 @@ func (s *Scorer) summarize(n *Node) summary {
 }
 
 func (n *summary) fits(p *shape) bool {
-	switch {
-	case n.cpu < p.cpu || n.memory < p.memory || !p.acceptsKind(n.kind):
+	if n.cpu < p.cpu || n.memory < p.memory || !p.acceptsKind(n.kind) {
 		return false
-	case p.count == 0:
-		return true
-	case p.wantsWholeGPUs() || n.idleDevices >= p.count:
-		return n.idleDevices >= p.count
-	default:
-		missing := p.count - n.idleDevices // so many shares must fit on partly used GPUs
-		return p.count <= maxPartlyFree && n.partlyFree[missing-1] >= p.milli
 	}
+	if p.count == 0 || n.idleDevices >= p.count {
+		return true
+	}
+	if p.wantsWholeGPUs() {
+		return false
+	}
+
+	// The fractions that don't get an idle GPU must fit on partly used ones.
+	missing := p.count - n.idleDevices
+	return p.count <= maxPartlyFree && n.partlyFree[missing-1] >= p.milli
 }
 
 // allocate subtracts what shape p asks for.
@@ -136,35 +139,38 @@ const onePlace = 1 << 10
 
 // countPlaces returns how many runs of a multi-GPU shape fit on the node at once, multiplied by onePlace. A node that
 // is k GPUs short of fitting one run counts as 1/2^k of a run, so that the score rewards letting a node empty out.
-func (h *summary) countPlaces(p *shape) int64 {
-	if h.fits(p) {
-		n := int64(h.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
+func (n *summary) countPlaces(p *shape) int64 {
+	if n.fits(p) {
+		gpuShares := int64(n.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
 		if !p.wantsWholeGPUs() {
-			for _, free := range h.partlyFree {
-				n += int64(free / p.milli)
+			for _, free := range n.partlyFree {
+				gpuShares += int64(free / p.milli)
 			}
 		}
 
-		n /= int64(p.count)
+		runs := gpuShares / int64(p.count)
 		if p.cpu > 0 {
-			n = min(n, h.cpu/p.cpu)
+			runs = min(runs, n.cpu/p.cpu)
 		}
 		if p.memory > 0 {
-			n = min(n, h.memory/p.memory)
+			runs = min(runs, n.memory/p.memory)
 		}
-		return n * onePlace
+		return runs * onePlace
 	}
 
-	if h.devices < p.count || !p.acceptsKind(h.kind) {
+	if n.devices < p.count || !p.acceptsKind(n.kind) {
 		return 0
 	}
 
-	missing := float64(max(0, p.count-h.idleDevices))
-	if h.cpu < p.cpu {
-		missing = max(missing, float64(p.count)*(1-float64(h.cpu)/float64(p.cpu)))
+	// Being short of some fraction of the CPUs or memory counts like being short of that fraction of the GPUs.
+	missing := float64(max(0, p.count-n.idleDevices))
+	if n.cpu < p.cpu {
+		short := 1 - float64(n.cpu)/float64(p.cpu)
+		missing = max(missing, float64(p.count)*short)
 	}
-	if h.memory < p.memory {
-		missing = max(missing, float64(p.count)*(1-float64(h.memory)/float64(p.memory)))
+	if n.memory < p.memory {
+		short := 1 - float64(n.memory)/float64(p.memory)
+		missing = max(missing, float64(p.count)*short)
 	}
 	return int64(onePlace * math.Exp2(-missing))
 }

@@ -24,20 +24,20 @@ const (
 	stillRunningOdds = 4
 )
 
-func newSmallNode(h *Node) (s smallNode) {
-	all := make([]int, len(h.Devices))
+func newSmallNode(node *Node) (s smallNode) {
+	all := make([]int, len(node.Devices))
 	for i := range all {
 		all[i] = i
 	}
+	s.fillTables(newLinks(node, all).pairScore, len(all))
 
-	s.fillTables(newLinks(h, all).pairScore, len(all))
-	for _, i := range h.Free {
+	for _, i := range node.Free {
 		s.free |= 1 << i
 	}
 
-	var ids []string
-	for i := range h.Devices {
-		run, milli := h.Held(i)
+	var ids []string // ids[i] is the run that holds s.runs[i]
+	for i := range node.Devices {
+		run, milli := node.Held(i)
 		if milli == 0 {
 			continue
 		}
@@ -62,11 +62,16 @@ func (s *smallNode) fillTables(pairScore []int, n int) {
 		rest := set & (set - 1) // without the first device
 		s.linkScore[set] = s.linkScore[rest]
 		bestPair[set] = bestPair[rest]
-		for others := rest; others > 0; others &= others - 1 { // for each device of rest, which is the lowest bit of others
-			link := pairScore[first*n+bits.TrailingZeros(others)]
+
+		// Visit each device in rest by repeatedly clearing the lowest bit.
+		for others := rest; others > 0; others &= others - 1 {
+			other := bits.TrailingZeros(others)
+			link := pairScore[first*n+other]
 			s.linkScore[set] += link
 			bestPair[set] = max(bestPair[set], link)
-			bestFour[set] = max(bestFour[set], bestFour[set&^(others&-others)]) // the set without this device
+
+			withoutOther := set &^ (others & -others)
+			bestFour[set] = max(bestFour[set], bestFour[withoutOther])
 		}
 
 		bestFour[set] = max(bestFour[set], bestFour[rest])
@@ -80,22 +85,23 @@ func (s *smallNode) fillTables(pairScore []int, n int) {
 // choose returns the n free devices with the highest weighted sum of link score and future score, in ascending order.
 // Ties go to the set that leaves the best links between the remaining free devices.
 func (s *smallNode) choose(n int) []int {
-	chosen := uint(0)
-	highest := 0
-	restScore := 0
+	// Scale the weight by the same factor as the result of expectedFuture.
 	weight := currentRunWeight
 	for range s.runs {
 		weight *= stillRunningOdds + 1
 	}
 
-	for set := s.free; set > 0; set = (set - 1) & s.free { // for each subset of the free devices
+	var chosen uint
+	var highest, restScore int
+	for set := s.free; set > 0; set = (set - 1) & s.free { // visits every subset of the free devices
 		if bits.OnesCount(set) != n {
 			continue
 		}
 
 		rest := s.free &^ set
 		value := weight*s.linkScore[set] + s.expectedFuture(rest, s.runs)
-		if chosen == 0 || value > highest || value == highest && s.linkScore[rest] >= restScore {
+		winsTie := value == highest && s.linkScore[rest] >= restScore
+		if chosen == 0 || value > highest || winsTie {
 			chosen = set
 			highest = value
 			restScore = s.linkScore[rest]
@@ -115,5 +121,8 @@ func (s *smallNode) expectedFuture(free uint, runs []uint) int {
 	if len(runs) == 0 {
 		return s.futureScore[free]
 	}
-	return stillRunningOdds*s.expectedFuture(free, runs[1:]) + s.expectedFuture(free|runs[0], runs[1:])
+
+	ifStillRunning := s.expectedFuture(free, runs[1:])
+	ifFinished := s.expectedFuture(free|runs[0], runs[1:])
+	return stillRunningOdds*ifStillRunning + ifFinished
 }

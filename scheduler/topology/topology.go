@@ -27,38 +27,38 @@ const maxExhaustiveDevices = 16
 
 // ChooseWhole picks count free devices for a run that needs whole GPUs, and returns them in ascending order. count must
 // be less than len(n.Free).
-func (h *Node) ChooseWhole(n int) []int {
-	// A device with a Parent is a MIG slice.
-	if len(h.Devices) <= maxSmallNode && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
-		small := newSmallNode(h)
-		return small.choose(n)
+func (n *Node) ChooseWhole(count int) []int {
+	isMIGSlice := func(d gpu.Device) bool { return d.Parent != "" }
+	if len(n.Devices) <= maxSmallNode && !slices.ContainsFunc(n.Devices, isMIGSlice) {
+		small := newSmallNode(n)
+		return small.choose(count)
 	}
 
-	l := newLinks(h, h.Free)
-	if len(h.Free) > maxExhaustiveDevices {
-		return l.chooseGreedily(n)
+	l := newLinks(n, n.Free)
+	if len(n.Free) > maxExhaustiveDevices {
+		return l.chooseGreedily(count)
 	}
 
-	s := search{links: l, size: n, set: make([]int, 0, n)}
+	s := search{links: l, size: count, set: make([]int, 0, count)}
 	s.extend(0, rating{})
 	return l.devicesAt(s.best)
 }
 
 // ChooseForGPUFraction picks count free devices for a run that needs a fraction of each, and returns them in ascending
 // order. It prefers the devices with the least free capacity, and then those with the worst links.
-func (h *Node) ChooseForGPUFraction(n int) []int {
-	l := newLinks(h, h.Free)
-	positions := make([]int, len(h.Free))
-	held := make([]int, len(h.Free))
-	for p, device := range h.Free {
+func (n *Node) ChooseForGPUFraction(count int) []int {
+	l := newLinks(n, n.Free)
+	positions := make([]int, len(n.Free))
+	held := make([]int, len(n.Free))
+	for p, device := range n.Free {
 		positions[p] = p
-		_, held[p] = h.Held(device)
+		_, held[p] = n.Held(device)
 	}
 
 	slices.SortStableFunc(positions, func(a, b int) int {
 		return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(l.deviceScore[a], l.deviceScore[b]))
 	})
-	return l.devicesAt(positions[:n])
+	return l.devicesAt(positions[:count])
 }
 
 // links holds the link scores between some of a node's devices. A position is an index into links.devices.
@@ -77,17 +77,18 @@ type links struct {
 // ties between sets with equal links, as on nodes with an NVSwitch.
 const scoreUnit = 10_000
 
-func newLinks(h *Node, devices []int) *links {
+func newLinks(node *Node, devices []int) *links {
 	n := len(devices)
 	l := &links{devices: devices, pairScore: make([]int, n*n), deviceScore: make([]int, n)}
 	position := make(map[string]int, n)
 	for p, i := range devices {
-		position[h.Devices[i].UUID] = p
+		position[node.Devices[i].UUID] = p
 	}
 
 	set := func(a, b int, link gpu.Link) {
-		score := scoreUnit*link.Score() + alignmentScore(&h.Devices[devices[a]], &h.Devices[devices[b]])
-		l.pairScore[a*n+b], l.pairScore[b*n+a] = score, score
+		score := scoreUnit*link.Score() + alignmentScore(&node.Devices[devices[a]], &node.Devices[devices[b]])
+		l.pairScore[a*n+b] = score
+		l.pairScore[b*n+a] = score
 	}
 
 	// Start with no link between any pair, and then fill in the known links.
@@ -97,7 +98,7 @@ func newLinks(h *Node, devices []int) *links {
 		}
 	}
 
-	for _, link := range h.Links {
+	for _, link := range node.Links {
 		a, okA := position[link.A]
 		b, okB := position[link.B]
 		if okA && okB && a != b {
@@ -179,7 +180,9 @@ func (s *search) extend(from int, r rating) {
 		return
 	}
 
-	for p := from; p <= len(s.links.devices)-(s.size-len(s.set)); p++ {
+	// Leave enough positions after p to complete the set.
+	needed := s.size - len(s.set)
+	for p := from; p <= len(s.links.devices)-needed; p++ {
 		extended := s.links.extendedRating(r, s.set, p)
 		s.set = append(s.set, p)
 		s.extend(p+1, extended)
