@@ -68,7 +68,7 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 
 		switch f {
 		case shareFilter:
-			return explainMissingDirs(nodes, d)
+			return explainMissingShares(nodes, d)
 		case gpuSharingFilter:
 			return &Reason{
 				Code: CodeSharingOff,

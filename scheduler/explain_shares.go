@@ -23,9 +23,9 @@ var shareFilter = &filter{
 	},
 }
 
-// explainMissingDirs returns the reason for a run whose shared directories aren't all available on any one node. The
+// explainMissingShares returns the reason for a run whose shared directories aren't all available on any one node. The
 // message also lists which directories the workspace can use on which nodes.
-func explainMissingDirs(nodes []nodeState, d *demand) *Reason {
+func explainMissingShares(nodes []nodeState, d *demand) *Reason {
 	nodesByDir := map[string][]string{} // node names, keyed by share name
 	for i := range nodes {
 		for _, s := range d.request.Shares.Allowed(nodes[i].info.Shares) {

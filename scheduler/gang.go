@@ -40,7 +40,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	decisions := make([]Decision, len(ranks))
 	failure := gangFailure{fitting: len(ranks)}
 	if !request.calendarInput.confined {
-		failure.reason = cmp.Or(r.checkGangLimits(ranks[0]), r.limitRooms.checkKept(request))
+		failure.reason = cmp.Or(r.checkGangLimits(ranks[0]), r.headroom.checkKept(request))
 	}
 	if failure.reason == nil {
 		failure = r.placeGang(ranks, decisions)

@@ -130,7 +130,7 @@ func (r *round) earliestStartOn(n *nodeState, d *demand) *earliestStart {
 // findEarliestStart simulates the node's runs finishing one at a time until the new run fits. It returns nil if the run
 // never fits. n.forecast must be set.
 func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
-	later := n.afterTests()
+	later := n.afterHealthChecks()
 	if d.fitsOn(&later) { // the run is only waiting for a GPU health check or for the rest of its gang
 		e := n.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0) // a known start that sorts before all others

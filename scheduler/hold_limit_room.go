@@ -14,11 +14,11 @@ import (
 // while its blockers are expected to finish soon. Other runs can still use the headroom if their time limit expires
 // before the waiting run can start.
 
-// limitRooms tracks the headroom under GPU limits during a round.
-type limitRooms struct {
+// limitHeadroom tracks the headroom under GPU limits during a round.
+type limitHeadroom struct {
 	*round
 	shortfalls map[shortfallKey]*state.GPUShortfall
-	kept       []keptRoom
+	kept       []keptHeadroom
 	tries      int
 }
 
@@ -27,11 +27,11 @@ type shortfallKey struct {
 	gangSize int
 }
 
-// maxRoomTries limits the number of runs for which a round tries to keep headroom. Each attempt reads every node.
-const maxRoomTries = 8
+// maxHeadroomTries limits the number of runs for which a round tries to keep headroom. Each attempt reads every node.
+const maxHeadroomTries = 8
 
-// keptRoom is the headroom under one limit, which a round keeps for a waiting run.
-type keptRoom struct {
+// keptHeadroom is the headroom under one limit, which a round keeps for a waiting run.
+type keptHeadroom struct {
 	workspace string // empty for the cluster's limit
 	gang      string // the waiting run's gang, if any
 
@@ -39,12 +39,12 @@ type keptRoom struct {
 	start time.Time
 }
 
-// waitForRoom handles a run for which a GPU limit has some headroom, but not enough. It tries to keep that headroom for
-// the run, and returns the limit as the reason to wait.
+// waitForHeadroom handles a run for which a GPU limit has some headroom, but not enough. It tries to keep that
+// headroom for the run, and returns the limit as the reason to wait.
 //
 // It returns nil if the limit allows the run by itself, even if its gang as a whole exceeds the limit. In that case,
 // placeRank finds the reason.
-func (r *limitRooms) waitForRoom(request *Request) *Reason {
+func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 		run := r.runOf(request)
 		shortfall = state.FindGPUShortfall(r.view, run)
 		if shortfall != nil {
-			r.keepRoom(run, request, shortfall)
+			r.keepHeadroom(run, request, shortfall)
 		}
 		r.shortfalls[key] = shortfall
 	}
@@ -73,24 +73,24 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	return nil
 }
 
-// keepRoom keeps the headroom under a limit for run, if run can be expected to start soon.
-func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
-	kept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortfall.Workspace })
-	if kept || r.tries >= maxRoomTries {
+// keepHeadroom keeps the headroom under a limit for run, if run can be expected to start soon.
+func (r *limitHeadroom) keepHeadroom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
+	kept := slices.ContainsFunc(r.kept, func(k keptHeadroom) bool { return k.workspace == shortfall.Workspace })
+	if kept || r.tries >= maxHeadroomTries {
 		return
 	}
 	r.tries++
 
 	blockers := r.findLimitBlockers(request, shortfall)
 	if blockers != nil && r.hasPlaceSoon(run) {
-		r.kept = append(r.kept, keptRoom{workspace: shortfall.Workspace, gang: run.Group, start: lastEnd(blockers)})
+		r.kept = append(r.kept, keptHeadroom{workspace: shortfall.Workspace, gang: run.Group, start: lastEnd(blockers)})
 	}
 }
 
 // findLimitBlockers returns the runs that must finish to cover the shortfall, or nil if too few are expected to finish
 // soon. The user's own runs don't count. Otherwise, a user could keep the whole limit idle for the price of one small
 // run.
-func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
+func (r *limitHeadroom) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
 	var all []*allocation
 	for i := range r.nodes {
 		for _, a := range r.allocationsOn(&r.nodes[i]) {
@@ -117,7 +117,7 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 }
 
 // hasPlaceSoon reports whether run and its gang are expected to fit soon, at a price that their budgets allow.
-func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
+func (r *limitHeadroom) hasPlaceSoon(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
 	if r.checkVolumes(ranks) != nil {
 		return false
@@ -136,7 +136,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 }
 
 // checkKept returns a reason if the run would take headroom that is kept for a run ahead of it in the queue.
-func (r *limitRooms) checkKept(request *Request) *Reason {
+func (r *limitHeadroom) checkKept(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 }
 
 // isBackfill reports whether it's only the run's time limit that lets it use headroom kept for another run.
-func (r *limitRooms) isBackfill(request Request) bool {
+func (r *limitHeadroom) isBackfill(request Request) bool {
 	request.TimeLimit = 0
 	return r.checkKept(&request) != nil
 }

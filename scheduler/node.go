@@ -195,9 +195,9 @@ func (n *nodeState) clone() nodeState {
 	return c
 }
 
-// afterTests returns a copy of the node on which all GPU health checks have finished. A check only takes seconds, so a
-// run should wait for that GPU instead of preempting another run.
-func (n *nodeState) afterTests() nodeState {
+// afterHealthChecks returns a copy of the node on which all GPU health checks have finished. A check only takes
+// seconds, so a run should wait for that GPU instead of preempting another run.
+func (n *nodeState) afterHealthChecks() nodeState {
 	later := n.clone()
 	for i := range later.devices {
 		if n.info.Devices[i].IsBeingTested() {
@@ -270,7 +270,7 @@ func (n *nodeState) withoutRuns(demand *demand) nodeState {
 
 // without returns a copy of the node as it will be once the given runs and all health checks have finished.
 func (n *nodeState) without(ending, victims []*allocation) *nodeState {
-	later := n.afterTests()
+	later := n.afterHealthChecks()
 	for _, a := range slices.Concat(ending, victims) {
 		later.release(a)
 	}

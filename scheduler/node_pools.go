@@ -23,8 +23,8 @@ func (n *NodeInfo) settings() fit.NodeSettings {
 	return fit.NodeSettings{Name: n.Name, Labels: n.Labels, NoRuns: n.Status&fit.NodeWithoutRuns != 0}
 }
 
-// mayUse reports whether the run's node rule allows node n.
-func (d *demand) mayUse(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
+// allowsNode reports whether the run's node rule allows node n.
+func (d *demand) allowsNode(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
 
 // explainOnAllowedNodes calls check with the nodes that the run may use, and adds to its result how those nodes are
 // restricted. check returns the reason why the run could never start on the given nodes, or nil if it could. Its
@@ -35,7 +35,7 @@ func (d *demand) mayUse(n *nodeState) bool { return d.request.Nodes.Check(n.info
 func explainOnAllowedNodes(
 	nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason,
 ) *Reason {
-	isExcluded := func(n nodeState) bool { return !d.mayUse(&n) }
+	isExcluded := func(n nodeState) bool { return !d.allowsNode(&n) }
 	if !slices.ContainsFunc(nodes, isExcluded) {
 		return check(nodes, d, "the cluster")
 	}

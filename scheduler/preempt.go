@@ -24,8 +24,8 @@ type claim struct {
 	among map[string]bool
 }
 
-// mayStop reports whether the claim allows run to be preempted.
-func (c claim) mayStop(run *model.Run) bool {
+// canStop reports whether the claim allows run to be preempted.
+func (c claim) canStop(run *model.Run) bool {
 	reason := c.preemptReason.Against(run, c.waiting)
 	if reason == 0 {
 		return false
@@ -55,14 +55,14 @@ func (c claim) only(victims []*model.Run) claim {
 
 // preemptions is the preemption state of a round.
 type preemptions struct {
-	left        map[string]int64            // unused guarantee in thousandths of a GPU, keyed by workspace
-	victims     map[string]bool             // IDs of the victims chosen so far, including the rest of their gangs
-	failed      map[claimShape]bool         // claims for which no victims were found
-	count       int                         // number of runs and gangs that are preempting others
-	spared      map[claimShape][]*model.Run // victims that a crash-looping run has to leave alone for now
-	sparedUntil time.Time                   // the earliest time that such victims can be preempted
-	ofBudget    []*model.Run                // runs that are waiting for their victims to free up budget
-	needless    int                         // number of searches that found that no run has to be stopped
+	left           map[string]int64            // unused guarantee in thousandths of a GPU, keyed by workspace
+	victims        map[string]bool             // IDs of the victims chosen so far, including the rest of their gangs
+	failed         map[claimShape]bool         // claims for which no victims were found
+	count          int                         // number of runs and gangs that are preempting others
+	spared         map[claimShape][]*model.Run // victims that a crash-looping run has to leave alone for now
+	sparedUntil    time.Time                   // the earliest time that such victims can be preempted
+	awaitingBudget []*model.Run                // runs that are waiting for their victims to free up budget
+	needless       int                         // number of searches that found that no run has to be stopped
 }
 
 func newPreemptions() preemptions {
@@ -175,7 +175,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	// A budget may deny the run at these places. A higher priority can preempt more runs to free up the money.
 	limit := r.checkPreemptionAdmission(decisions)
 	freesBudget := false
-	if limit.isOfBudget() && c.preemptReason == model.PreemptForPriority {
+	if limit.isBudgetDenial() && c.preemptReason == model.PreemptForPriority {
 		freesBudget = r.addBudgetVictims(plans, decisions, c)
 	}
 
@@ -186,7 +186,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 
 	switch {
 	case freesBudget:
-		r.preemptions.ofBudget = append(r.preemptions.ofBudget, c.waiting)
+		r.preemptions.awaitingBudget = append(r.preemptions.awaitingBudget, c.waiting)
 	case c.overBudget:
 		return nil
 	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
@@ -215,8 +215,8 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 // preemptForGang is like preempt for a gang that placeGang couldn't place.
 func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decision {
 	first := requestAt(r.view, ranks[0], r.now)
-	if failure.reason.isOfBudget() && r.canPreempt(&first, len(ranks)) {
-		return r.preemptionBudget(r.rankRequests(ranks))
+	if failure.reason.isBudgetDenial() && r.canPreempt(&first, len(ranks)) {
+		return r.preemptForBudget(r.rankRequests(ranks))
 	}
 
 	// If all ranks fit, the obstacle isn't a lack of GPUs but, for example, a limit.
@@ -276,7 +276,7 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 	}
 
 	// A claim that follows the queue can't take headroom that is kept for a run ahead of it.
-	return !c.preemptReason.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil
+	return !c.preemptReason.Rule().FollowsQueue || r.headroom.checkKept(request) == nil
 }
 
 // hasPreemptReason reports whether the claim's reason applies to the run.

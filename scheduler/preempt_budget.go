@@ -10,11 +10,11 @@ import (
 // A run that a budget holds back can preempt the runs for which the money is set aside. The money only changes hands
 // once they've finished, so their commitments and leases hold until then.
 
-// isOfBudget reports whether a budget is the reason. r may be nil.
-func (r *Reason) isOfBudget() bool { return r != nil && model.Code(r.Code).IsOfBudget() }
+// isBudgetDenial reports whether a budget is the reason. r may be nil.
+func (r *Reason) isBudgetDenial() bool { return r != nil && model.Code(r.Code).IsOfBudget() }
 
-// preemptionBudget is like preempt for a run or gang that fits but is denied by a budget.
-func (r *round) preemptionBudget(ranks []Request) []Decision {
+// preemptForBudget is like preempt for a run or gang that fits but is denied by a budget.
+func (r *round) preemptForBudget(ranks []Request) []Decision {
 	c := claim{preemptReason: model.PreemptForPriority, waiting: r.claimantOf(&ranks[0]), overBudget: true}
 	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
 		return nil
@@ -45,7 +45,7 @@ func (r *round) checkClaimedBudget(request *Request) *Reason {
 		outranked := run.Preemptible && run.HoldingPriority() < waiting.Priority
 		return outranked && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
 	}
-	if !slices.ContainsFunc(r.preemptions.ofBudget, isOutranked) {
+	if !slices.ContainsFunc(r.preemptions.awaitingBudget, isOutranked) {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForTurn, Message: "waiting for a higher-priority run to get its budget"}

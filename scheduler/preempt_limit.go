@@ -62,7 +62,7 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 		return decision, false
 	}
 
-	r.limitRooms.waitForRoom(request)
+	r.headroom.waitForHeadroom(request)
 
 	// Count an interactive run toward its user's own limits, so that the user's jobs leave that headroom free.
 	if run.Kind == model.KindInteractive {
@@ -140,7 +140,7 @@ func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leavi
 			switch {
 			case r.isLeaving(&a) || slices.ContainsFunc(planned, isThisRun):
 				leaving = append(leaving, &a)
-			case c.mayStop(a.run) && !state.IsInOwnReservation(r.view, a.run, r.now):
+			case c.canStop(a.run) && !state.IsInOwnReservation(r.view, a.run, r.now):
 				candidates = append(candidates, &a)
 			}
 		}

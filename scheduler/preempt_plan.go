@@ -133,7 +133,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 			ending = append(ending, &a)
 		case forGuarantee && a.run.Resources.GPUCount <= 0:
 			// A guarantee only preempts runs that use GPUs.
-		case !offLimits && c.mayStop(a.run):
+		case !offLimits && c.canStop(a.run):
 			candidates = append(candidates, &a)
 		}
 	}

@@ -45,7 +45,7 @@ type round struct {
 	keptOffPriority int                                // highest priority among runs blocked only by a reserved place
 	failedSearches  int                                // number of searches of every node that reserved nothing
 	preemptions     preemptions
-	limitRooms      limitRooms // headroom under GPU limits that is kept for large runs
+	headroom        limitHeadroom // headroom under GPU limits that is kept for large runs
 
 	// These maps cache refusals. A refused request stays refused for the rest of the round, since nodes only fill up.
 	unplaceable    map[Request]refusal   // requests that fit on no node, keyed by refusalKey
@@ -66,8 +66,8 @@ type refusal struct {
 // denialKey holds the properties of a run that decide whether limits and budgets admit it at a place.
 type denialKey struct {
 	Request
-	kind  model.RunKind
-	array string
+	kind   model.RunKind
+	budget string
 }
 
 // limitKey holds the properties of a run that decide whether it exceeds a limit on concurrent runs or GPUs.
@@ -97,7 +97,7 @@ func newRound(view state.View, now time.Time, nodes []nodeState, scores *score.S
 		gangFailures:     map[gangShape]gangFailure{},
 	}
 
-	r.limitRooms = limitRooms{round: r, shortfalls: map[shortfallKey]*state.GPUShortfall{}}
+	r.headroom = limitHeadroom{round: r, shortfalls: map[shortfallKey]*state.GPUShortfall{}}
 	r.initCalendar()
 	return r
 }
@@ -123,7 +123,7 @@ func (r *round) placeNext(request *Request) Decision {
 
 	decision := r.placeWithinLimits(request)
 	if decision.Node != "" {
-		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
+		decision.IsBackfill = decision.IsBackfill || r.headroom.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
 
@@ -139,7 +139,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if decision, ok := r.preemptUnderLimit(request); ok {
 		return decision
 	}
-	if reason := r.limitRooms.waitForRoom(request); reason != nil {
+	if reason := r.headroom.waitForHeadroom(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 	if request.Gang != "" {
@@ -156,7 +156,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	key.User = request.User
 	if run := r.runOf(request); run != nil {
 		key.kind = run.Kind
-		key.array = cmp.Or(run.Array, run.BudgetID())
+		key.budget = cmp.Or(run.Array, run.BudgetID())
 	}
 	if reason := r.deniedRequests[key]; reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -214,7 +214,7 @@ func (r *round) place(request *Request) Decision {
 // findPlace tries, in order, free resources, reserved resources (backfill), preempting other runs, and reserving a new
 // place.
 func (r *round) findPlace(request *Request) Decision {
-	if reason := r.limitRooms.checkKept(request); reason != nil {
+	if reason := r.headroom.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 
@@ -230,8 +230,8 @@ func (r *round) findPlace(request *Request) Decision {
 
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
-		if decision.Reason.isOfBudget() {
-			if decisions := r.preemptionBudget([]Request{*request}); decisions != nil {
+		if decision.Reason.isBudgetDenial() {
+			if decisions := r.preemptForBudget([]Request{*request}); decisions != nil {
 				return decisions[0]
 			}
 		}

@@ -104,7 +104,7 @@ func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []
 		home = &res.unreserved // the run that holds the place is in runsAhead, and must not count twice
 	}
 
-	later := home.afterTests()
+	later := home.afterHealthChecks()
 	later.calendar.now = end
 	later.endDrains(end)
 	for i := range allocations {

@@ -13,8 +13,8 @@ import (
 type Pending struct {
 	Runs []*model.Run // oldest first
 
-	// isBeforeUnread is the set of runs that stand in for younger, identical runs that were left out.
-	isBeforeUnread map[*model.Run]bool
+	// standIns is the set of runs that stand in for younger, identical runs that were left out.
+	standIns map[*model.Run]bool
 }
 
 const (
@@ -50,11 +50,11 @@ func frontOf(view state.View, depth int) Pending {
 		return Whole(view)
 	}
 
-	p := Pending{isBeforeUnread: map[*model.Run]bool{}}
+	p := Pending{standIns: map[*model.Run]bool{}}
 	for run, hasMore := range view.FirstPendingRuns(depth) {
 		p.Runs = append(p.Runs, run)
 		if hasMore {
-			p.isBeforeUnread[run] = true
+			p.standIns[run] = true
 		}
 	}
 
@@ -68,7 +68,7 @@ func frontOf(view state.View, depth int) Pending {
 
 // StandsForUnread reports whether identical runs behind run were left out. Whatever is decided for run may apply to
 // them too.
-func (p Pending) StandsForUnread(run *model.Run) bool { return p.isBeforeUnread[run] }
+func (p Pending) StandsForUnread(run *model.Run) bool { return p.standIns[run] }
 
 // Beginning returns at least the first count runs of the sorted queue, or all of it if it's shorter. isWhole reports
 // whether the result is the entire queue.

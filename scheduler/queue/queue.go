@@ -12,7 +12,7 @@ import (
 // admissionKey holds every property of a pending run that affects whether limits and budgets admit it.
 type admissionKey struct {
 	workspace, user string
-	array           string // the job's ID, if it has its own budget
+	budget          string // the job's ID, if it has its own budget
 	gpuMilli        int64
 	gangSize        int
 	countedForMonth bool
@@ -47,7 +47,7 @@ func (p Pending) Eligible(
 		key := admissionKey{
 			workspace:       r.Workspace,
 			user:            r.User,
-			array:           r.BudgetID(),
+			budget:          r.BudgetID(),
 			gpuMilli:        state.ResourceTotalsOf(&r.Resources).GPUMilli,
 			gangSize:        r.Size,
 			countedForMonth: r.CountedForMonth,

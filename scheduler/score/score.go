@@ -50,7 +50,7 @@ type Scorer struct {
 	entries    []mixEntry                            // Mix.entries at the time of the last load
 	shapes     []shape                               // one per entry
 	smallest   shape                                 // the minimum of each amount across all shapes with GPUs
-	moves      [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes into shapes
+	sequences  [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes into shapes
 	shapeKinds int                                   // len(kinds) at the time of the last load
 
 	kinds   map[fit.Hardware]int16 // assigns a number to each kind of device seen so far
@@ -210,8 +210,8 @@ func (s *Scorer) waste(n summary) float64 {
 	}
 
 	sum := 0
-	for i := range s.moves {
-		sum += s.unusedAfter(n, &s.moves[i])
+	for i := range s.sequences {
+		sum += s.unusedAfter(n, &s.sequences[i])
 	}
 	w := float64(sum) / sequenceCount
 	s.wastes[n] = w
@@ -253,10 +253,10 @@ func (s *Scorer) loadMix() {
 
 	// The fractional parts of multiples of the golden ratio are spread evenly between 0 and 1. That makes each shape
 	// occur as often as it does in the mix, without random numbers.
-	for i := range s.moves {
-		for j := range s.moves[i] {
+	for i := range s.sequences {
+		for j := range s.sequences[i] {
 			_, at := math.Modf(float64(j)*math.Phi + float64(i)/sequenceCount)
-			s.moves[i][j] = s.shapeAt(at)
+			s.sequences[i][j] = s.shapeAt(at)
 		}
 	}
 }
