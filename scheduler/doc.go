@@ -8,5 +8,5 @@
 //   - an admin's GPU reservation for a time window (calendar.go)
 //   - a place reserved for a queued run that doesn't fit anywhere yet (hold_reserved_place.go)
 //   - a place kept for a run that's about to restart (hold_kept_place.go)
-//   - headroom under a GPU limit, kept for a large queued run (hold_limit_room.go)
+//   - headroom under a GPU limit, kept for a large queued run (hold_headroom.go)
 package scheduler
