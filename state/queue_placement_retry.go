@@ -10,23 +10,23 @@ import (
 	"berth/state/memdb"
 )
 
-// FailedPlaces has the places (nodes and devices) on which the earlier runs of an instance have failed in a row.
-// The scheduler reads them, to try the next run elsewhere.
+// FailedPlaces lists the places (nodes and devices) where an instance's most recent runs failed, one after another.
+// The scheduler uses it to try the next run somewhere else.
 type FailedPlaces struct {
-	Latest  *model.Run // the latest of these runs
-	Nodes   []string   // ids
-	Devices []string   // UUIDs; for MIG slices also those of their GPUs
-	// WaitUntil has, by id of the node or the device, the time until which the next run stays in the queue rather than
-	// use this place again; nil: the next run doesn't wait.
+	Latest  *model.Run // the most recent of the failed runs
+	Nodes   []string   // node IDs
+	Devices []string   // device UUIDs, including the parent GPU of each MIG slice
+
+	// WaitUntil maps a node or device ID to the time until which the next run should stay queued rather than use
+	// that place again. It is nil if the next run doesn't need to wait.
 	WaitUntil map[string]time.Time
 }
 
-// maxEarlierRuns is how many earlier runs count.
+// maxEarlierRuns is how many of an instance's runs FailedPlaces looks back through.
 const maxEarlierRuns = 8
 
-// FailedPlaces returns the places on which the runs before a run have failed in a row; nil: there are none. For a
-// rank of a gang, the places of all ranks count. The run may be missing in the state, but its instance must be
-// there.
+// FailedPlaces returns the places where the runs just before run failed, or nil if there are none. For a rank of a
+// gang, it includes the places of all ranks. The run doesn't have to be stored yet, but its instance does.
 func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	inst := v.Instance(run.Instance)
 	// The first run of an instance has no earlier runs.
@@ -56,17 +56,19 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	return failed
 }
 
-// isArrayIdle reports whether a run belongs to an array without active tasks, all of which a waiting retry could hold up.
+// isArrayIdle reports whether run belongs to an array that has no active tasks. In such an array, a retry that waits
+// for a better place could hold up every task.
 func isArrayIdle(in memdb.Reader, run *model.Run) bool {
 	isSibling := func(r *model.Run) bool { return r.Array == run.Array }
 	return run.Array != "" && memdb.First(memdb.Filter(runs.Scan(in, "live", run.Workspace, RunsActive), isSibling)) == nil
 }
 
-// neutralStopReasons say nothing about the program, so a run with such a stop doesn't end a series of failures.
+// neutralStopReasons are the stop reasons that say nothing about whether the workload works. A run that was stopped
+// for one of them doesn't break a series of failures.
 var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonGPUsReclaimed, model.ReasonNodeDrained,
 	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded}
 
-// addSeries adds the places of a failed run, and of the failed runs before.
+// addSeries walks back from run through the runs that it replaced, and adds their places for as long as they failed.
 func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 	for range maxEarlierRuns {
 		if run == nil || run.Node == "" {
@@ -95,10 +97,12 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 	}
 }
 
-// waitUntil returns until when a restart avoids the node or device that has these failures: model.MaxRestartDelay for
-// each failure, counted from the latest failure. The wait is limited, because the program may be the cause. A
-// successful run there clears the failures, and so ends the wait. Unless another job or task has failed there at about the
-// same time as own or in a longer series, nothing points to the place, and there's no wait.
+// waitUntil returns the time until which a restart of the failed run own avoids a node or device, given the failures
+// recorded there. The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because
+// the workload itself may be at fault. A successful run in that place clears its failures, which ends the wait.
+//
+// The place is only suspect if another job or task failed there too, either at about the same time as own or as part
+// of a longer series. Otherwise waitUntil returns the zero time.
 func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.Time {
 	if !slices.ContainsFunc(failures, func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)

@@ -14,14 +14,15 @@ import (
 	"berth/state/memdb"
 )
 
-// A pending run reclaims resources from active runs on one of the grounds in model/queue_preempt.go.
+// A pending run can preempt active runs for one of the reasons in model/queue_preempt.go. The runs that it preempts
+// are called its victims.
 //
-// A reclaim has two steps. Each step is a suggestion, which the scheduler sends in a log entry. The first suggestion warns
-// the runs that hold the needed resources, the victims. A suggestion after the end of the warning stops the victims. Both
-// steps check all conditions (checkPreemption). If no run needs the GPUs any more, the second suggestion doesn't come, and a
-// Tick (the command that does all work that is due) removes the warning. A ground without a warning time skips the first step.
+// Preemption takes two steps, each of which the scheduler suggests in a log entry. The first suggestion warns the
+// victims. The second, sent once the warning has run out, stops them. Both steps check every condition (see
+// checkPreemption). If nobody needs the resources anymore, the second suggestion never comes, and the Tick command
+// withdraws the warning. A reason that has no warning time skips the first step.
 
-// MayMakeRoom reports whether active runs might make room for a pending run that a limit holds back.
+// MayMakeRoom reports whether preempting active runs might unblock a pending run that is held back by a limit.
 func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
 		if HasPreemptReason(in, waiting, g, true) {
@@ -31,8 +32,9 @@ func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 	return false
 }
 
-// HasPreemptReason is a cheap test of whether a search for victims could succeed. limited says that a limit holds the run back.
-// For a new claim to a guarantee when no limit is in the way, use GuaranteeLeft.
+// HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. Set limited if
+// the waiting run is held back by a limit. To test a new claim on a guarantee when no limit is in the way, use
+// GuaranteeLeft instead.
 func HasPreemptReason(in memdb.Reader, waiting *model.Run, g model.PreemptReason, limited bool) bool {
 	hasVictimIn := func(index string) bool {
 		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
@@ -56,6 +58,7 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, g model.PreemptReason
 	}
 }
 
+// preemptibleKey is a run's key in the "preemptible" index, which sorts the lowest priority first.
 func preemptibleKey(r *model.Run) []byte {
 	if !r.Preemptible || !r.Phase.IsActive() {
 		return nil
@@ -63,7 +66,8 @@ func preemptibleKey(r *model.Run) []byte {
 	return memdb.Key(uint64(max(0, r.HoldingPriority()+1-model.MinPriority)), r.ID) // #nosec G115 -- not negative
 }
 
-// arePreemptibleUnderLimits reports whether each limit that holds a run back counts some preemptible runs.
+// arePreemptibleUnderLimits reports whether every limit that holds back the waiting run has at least one preemptible
+// run counting against it.
 func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
 	needs := runTotalsOf(&waiting.Resources)
 	return !slices.ContainsFunc(activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User), func(l activeLimit) bool {
@@ -72,8 +76,8 @@ func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
 	})
 }
 
-// preempt warns or stops the victims of a run, or of all ranks of a gang. If one of the victims may not be stopped, no
-// victim is warned or stopped.
+// preempt warns or stops the victims of one pending run, or of all the ranks of a gang. It is all or nothing: if any
+// victim can't be preempted, none of them is warned or stopped.
 func (t placer) preempt(ranks []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
 	victims, reason, why := t.checkPreemption(ranks)
@@ -118,7 +122,8 @@ func (t placer) preempt(ranks []Placement) {
 	}
 }
 
-// leadingPreemptionSize returns how many of the first placements reclaim GPUs for one pending run or one gang.
+// leadingPreemptionSize returns how many placements at the start of the list make up one preemption: one for a single
+// pending run, or one per rank for a gang. It returns 0 if the list doesn't start with a preemption.
 func (t placer) leadingPreemptionSize(placements []Placement) (n int) {
 	for group := ""; n < len(placements) && placements[n].Suggestion.Kind == SuggestMakeRoom; n++ {
 		run := t.pendingRun(&placements[n])
@@ -130,8 +135,8 @@ func (t placer) leadingPreemptionSize(placements []Placement) (n int) {
 	return n
 }
 
-// PreemptionEnd returns when the victims of a run are stopped, and whether all victims have a warning already. All
-// victims are stopped together, so that no run is stopped in vain.
+// PreemptionEnd returns when the victims will be stopped, and whether all of them have had the warning they're due.
+// The victims are stopped together, so that none is stopped for nothing.
 func PreemptionEnd(g model.PreemptReason, victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
 	for _, v := range victims {
 		w := v.Warnings.Of(g.Rule().StopReason)
@@ -147,9 +152,10 @@ func PreemptionEnd(g model.PreemptReason, victims []*model.Run, now time.Time) (
 
 const reasonPreemptionRefused = "reclaim_refused"
 
-// checkPreemption returns the victims of a run or a gang, with all ranks of their gangs, or why the run may stop no run.
+// checkPreemption returns the victims of a run or gang, including every rank of a victim's own gang. If the
+// preemption isn't allowed, it returns a reason and a message instead.
 func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason, message string) {
-	added := int64(0) // thousandths of GPUs that don't count for the guarantee yet
+	added := int64(0) // milli-GPUs that these ranks would add to the workspace's guaranteed usage
 	for i := range ranks {
 		run := runs.Get(t, "id", ranks[i].Run)
 		s := &ranks[i].Suggestion
@@ -184,14 +190,17 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 	return victims, "", ""
 }
 
-// checkStartWithout returns why a run or a gang still couldn't start after some runs have left; empty: it could.
+// checkStartWithout returns why a run or gang still couldn't start once the leaving runs are gone. The reason is
+// empty if it could start.
 func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
 	t.flushBooks()
 	books := t.view().booksWithout(leaving, t.at)
-	var planned []*model.Run // the ranks so far, as if they were placed
+
+	var planned []*model.Run // the ranks checked so far, as if they had been placed
 	for i := range ranks {
 		run := *runs.Get(t, "id", ranks[i].Run)
 		s := &ranks[i].Suggestion
+
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
 		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
@@ -212,8 +221,8 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 	return "", ""
 }
 
-// victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
-// may stop these victims.
+// victimsOf returns the victims that a suggestion names, leaving out those that have finished or are already being
+// stopped. It also reports whether run is allowed to preempt them.
 func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, allowed bool) {
 	for _, id := range s.Victims {
 		switch v := runs.Get(t, "id", id); {
@@ -241,8 +250,8 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 	return victims, len(local) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).CanPreemptFrom(&run.Resources, local)
 }
 
-// fullClusterLimits returns the cluster's limits that have no room for a run and its gang, beside the active runs and
-// those with reserved places.
+// fullClusterLimits returns the cluster-wide limits that run and its gang would exceed, counting both the active runs
+// and the pending runs that have a reserved place.
 func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 	return slices.DeleteFunc(activeLimitsOf(t, t.workspace(run.Workspace), run.User), func(l activeLimit) bool {
 		if l.scope.Workspace != "" {
@@ -260,15 +269,16 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 	})
 }
 
-// leavingRuns returns the active runs that end before a reclaiming run starts: its victims, the stopping runs, and the
-// warned victims of other runs.
+// leavingRuns returns the active runs that will be gone before a preempting run starts: its own victims, the runs
+// that are already being stopped, and the warned victims of other runs.
 func (t placer) leavingRuns(victims []*model.Run) []*model.Run {
 	return slices.Collect(memdb.Filter(runs.Scan(t, "node"), func(r *model.Run) bool {
 		return r.Phase.IsActive() && (r.Desired == model.RunDesiredStopped || r.Warnings.Of(model.ReasonGPUsReclaimed) != nil || slices.Contains(victims, r))
 	}))
 }
 
-// fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when some runs have left.
+// fitsWithout reports whether run will fit on its node and devices, alongside the planned runs, once the leaving runs
+// are gone.
 func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool {
 	node := nodes.Get(t, "id", run.Node)
 	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
@@ -296,7 +306,7 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 	})
 }
 
-// explainPreemption tells the owner of a victim why the run is stopped, and what follows.
+// explainPreemption returns the message that tells a victim's owner why the run is being stopped and what happens next.
 func (t runRules) explainPreemption(victim, waiting *model.Run, g model.PreemptReason) string {
 	why := strings.ReplaceAll(cmp.Or(g.Against(victim, waiting), g).Rule().StopMessage, "{run}", instanceName(t, waiting))
 	if g == model.PreemptForGuarantee && victim.Resources.GPUCount == 0 {
@@ -315,10 +325,11 @@ func (t runRules) explainPreemption(victim, waiting *model.Run, g model.PreemptR
 	}
 }
 
-// preemptionSlack is how long after the end of a warning the scheduler can still stop a run without a new warning.
+// preemptionSlack is how long after a warning runs out the scheduler can still stop the run without warning it again.
 const preemptionSlack = 30 * time.Second
 
-// preemptionExpiresAt returns when a Tick removes the warning of a victim that wasn't stopped; zero: never.
+// preemptionExpiresAt returns when Tick withdraws the warning of a victim that was never stopped, or the zero time if
+// there is no warning to withdraw.
 func preemptionExpiresAt(r *model.Run) time.Time {
 	if r.Warnings.Of(model.ReasonGPUsReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
@@ -330,7 +341,8 @@ func (t runRules) tickPreemption(r *model.Run) {
 	t.withdrawWarning(r, model.ReasonGPUsReclaimed, "preemption canceled")
 }
 
-// NextPreemptionEnd returns the first end of a warning about borrowed GPUs after a time; zero: there is none.
+// NextPreemptionEnd returns the first time later than after at which a preemption warning runs out, or the zero time
+// if there is none.
 func NextPreemptionEnd(in memdb.Reader, after time.Time) time.Time {
 	for r := range runs.Scan(in, "reclaimed") {
 		if end := r.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt; end.After(after) {

@@ -7,7 +7,7 @@ import (
 	"berth/state/memdb"
 )
 
-// isStuck reports whether a pending run can't start until someone acts.
+// isStuck reports whether a pending run can't start until someone intervenes.
 func (t runRules) isStuck(run *model.Run) bool {
 	switch code := model.Code(run.Reason); code {
 	case model.CodeKillSwitch, model.CodeUserBlocked, model.CodeWorkspaceArchived, model.CodeMissingPrice, model.CodeCostTooHigh,
@@ -27,19 +27,21 @@ func (t runRules) isStuck(run *model.Run) bool {
 	}
 }
 
-// announceIfStuck tells the owner of a stuck run, once per job and reason. A run with a start timeout is announced when it
-// fails instead. The caller writes n.
+// announceIfStuck notifies the owner if run n is stuck, once per job and reason. A run with a start timeout is skipped,
+// because its owner is notified when it fails. The caller must store n.
 func (t runRules) announceIfStuck(n *model.Run) {
 	if n.StuckReason == n.Reason || !n.ExpiresAt.IsZero() || !t.isStuck(n) {
 		return
 	}
 	n.StuckReason = n.Reason
+
 	job := instances.Get(t, "id", cmp.Or(n.JobID(), n.Instance))
 	if job != nil && memdb.First(runs.Scan(t, "stuck", job.ID, n.Reason)) == nil {
 		t.addEventOf("instance.never_starts", job, n.Reason, n.Message)
 	}
 }
 
+// stuckKey is a run's key in the "stuck" index.
 func stuckKey(r *model.Run) []byte {
 	if r.StuckReason == "" || r.Phase != model.PhasePending {
 		return nil

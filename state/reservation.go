@@ -23,27 +23,33 @@ var reservations = &memdb.Table[model.Reservation]{
 	},
 }
 
-// Reservations returns the reservations that haven't ended, in the order of their ids.
+// Reservations returns the current and future reservations, ordered by ID.
 func Reservations(in memdb.Reader) iter.Seq[*model.Reservation] { return reservations.Scan(in, "id") }
 
-// FindReservation returns the reservation with an id or a name; nil: there is none.
+// FindReservation returns the reservation whose ID or name is ref, or nil if there is none.
 func FindReservation(in memdb.Reader, ref string) *model.Reservation {
 	return cmp.Or(reservations.Get(in, "id", ref), reservations.Get(in, "name", ref))
 }
 
-// CreateReservation reserves GPUs for a period. The state chooses the GPUs, and warns the runs that are in the way.
+// CreateReservation reserves GPUs for a period of time. It picks the GPUs and warns any runs that are in the way.
 type CreateReservation struct {
-	ID        string    `cbor:"1,keyasint"`
-	Name      string    `cbor:"2,keyasint,omitempty"` // empty: the state chooses a name
-	Workspace string    `cbor:"3,keyasint"`
-	User      string    `cbor:"4,keyasint,omitempty"` // empty: the whole workspace
-	GPUCount  int       `cbor:"5,keyasint"`
-	GPUType   string    `cbor:"6,keyasint,omitempty"`
-	Node      string    `cbor:"7,keyasint,omitempty"` // id; empty: any nodes
-	From      time.Time `cbor:"8,keyasint,omitzero"`  // zero: now
-	Until     time.Time `cbor:"9,keyasint,omitzero"`
-	Seconds   int64     `cbor:"10,keyasint,omitempty"` // length of the period, if Until is zero
-	Preferred []string  `cbor:"11,keyasint,omitempty"` // UUIDs of the GPUs to choose from, if enough of them are free
+	ID string `cbor:"1,keyasint"`
+	// Name is generated if it is empty.
+	Name      string `cbor:"2,keyasint,omitempty"`
+	Workspace string `cbor:"3,keyasint"`
+	// User is who the GPUs are reserved for. If it is empty, they are reserved for the whole workspace.
+	User     string `cbor:"4,keyasint,omitempty"`
+	GPUCount int    `cbor:"5,keyasint"`
+	GPUType  string `cbor:"6,keyasint,omitempty"`
+	// Node is the ID of the node to reserve GPUs on, or empty if any node will do.
+	Node string `cbor:"7,keyasint,omitempty"`
+	// From is when the reservation starts. The zero time means now.
+	From  time.Time `cbor:"8,keyasint,omitzero"`
+	Until time.Time `cbor:"9,keyasint,omitzero"`
+	// Seconds is the length of the reservation. It is only used if Until is zero.
+	Seconds int64 `cbor:"10,keyasint,omitempty"`
+	// Preferred lists the UUIDs of the GPUs to pick from, provided that enough of them are free.
+	Preferred []string `cbor:"11,keyasint,omitempty"`
 }
 
 func (c *CreateReservation) apply(t *entryTx) error {
@@ -64,12 +70,11 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, c.Preferred); err != nil {
 		return err
 	}
-
 	t.calendar.put(r, "created", "created by")
 	return nil
 }
 
-// put writes a reservation that a command has made or changed, and updates the warnings of the runs in its way.
+// put stores and announces a reservation that a command created or changed, and then updates the runs in its way.
 func (t calendarRules) put(r *model.Reservation, event, verb string) {
 	r.ModifyIndex = t.index
 	t.result.Object = r.ID
@@ -95,7 +100,7 @@ func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 	return r
 }
 
-// setPeriod sets the start and the end of a reservation. A zero start means now, and a zero end follows from seconds.
+// setPeriod sets when r starts and ends. A zero from means now. If until is zero, r lasts the given number of seconds.
 func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, seconds int64) {
 	if from.IsZero() {
 		from = t.at
@@ -103,31 +108,33 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 	if until.IsZero() {
 		until = from.Add(time.Duration(min(max(seconds, 0), 1<<32)) * time.Second) // the bounds prevent an overflow
 	}
+
 	r.From = from.UTC().Truncate(time.Second)
 	r.Until = until.UTC().Truncate(time.Second)
 	r.IsActive = r.Covers(t.at)
 }
 
-// commandLine returns the command of berth that makes the reservation.
+// commandLine returns the berth command that a cluster admin can run to create the reservation.
 func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *model.Workspace) string {
 	line := fmt.Sprintf("berth admin reservation create %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
 	if c.From.IsZero() {
 		line = fmt.Sprintf("berth admin reservation create %s --from now --for %s", model.ShellWord(r.Size()), words.Seconds(int64(r.Until.Sub(r.From)/time.Second)))
 	}
+
 	if c.Node != "" {
 		line += " --node " + model.ShellWord(nodeName(t, c.Node))
 	}
 	if c.Name != "" {
 		line += " --name " + model.ShellWord(c.Name)
 	}
-
 	if c.User != "" {
 		line += " --for-user " + model.ShellWord(c.User)
 	}
 	return line + " --for-workspace " + w.Slug
 }
 
-// TryReservation returns the state as it would be after a CreateReservation or an UpdateReservation, and changes nothing.
+// TryReservation does a dry run of a CreateReservation or UpdateReservation command, and returns a view of the state
+// that it would produce.
 func (v View) TryReservation(c Command, by Caller, now time.Time) (View, error) {
 	t := v.forkAt(now)
 	t.env.Caller = by
@@ -135,6 +142,7 @@ func (v View) TryReservation(c Command, by Caller, now time.Time) (View, error) 
 	return View{txn: t.Txn, db: v.db}, err
 }
 
+// checkHolder checks that r can be given to its user in workspace w.
 func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) error {
 	switch m := members.Get(t, "id", w.ID, r.User); {
 	case w.IsArchived():
@@ -145,6 +153,7 @@ func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) err
 	return nil
 }
 
+// checkNew checks that r's name is unused and that the cluster can hold another reservation.
 func (t calendarRules) checkNew(r *model.Reservation) error {
 	switch {
 	case reservations.Get(t, "name", r.Name) != nil:
@@ -157,12 +166,13 @@ func (t calendarRules) checkNew(r *model.Reservation) error {
 	return nil
 }
 
-// explainShortfall returns why a reservation gets only some of its GPUs.
+// explainShortfall returns the error for a reservation that can't get all of its GPUs. free is how many it could get.
 func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	isWanted := func(d *gpu.Device) bool {
 		return d != nil && gpu.Matches(r.GPUType, &d.Info) && (r.Node == "" || d.Node == r.Node)
 	}
 
+	// Find the competing reservations that hold GPUs which r could have used.
 	var others []string
 	for other := range Reservations(t) {
 		if n := len(slices.DeleteFunc(reservedGPUs(other), func(uuid string) bool { return !isWanted(devices.Get(t, "id", uuid)) })); n > 0 && competes(r, other) {
@@ -192,20 +202,24 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("To list GPUs: `berth admin device ls`")
 }
 
-// UpdateReservation changes a reservation, which may be active. Zero fields stay as they are.
+// UpdateReservation changes a reservation, even one that has already started. Fields that are zero are left unchanged.
 type UpdateReservation struct {
-	ID        string    `cbor:"1,keyasint"`
-	Workspace string    `cbor:"2,keyasint,omitempty"`
-	User      *string   `cbor:"3,keyasint,omitempty"` // empty: the whole workspace
-	GPUCount  *int      `cbor:"4,keyasint,omitempty"`
-	From      time.Time `cbor:"5,keyasint,omitzero"` // without Until and Seconds, the length stays
+	ID        string `cbor:"1,keyasint"`
+	Workspace string `cbor:"2,keyasint,omitempty"`
+	// User is the new holder. A pointer to the empty string gives the reservation to the whole workspace.
+	User     *string `cbor:"3,keyasint,omitempty"`
+	GPUCount *int    `cbor:"4,keyasint,omitempty"`
+	// From is the new start time. The reservation keeps its length unless Until or Seconds is set too.
+	From      time.Time `cbor:"5,keyasint,omitzero"`
 	StartsNow bool      `cbor:"6,keyasint,omitempty"`
 	Until     time.Time `cbor:"7,keyasint,omitzero"`
-	Seconds   int64     `cbor:"8,keyasint,omitempty"` // length of the period, if Until is zero
+	// Seconds is the new length of the reservation. It is only used if Until is zero.
+	Seconds int64 `cbor:"8,keyasint,omitempty"`
 }
 
 func (c *UpdateReservation) apply(t *entryTx) error {
-	if !t.env.isClusterAdmin() { // not left to commandKinds, because TryReservation calls only apply
+	// This check can't be left to commandKinds, because TryReservation calls apply directly.
+	if !t.env.isClusterAdmin() {
 		return t.deniedError("changing a reservation requires cluster admin rights")
 	}
 
@@ -230,11 +244,11 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 	if hasNewHolder {
 		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
-
 	t.calendar.put(r, "changed", "updated by")
 	return nil
 }
 
+// merge returns a copy of old with the command's changes applied.
 func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Reservation {
 	r := *old
 	from := cmp.Or(c.From, old.From)
@@ -256,7 +270,7 @@ func (t calendarRules) require(id string) (*model.Reservation, error) {
 	return r, nil
 }
 
-// DeleteReservation ends a reservation, or cancels it before its start. The runs on its GPUs go on.
+// DeleteReservation ends a reservation early, or cancels one that hasn't started. Runs on its GPUs keep running.
 type DeleteReservation struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -283,7 +297,8 @@ func (t calendarRules) delete(r *model.Reservation, event, message string) {
 	t.announce(event, r, message)
 }
 
-// deleteOf deletes the reservations of a user in a workspace. Without a user, it deletes all reservations there.
+// deleteOf deletes a user's reservations in a workspace, or all of the workspace's reservations if user is empty. It
+// returns how many it deleted.
 func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 	for r := range Reservations(t) {
 		if r.Workspace == workspace && (user == "" || r.User == user) {
@@ -294,7 +309,7 @@ func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 	return count
 }
 
-// announce adds an event about a reservation. message follows the name and the holder.
+// announce adds an event about r, which reads "reservation NAME for HOLDER" followed by message.
 func (t calendarRules) announce(event string, r *model.Reservation, message string) {
 	holder := cmp.Or(r.User, "workspace "+t.workspace(r.Workspace).Slug)
 	t.addEvent(model.Event{
@@ -305,7 +320,7 @@ func (t calendarRules) announce(event string, r *model.Reservation, message stri
 	})
 }
 
-// describeGPUs returns a text such as "8 H100 on gpu-1".
+// describeGPUs describes r's GPUs for a message, as in "8 H100 on gpu-1".
 func (t calendarRules) describeGPUs(r *model.Reservation) string {
 	var parts []string
 	for _, h := range r.Hosts {
@@ -314,6 +329,7 @@ func (t calendarRules) describeGPUs(r *model.Reservation) string {
 	return cmp.Or(shortList(parts), "no GPUs")
 }
 
+// countedGPUs returns a phrase like "8 H100", or "8 GPUs" if gpuType is empty.
 func countedGPUs(n int, gpuType string) string {
 	if gpuType == "" {
 		return words.Count(n, "GPU")
@@ -321,8 +337,8 @@ func countedGPUs(n int, gpuType string) string {
 	return fmt.Sprintf("%d %s", n, gpuType)
 }
 
-// WithReservation returns a copy of a device with its present or next reservation. A free GPU of an active reservation
-// gets the state gpu.Reserved, and a free GPU of a node that is set to take no runs gets the state gpu.Unavailable.
+// WithReservation returns a copy of d for display, with its current or next reservation filled in. A free GPU is shown
+// as gpu.Unavailable if its node is configured to take no runs, or else as gpu.Reserved if its reservation is active.
 func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	shown := *d
 	if n := nodes.Get(in, "id", d.Node); n != nil && n.NoRuns && d.State == gpu.Free {
@@ -342,9 +358,9 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	return &shown
 }
 
-// tick begins, ends and moves reservations, and warns and stops the runs in their way. It compares the present state
-// with the needs of the reservations, so the commands that change nodes and devices don't update reservations. The
-// result is false if nothing has changed.
+// tick starts, ends and moves reservations, and warns or stops the runs in their way. It reports whether it changed
+// anything. Because tick compares the current state with what the reservations need, commands that change nodes and
+// devices don't have to update reservations themselves.
 func (t calendarRules) tick() (hasChanged bool) {
 	for r := range Reservations(t) {
 		hasChanged = t.update(r) || hasChanged
@@ -382,15 +398,15 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	return true
 }
 
-// calendarDueAt returns when a Tick has something to do for reservations; zero: never.
+// calendarDueAt returns when Tick next has work to do for reservations, or the zero time if it has none.
 func (v View) calendarDueAt() time.Time {
-	// A run is displaced if it will be stopped for a reservation.
+	// Start with the next run that has to be stopped for a reservation.
 	_, due := firstDue(runs, "displaced", displacedAt)(v)
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}
 
-	// A trial tick on a copy of the state shows whether something is due already.
+	// A trial tick on a copy of the state shows whether anything is already due.
 	if v.forkAt(v.At()).calendar.tick() {
 		return v.At()
 	}

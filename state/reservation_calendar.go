@@ -12,11 +12,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A reservation keeps GPUs, with their part of the cores and memory, for a user or a workspace during a period. The
-// calendar of a node has its reservations and the expected ends of its runs. This file builds the calendar from the
-// tables, and the package fit decides whether a run would overlap a reservation.
+// A reservation sets aside GPUs, along with their share of the node's cores and memory, for a user or workspace during
+// a period of time. A node's calendar lists its reservations and when its runs are expected to end. This file builds
+// calendars from the tables. Package fit uses them to decide whether a run would overlap a reservation.
 
-// CalendarOf returns the reservations and the runs of a node; nil: the node has no reservation.
+// CalendarOf returns a node's reservations and runs, or nil if the node has no reservations.
 func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
 	bookings := bookingsOn(in, node.ID)
 	if len(bookings) == 0 {
@@ -25,6 +25,7 @@ func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
 	return new(newCalendar(in, node, bookings))
 }
 
+// bookingsOn returns each reservation that has GPUs on a node, paired with its share of that node.
 func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
 	for r := range Reservations(in) {
 		for i := range r.Hosts {
@@ -64,6 +65,7 @@ func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	return term
 }
 
+// occupantOf returns the calendar entry for a run that is placed at the given time.
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)
 	o := fit.Occupant{
@@ -91,9 +93,8 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 	return o
 }
 
-// check returns why a run can't be placed on a node and GPUs because of a reservation; empty: it can. Only an adopted
-// run, which takes over an existing container, has an Epoch before its placement. Its container uses the node already, so
-// such a run is placed, and then warned like other runs in the way. The runs in leaving end before the run starts.
+// check returns why a reservation prevents placing run on node with the devices in want. The reason is empty if no
+// reservation does. The runs in leaving are ignored, because they will be gone before run starts.
 func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run) (reason, message string) {
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {

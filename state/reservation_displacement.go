@@ -9,10 +9,11 @@ import (
 	"berth/state/fit"
 )
 
-// A reservation keeps GPUs for a user or a workspace during a period. Another run is displaced, or "in the way", if it
-// holds resources that the reservation needs. It is warned, and then stopped.
+// A run is displaced, or "in the way", if it holds resources that someone else's reservation needs. A displaced run is
+// first warned and then stopped.
 
-// updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of other runs.
+// updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of runs that no
+// longer are. It reports whether it changed anything.
 func (t calendarRules) updateRuns() (hasChanged bool) {
 	isSeen, isInTheWay := map[string]bool{}, map[string]bool{} // by node, and by run
 	for r := range Reservations(t) {
@@ -40,9 +41,9 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 	return hasChanged
 }
 
-// displace warns a run in the way at once, and again when only the time endWarning is left. Then displace stops the run,
-// so that the grace time (from SIGTERM to SIGKILL) ends when the reservation begins. A reservation that begins at once,
-// or moves away from a broken GPU, waits for the shortest time of a warning.
+// displace warns or stops a run that is in the way of a reservation, and reports whether it did either. The run is
+// warned right away, and again endWarning before the reservation starts. It is stopped early enough that its grace
+// period (from SIGTERM to SIGKILL) is over when the reservation starts.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	old := run.Warnings.Of(model.ReasonReserved)
 	soonest := t.at.Add(model.PreemptWarningTime + stopGrace(run))
@@ -82,8 +83,7 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	return due || !announced
 }
 
-// displacedAt returns when a Tick (the command that does all work that is due) stops a run for a reservation; zero:
-// never.
+// displacedAt returns when Tick must stop a run for a reservation, or the zero time if the run isn't displaced.
 func displacedAt(run *model.Run) time.Time {
 	if run.Warnings.Of(model.ReasonReserved) == nil || !isActiveAndNotStopping(run) {
 		return time.Time{}

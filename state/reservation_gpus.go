@@ -13,14 +13,15 @@ import (
 	"berth/state/memdb"
 )
 
-// A reservation keeps certain GPUs for its holder, a user or a workspace, during a period. This file decides which GPUs a
-// reservation can have, and moves the reservation to other GPUs if some become unusable.
+// A reservation sets aside specific GPUs for its holder, which is a user or a workspace. This file decides which GPUs
+// a reservation gets, and moves it to other GPUs when some become unusable.
 
-// maxNodeAbsence is how long a node may be unreachable or not ready until its reservations move. A move can stop runs on
-// the new GPUs, so a restart of berthd must not cause a move.
+// maxNodeAbsence is how long a node can be unreachable or not ready before its reservations move. A move can stop runs
+// on the new GPUs, so this must be long enough to ride out a restart of berthd.
 const maxNodeAbsence = 2 * time.Minute
 
-// absenceEnd returns when the reservations of a node move unless the node comes back; zero: the node is there.
+// absenceEnd returns when a node's reservations will move unless the node comes back. It returns the zero time if the
+// node is reachable and ready.
 func absenceEnd(n *model.Node) time.Time {
 	if n.Reachable && n.Ready {
 		return time.Time{}
@@ -28,13 +29,14 @@ func absenceEnd(n *model.Node) time.Time {
 	return n.Since.Add(maxNodeAbsence)
 }
 
-// works reports whether a GPU and its node could serve a run, apart from a cordon or a drain. d may be nil.
+// works reports whether a GPU and its node could serve a run, ignoring any cordon or drain. d may be nil.
 func (t calendarRules) works(d *gpu.Device) bool {
 	if d == nil {
 		return false
 	}
-	// Short waits aren't problems: the cleanup after a run (DeviceReleasing), a test, a run above its GPU fraction, and the
-	// setup of the NVSwitches.
+
+	// Conditions that pass quickly don't count as problems: cleanup after a run (DeviceReleasing), a test in progress,
+	// a run that exceeds its GPU fraction, and NVSwitch initialization.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
@@ -43,9 +45,7 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	return problems == 0 && n.FencedAt.IsZero() && (absenceEnd(n).IsZero() || absenceEnd(n).After(t.at))
 }
 
-// isReservable reports whether a reservation can have a device. A run could take a GPU through one of its MIG slices, or
-// a slice through its GPU. So a GPU that has slices isn't reservable, and a slice is reservable only if runs can't use
-// its GPU. A drained GPU is reservable only if its drain ends before the reservation begins.
+// isReservable reports whether device d can be part of reservation r.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
@@ -93,11 +93,11 @@ func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 	return fit.Capacity{CPUMilli: node.Facts.CPUMilli / parts, MemoryMiB: node.Facts.MemoryMiB / parts}
 }
 
-// competes reports whether another reservation overlaps a reservation, so that the two can't have the same GPU.
+// competes reports whether other is a different reservation that overlaps r in time, so the two can't share a GPU.
 func competes(r, other *model.Reservation) bool { return other.ID != r.ID && other.Overlaps(r) }
 
-// findTakenGPUs returns the GPUs that other reservations have in the period of a reservation. A GPU can change its node,
-// and its reservation follows only at the next tick. So the GPUs count, not their nodes.
+// findTakenGPUs returns the GPUs that other reservations hold during r's period. It goes by UUID rather than by node,
+// because a GPU can move to another node, and its reservation doesn't catch up until the next tick.
 func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 	for other := range Reservations(t) {
 		if competes(r, other) {
@@ -107,12 +107,14 @@ func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 	return uuids
 }
 
-// chooseGPUs gives a new or changed reservation its GPUs. It keeps the GPUs that the holder uses, and then takes the
-// preferred GPUs, GPUs of the present hosts, or any GPUs: the first of these groups that is large enough.
+// chooseGPUs assigns GPUs to a new or changed reservation. It keeps the GPUs that the holder is using. It takes the
+// rest from the first of these sets that is large enough: the preferred GPUs, the GPUs on the reservation's current
+// nodes, or all GPUs.
 func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) error {
 	node, taken, onOwnHosts := r.Node, t.findTakenGPUs(r), []string(nil)
 	for _, h := range r.Hosts {
-		if h.Node != r.Node { // the reservation has left the requested node after a failure
+		// If a failure has already moved the reservation off the requested node, any node will do.
+		if h.Node != r.Node {
 			node = ""
 		}
 		for d := range devices.Scan(t, "node", h.Node) {
@@ -139,12 +141,12 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	return nil
 }
 
-// filterInUse returns those of some GPUs of a reservation that its holder uses.
+// filterInUse returns the GPUs in uuids that r's holder is using.
 func (t calendarRules) filterInUse(r *model.Reservation, uuids []string) []string {
 	return slices.DeleteFunc(slices.Clone(uuids), func(uuid string) bool { return !t.isInUse(r, devices.Get(t, "id", uuid)) })
 }
 
-// fillUp adds further GPUs to a list until the list has count GPUs.
+// fillUp appends GPUs from extra to uuids, skipping duplicates, until uuids has count elements.
 func fillUp(uuids, further []string, count int) []string {
 	for _, uuid := range further {
 		if len(uuids) < count && !slices.Contains(uuids, uuid) {
@@ -164,6 +166,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 
 		h := fit.FreeNode{IsAway: !absenceEnd(n).IsZero()}
 		others := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
+
 		all := slices.Collect(devices.Scan(t, "node", n.ID))
 		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
 		for _, d := range all {
@@ -181,7 +184,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 	return hosts
 }
 
-// addStops notes what the stop of each run of a host would cost at the start of a reservation.
+// addStops records how much work each run on the node would lose if it were stopped when r starts.
 func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeNode) {
 	h.Stops = map[string]fit.Stop{}
 	for i := range h.Runs {
@@ -193,9 +196,9 @@ func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeNode) {
 	}
 }
 
-// setGPUs fills Hosts and Problem of a reservation, and returns the number of usable GPUs. It leaves out GPUs that don't
-// exist any more, and GPUs on nodes that the workspace may not use, because other workspaces need these GPUs. The caller
-// writes r.
+// setGPUs sets r.Hosts and r.Problem from a list of GPUs, and returns how many of them are usable. It drops GPUs that
+// no longer exist. It also drops unused GPUs on nodes that the workspace has lost access to, because other workspaces
+// need them. The caller must store r.
 func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int) {
 	r.Hosts = []model.ReservedHost{}
 	r.Problem = ""
@@ -231,10 +234,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	return usable
 }
 
-// withBetterGPUs returns a reservation with a replacement for GPUs that can't be used; nil: no other choice has more
-// usable GPUs. The move is urgent in the last hour (endWarning) before the start and later, or if the reservation has too
-// few GPUs left. Otherwise the old GPUs may still recover in time, so a replacement must be complete, must not need more
-// hosts, and must be on the requested node.
+// withBetterGPUs returns a copy of old in which unusable GPUs are replaced. usable is how many usable GPUs old has. It
+// returns nil if the reservation should stay where it is, for example because no other choice has more usable GPUs.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
 	node := old.Node
 	urgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
@@ -253,6 +254,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	return &r
 }
 
+// reservedGPUs returns the UUIDs of r's GPUs in a new slice.
 func reservedGPUs(r *model.Reservation) (uuids []string) {
 	for _, h := range r.Hosts {
 		uuids = append(uuids, h.GPUs...)

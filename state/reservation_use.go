@@ -13,11 +13,11 @@ import (
 	"berth/state/memdb"
 )
 
-// With a reservation, a cluster admin grants GPUs to its holder. So the limits on runs and GPUs at a time don't apply to
-// a run that starts on the GPUs of its own active reservations. Such a run still counts for these limits, and they
-// apply to all starts elsewhere. Budgets and all other admission rules apply to it as usual.
+// A reservation is a cluster admin's grant of GPUs to its holder, so concurrency limits (on active runs and GPUs)
+// don't block a run that starts on GPUs currently reserved for its user. The run still counts toward those limits,
+// which continue to apply to runs that start elsewhere. Budgets and all other admission rules apply as usual.
 
-// ownReservedGPUs returns the GPUs that are reserved for a run's user at a time, and that the run could use.
+// ownReservedGPUs returns the GPUs that are reserved for run's user at the given time and that suit the run.
 func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.Device) {
 	for r := range Reservations(in) {
 		if !r.Covers(at) || !r.IsHeldBy(run.Workspace, run.User) {
@@ -32,8 +32,8 @@ func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.
 	return all
 }
 
-// fitsInReservations reports whether the GPUs that are reserved for a run's user at a time are enough for the run and its
-// gang, if no other run uses them.
+// fitsInReservations reports whether the GPUs reserved for run's user at the given time would be enough for the run
+// and its gang, assuming that no other run is using them.
 func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 	needs, ranks, freeMilli := run.Resources.GPUMilli(), int64(0), map[string]int64{} // by node
 	if needs == 0 {
@@ -47,20 +47,21 @@ func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 	return ranks >= int64(max(1, run.Size))
 }
 
-// isExemptFromLimits reports whether all GPUs of a run's place are reserved for its user. For a run without a place, it
-// reports whether such a place exists.
+// isExemptFromLimits reports whether every GPU in place is reserved for run's user, which exempts the run from
+// concurrency limits. If place is empty, it reports whether the run could get such a place.
 func isExemptFromLimits(in memdb.Reader, run *model.Run, place []model.DeviceAllocation, at time.Time) bool {
 	if len(place) == 0 {
 		return fitsInReservations(in, run, at)
 	}
+
 	own := ownReservedGPUs(in, run, at)
 	return !slices.ContainsFunc(place, func(a model.DeviceAllocation) bool {
 		return !slices.ContainsFunc(own, func(d *gpu.Device) bool { return d.UUID == a.UUID })
 	})
 }
 
-// hasRoomInReservations reports whether a new run fits on the GPUs that are reserved for its user, beside the runs of the
-// holder there and the user's waiting interactive runs. Without this check, the user could queue any number of such runs.
+// hasRoomInReservations reports whether a new run fits on the GPUs reserved for its user, after subtracting the runs
+// already on them and the user's queued interactive runs. Without this check, the user could queue any number of runs.
 func (t runRules) hasRoomInReservations(run *model.Run) bool {
 	free := -CountRuns(t, RunScope{run.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 	for _, d := range ownReservedGPUs(t, run, t.at) {
@@ -74,8 +75,8 @@ func (t runRules) hasRoomInReservations(run *model.Run) bool {
 	return free >= run.Resources.GPUMilli()
 }
 
-// NeedsReservation reports whether a limit on runs or GPUs at a time lets a pending run, with its gang, start only on the
-// GPUs of its own active reservations.
+// NeedsReservation reports whether a concurrency limit keeps a pending run and its gang from starting anywhere but on
+// the GPUs currently reserved for its user.
 func (v View) NeedsReservation(run *model.Run, now time.Time) bool {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
@@ -83,8 +84,8 @@ func (v View) NeedsReservation(run *model.Run, now time.Time) bool {
 		checkActiveLimits(v, v.Workspace(run.Workspace), run.User, needs, func(s RunScope) RunTotals { return CountRuns(v, s, RunsActive).RunTotals }) != nil
 }
 
-// withLaterReservation replaces the denial of a run that is too large for a limit, if the run can start in a later
-// reservation. run may be nil.
+// withLaterReservation takes the denial of a run that is too large for a limit. If the run could start in an upcoming
+// reservation, it returns a new denial that says so. Otherwise it returns denial itself. run may be nil.
 func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, at time.Time) *model.Error {
 	if run == nil {
 		return denial
@@ -97,7 +98,6 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 			first = r
 		}
 	}
-
 	if first == nil {
 		return denial
 	}
@@ -107,10 +107,12 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 		first.Name, words.Time(first.From))
 }
 
-// FindObstacle says what will keep the holder from using all GPUs of a reservation to its end; empty: nothing is known.
+// FindObstacle explains what will keep r's holder from using all of its GPUs until it ends, such as a budget running
+// out. It returns the empty string if no obstacle is known.
 func (m Costs) FindObstacle(r *model.Reservation) string {
 	w := m.Workspace(r.Workspace)
 	from := latestOf(r.From, m.at)
+
 	var quote billing.Quote
 	for _, h := range r.Hosts {
 		for _, uuid := range h.GPUs {

@@ -12,9 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A run is one attempt to execute an instance, in one container: pending → assigned → pulling → starting → running →
-// stopping → succeeded, failed, stopped or lost. Phase is what has happened, and Desired is what the node must do. A
-// restart is a new run.
+// A run is one attempt to execute an instance, in one container. A restart is a new run. A run goes through the phases
+// pending → assigned → pulling → starting → running → stopping, and finishes as succeeded, failed, stopped or lost.
+// Run.Phase records what has happened so far, and Run.Desired tells the node what to do.
 
 var runs = &memdb.Table[model.Run]{
 	Name:   "runs",
@@ -22,34 +22,43 @@ var runs = &memdb.Table[model.Run]{
 	Indexes: []memdb.Index[model.Run]{
 		{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
 		{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},
-		// pending: the queue, by age
+
+		// The queue, oldest first.
 		{Name: "pending", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
 		}},
-		// restarting: the pending runs of gangs, and of jobs that have run before
+
+		// Pending runs of gangs, and of jobs that have run before.
 		{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
-		// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups
+
+		// Each workspace's active runs, which count toward concurrency limits, and its pending runs by queue group.
 		{Name: "live", Key: func(r *model.Run) []byte {
 			if r.Phase == model.PhasePending && !r.AwaitsDependencies {
 				return memdb.Key(queueGroupKey(r), r.QueueKey+r.ID)
 			}
 			return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
 		}},
-		// task: the runs of each task of an array by attempt, also after the row of the task is deleted
+
+		// The runs of each array task, ordered by attempt. They can still be found after the task's row is deleted.
 		{Name: "task", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
 		}},
-		// due: by the time at which a Tick (the leader's command for timed work) has something to do
+
+		// Runs with a timer, ordered by when the Tick command has to act on them.
 		{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
-		// ending: by the time at which a Tick warns of the max duration
+
+		// Runs that will reach their max duration, ordered by when Tick warns about it.
 		{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
-		// displaced: by the time at which a Tick stops the run for a reservation
+
+		// Runs that are in the way of a reservation, ordered by when Tick stops them.
 		{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
-		// guaranteed: by workspace, the runs that use the GPUs that are guaranteed to the workspace
+
+		// The runs that use each workspace's guaranteed GPUs.
 		{Name: "guaranteed", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
 		}},
-		// reclaimed: by the time at which a Tick removes the warning that a waiting run needs the run's borrowed GPUs
+
+		// Runs that were warned of a preemption, ordered by when Tick withdraws the warning.
 		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(preemptionExpiresAt(r), r.ID) }},
 		// overdue: by user, the runs that are or were overdue
 		{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
@@ -59,19 +68,24 @@ var runs = &memdb.Table[model.Run]{
 		{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
 		// preemptible: the active runs that a higher priority can stop, lowest priority first
 		{Name: "preemptible", Key: preemptibleKey},
-		// held: by job, the ended runs whose logs are deleted with the job
+
+		// Each job's finished runs whose logs are kept until the job is deleted.
 		{Name: "held", Key: heldKey},
-		// expiring: ended runs whose node has to delete the log
+
+		// Finished runs whose logs their node has yet to delete.
 		{Name: "expiring", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Log == model.LogDeleting, r.Node, r.ID)
 		}},
-		// ended: by the time of their end, the runs that FoldHistory may delete
+
+		// Runs that FoldHistory can delete, ordered by when they finished.
 		{Name: "ended", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
 		}},
-		// stuck: by job and reason, the pending runs whose owners were told that they can't start
+
+		// Pending runs whose owners were told that they can't start, by job and reason.
 		{Name: "stuck", Key: stuckKey},
-		// troubled: see TroubledRuns
+
+		// Runs that outlived their paid time or failed to start, ordered by when they finished.
 		{Name: "troubled", Key: func(r *model.Run) []byte {
 			if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
 				return dueKey(r.Times.Ended, r.ID)
@@ -84,24 +98,24 @@ var runs = &memdb.Table[model.Run]{
 		{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
 		// connected: by node, the ranks of gangs that have a network
 		{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Ranks) > 0, r.Node, r.ID) }},
-		// node: the runs that the agent of a node must know, which are the active runs and those
-		// with unreleased devices
+
+		// The runs that each node's agent must know about: those that are active or have unreleased devices.
 		{Name: "node", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Node != "" && (r.Phase.IsActive() || r.Unreleased), r.Node, r.ID)
 		}},
 	},
 }
 
+// isRunOver reports whether a run has finished and its node has released its devices.
 func isRunOver(r *model.Run) bool { return r.Phase.IsTerminal() && !r.Unreleased }
 
-// The groups of the index live, and of CountRuns.
+// These are the groups of runs used by CountRuns and by the "live" index.
 const (
 	RunsActive  = "active"
 	RunsWaiting = "waiting"
 )
 
-// start checks the limits and budgets (admission), and creates the next run of an instance. The run waits for the
-// scheduler.
+// start checks limits and budgets, and then queues a new run of inst with the given ID for the scheduler to place.
 func (t runRules) start(inst *model.Instance, id string) error {
 	t.noteMaxDuration(inst)
 	if inst.JobArray != nil {
@@ -110,15 +124,18 @@ func (t runRules) start(inst *model.Instance, id string) error {
 
 	inst = t.dependencies.renew(inst, false)
 	run := t.next(inst, id)
+
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
+	// Concurrency limits don't apply to a run that fits on its user's reserved GPUs.
 	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasRoomInReservations(run))
 	denial := t.admit(request)
+
 	t.dependencies.hold(inst, run)
 	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
-		denial = nil // the limit may be filled by the jobs that the run waits for
+		// The jobs that the run depends on may be what is filling the limit.
+		denial = nil
 	}
-
 	if denial != nil && !t.waitsAfterDenial(run, request, denial.Code) {
 		return denial
 	}
@@ -134,8 +151,8 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	return nil
 }
 
-// describeFirstWait returns the message of a new run that waits after a denial. If other runs will make room, the user
-// needs no advice.
+// describeFirstWait returns the message for a new run that is queued despite a denial. If preempting other runs could
+// let it start, the message says so and leaves out the denial's advice, since the user doesn't have to do anything.
 func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message.Text {
 	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptOwnArray, true) {
 		return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
@@ -149,17 +166,17 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message
 	return denial.Text
 }
 
-// waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
-// job nearly always waits. Another run waits only if the obstacle will pass: jobs fill a limit, or the
-// budgets keep money for active jobs.
+// waitsAfterDenial reports whether a new run that was denied admission is queued anyway, instead of being rejected.
+// Jobs nearly always wait. Other runs wait only if the obstacle is temporary: jobs are filling a limit, or the budget
+// is committed to active jobs.
 func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, code model.Code) bool {
 	return run.Kind == model.KindJob && code != model.CodeWorkspaceArchived ||
 		code == model.CodeConcurrency && t.waitsForJobs(run) ||
 		code.IsOfBudget() && t.waitsForCommittedMoney(request)
 }
 
-// checkNewID checks the id for a new run. No volume may have the id either: a new volume gets the id of its first run,
-// and may exist longer than that run.
+// checkNewID checks that id is available for a new run. It must not belong to a volume either, because a volume takes
+// the ID of its first run and can outlive that run.
 func (t runRules) checkNewID(id string) error {
 	if err := checkNewID("run", id, runs.Get(t, "id", id)); err != nil {
 		return err
@@ -167,7 +184,7 @@ func (t runRules) checkNewID(id string) error {
 	return checkNewID("run", id, volumes.Get(t, "id", id))
 }
 
-// next returns a new run for an instance. The run isn't written yet.
+// next builds the next run of inst without storing it.
 func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run := &model.Run{
 		ID:          id,
@@ -211,15 +228,17 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	return run
 }
 
-// add writes a run as the latest run of its instance.
+// add stores run and makes it the latest run of inst.
 func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	runs.Put(t, run)
+
 	n := *inst
 	n.Run = run.ID
 	n.Desired = model.DesiredRunning
 	n.Attempts = run.Attempt
-	n.Spec.FreshRoot = false // for this run only
+	n.Spec.FreshRoot = false // applies to this run only
 	t.instances.put(&n)
+
 	t.shrinkReplaced(run.Replaces)
 	t.addEventOf("run.pending", run, run.Reason, message)
 	t.volumes.continueFromBackup(run)
@@ -228,11 +247,12 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	}
 }
 
-// setWaiting leaves a run pending, with the reason.
+// setWaiting records why a run is still pending, and gives up any place that was reserved for it.
 func (t runRules) setWaiting(run *model.Run, reason, why string) {
 	t.setWaitingReason(run, reason, message.Plain(why), false)
 }
 
+// setWaitingReason records why a run is still pending, and whether the scheduler has reserved a place for it.
 func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Text, placeReserved bool) {
 	if run.Reason == reason && run.Message == why.Message && run.PlaceReserved == placeReserved {
 		return
@@ -249,14 +269,15 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	t.addEventOf("run.waiting", &n, reason, why.Message)
 }
 
-// updateStartTimeout sets when an interactive run fails because a limit prevents its start. The
-// time counts from the first denial. A run that waits for a GPU has no timeout. The caller
-// writes n.
+// updateStartTimeout sets or clears the time at which run n fails because a limit keeps it from starting. Only
+// interactive runs time out, counting from their first denial, and not while they are just waiting for a GPU.
+// It also counts the denial if n's reason differs from oldReason. The caller must store n.
 func (t runRules) updateStartTimeout(n *model.Run, before string) {
 	code := model.Code(n.Reason)
 	if code.IsAdmission() && code != model.Code(before) {
 		t.countDenial(n.Workspace, code)
 	}
+
 	switch {
 	case !code.IsAdmission() || n.Kind != model.KindInteractive || t.hasMadeRoom(n):
 		n.ExpiresAt = time.Time{}
@@ -273,7 +294,7 @@ func (t runRules) hasMadeRoom(run *model.Run) bool {
 		slices.Contains([]string{model.ReasonReserved, model.ReasonGPUsReclaimed, model.ReasonPreempted}, before.StopReason)
 }
 
-// stop tells the node to stop a run. A run without a container ends at once.
+// stop tells a run's node to stop it. A pending run has no container, so it finishes immediately.
 func (t runRules) stop(run *model.Run, reason, message string) {
 	n := *run
 	n.StoppedBy = t.requesterOfStop(reason)
@@ -294,7 +315,8 @@ func (t runRules) stop(run *model.Run, reason, message string) {
 	t.addEventOf("run.stop_requested", &n, reason, message)
 }
 
-// requesterOfStop returns the user who has asked for a stop with this reason; empty: a rule of the cluster stops the run.
+// requesterOfStop returns the user who asked for a stop with the given reason, or the empty string if the cluster is
+// stopping the run on its own.
 func (t *entryTx) requesterOfStop(reason string) string {
 	if reason == model.ReasonStopRequested || reason == model.ReasonRestartRequested {
 		return t.env.Principal
@@ -302,8 +324,8 @@ func (t *entryTx) requesterOfStop(reason string) string {
 	return ""
 }
 
-// end ends a run without a final report of its node. The time that was charged so far counts as its lifetime,
-// until an unreachable node is back to settle it.
+// end finishes a run without a final report from its node. The time charged so far is taken as the run's lifetime. If
+// the node is unreachable, that charge is settled when the node comes back.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
 	lived := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
@@ -320,7 +342,7 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	t.endAt(run, lived, phase, reason, message)
 }
 
-// endAt ends a run after a lifetime in ms. Its devices are held until the node confirms that
+// endAt finishes a run that lived for livedMS milliseconds. Its devices stay allocated until the node confirms that
 // they are free.
 func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, message string) {
 	n := *run
@@ -331,12 +353,14 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 		case m.DenialCode != "":
 			reason = string(m.DenialCode)
 			message = "prepaid time ran out: " + m.DenialMessage
-		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded: // only the outage ended it
+		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded:
+			// Nothing but an outage stopped the run.
 			phase = model.PhaseLost
 		}
 	}
 
-	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
+	// Once rank 0 has finished the gang's work, it doesn't matter how the other ranks exit.
+	if run.StopReason == model.ReasonLauncherEnded {
 		phase = model.PhaseSucceeded
 		reason = run.StopReason
 		message = run.StopMessage
@@ -345,7 +369,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	n.Blockers = nil
 	t.closeMeter(&n, lived, t.at)
 	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
-		// The denial was written for a job that still ran, so its amounts and its advice no longer apply.
+		// The denial was worded while the job was still running, so its amounts and advice are out of date.
 		if job := instances.Get(t, "id", run.JobID()); job != nil {
 			message = t.instances.describeExhaustedBudget(job)
 		}
@@ -360,7 +384,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	t.instances.afterRunEnded(n.Instance)
 }
 
-// setPhase writes a run with a later phase.
+// setPhase advances run n to a later phase and stores it.
 func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message string) {
 	n.Phase = phase
 	n.Reason = reason
@@ -376,7 +400,7 @@ func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message stri
 	}
 }
 
-// put writes a run, and its instance with the status that follows.
+// put stores a run, and updates its instance's status to match.
 func (t runRules) put(run *model.Run) {
 	run.Devices = slices.Clip(run.Devices)
 	run.ModifyIndex = t.index
@@ -396,31 +420,34 @@ func (t runRules) put(run *model.Run) {
 	}
 }
 
-// isActiveAndNotStopping reports whether a run is active, and nothing has begun to stop it.
+// isActiveAndNotStopping reports whether a run is active, isn't stopping and hasn't been told to stop.
 func isActiveAndNotStopping(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
 }
 
 func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.StopGrace) * time.Second }
 
-// hasStarted reports whether the process of a run may have started.
+// hasStarted reports whether a run's process may have started.
 func hasStarted(run *model.Run) bool {
 	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
 }
 
-// hasNeverStarted reports whether a run provably had no process. A node starts one only after it has seen the phase
-// starting in the state. That proves nothing for a run from before a restore, which may have dropped the phase.
+// hasNeverStarted reports whether a run provably never had a process. A node starts the process only after it has seen
+// the run reach the starting phase in the cluster state. That proves nothing for a run created before a restore,
+// because the restore may have rolled the phase back.
 func hasNeverStarted(in memdb.Reader, run *model.Run) bool {
 	c := clusters.Get(in, "id", "cluster")
 	return !hasStarted(run) && run.ExitCode == nil && run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
 }
 
-// notePostponedEnd marks the active run of an instance whose deletion is postponed or cancelled. old may be nil.
+// notePostponedEnd sets IsEndPostponed on an active run if its instance's scheduled deletion was postponed or canceled.
+// old and next are the instance before and after the change. old may be nil.
 func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
 	if old == nil || old.ToBeDeletedAt.Equal(next.ToBeDeletedAt) || !run.Phase.IsActive() {
 		return
 	}
-	// The run is written for an earlier time of deletion too, so that the scheduler wakes up.
+
+	// Store the run even if the deletion was moved earlier, so that the scheduler wakes up.
 	n := *run
 	n.IsEndPostponed = n.IsEndPostponed || isLaterEnd(next.ToBeDeletedAt, old.ToBeDeletedAt)
 	n.ModifyIndex = t.index

@@ -10,17 +10,21 @@ import (
 	"berth/state/memdb"
 )
 
-// The cluster can't know whether a run on an unreachable node is alive, and never guesses. But the owner may give the run
-// up ("abandon" it). The run then counts toward no limit on runs or GPUs. Its GPUs, its volume and its reserved money
-// stay blocked until the node is back and has ended the container.
+// The cluster can't know whether a run on an unreachable node is still alive, and it never guesses. The owner can
+// abandon the run, though. An abandoned run no longer counts toward limits on runs or GPUs, but its GPUs, volume and
+// reserved budget stay tied up until the node comes back and stops the container.
 
-// How long the cluster waits for an unreachable node.
 const (
-	abandonAfter    = 10 * time.Minute // to stop a run at a user's request
-	rescheduleAfter = time.Minute      // to start a run; long enough to ride out a flapping link
+	// abandonAfter is how long a node must be unreachable before a run that a user has asked to stop is abandoned.
+	abandonAfter = 10 * time.Minute
+
+	// rescheduleAfter is how long a node must be unreachable before a run that hasn't started yet is rescheduled.
+	// It is long enough to ride out a flapping link.
+	rescheduleAfter = time.Minute
 )
 
-// abandonActive gives up the active run of an instance that leaves its volume. It fails if the run's node is reachable.
+// abandonActive abandons the active run, if any, of an instance that is giving up its volume. It fails if the run's
+// node is reachable.
 func (t runRules) abandonActive(inst *model.Instance) error {
 	run := t.latestRun(inst)
 	if run == nil || !run.Phase.IsActive() {
@@ -60,7 +64,7 @@ func isStoppingOnRequest(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Node != "" && (run.StoppedBy != "" || run.StopReason == reasonDeleted)
 }
 
-// isPreparing reports whether a run has been placed, and has yet to reach the phase starting.
+// isPreparing reports whether a run has been placed but hasn't reached the starting phase yet.
 func isPreparing(run *model.Run) bool {
 	return isActiveAndNotStopping(run) && run.Node != "" && !hasStarted(run)
 }
@@ -70,7 +74,8 @@ func canReschedule(in memdb.Reader, run *model.Run) bool {
 	return isPreparing(run) && hasNeverStarted(in, run) && (run.Volume == "" || unusedVolume(in, run) != nil)
 }
 
-// nextAbandonment returns the next run on an unreachable node that a Tick gives up, and when; nil: none.
+// nextAbandonment returns the next run on an unreachable node that Tick will abandon or reschedule, and when. The run
+// is nil if there is none.
 func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 	for node := range nodes.Scan(in, "unreachable") {
 		for run := range runs.Scan(in, "node", node.ID) {
@@ -90,6 +95,7 @@ func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 	return next, at
 }
 
+// tickAbandonment finishes the run that nextAbandonment found, once it is due.
 func (t runRules) tickAbandonment(run *model.Run) {
 	if !canReschedule(t, run) {
 		t.abandon(run)
@@ -98,8 +104,9 @@ func (t runRules) tickAbandonment(run *model.Run) {
 	t.end(run, model.PhaseStopped, model.ReasonNodeUnreachable, "node "+nodeName(t, run.Node)+" is unreachable")
 }
 
-// setAside detaches the volume of an instance and keeps it, whatever the storage policy says: the volume may have files
-// that the instance lacks from now on. It returns in words what will happen to the volume. The caller writes inst.
+// setAside detaches inst's volume and keeps it regardless of its storage policy, because it may hold files that the
+// instance won't have from now on. It returns a phrase that says what will happen to the volume. The caller must
+// store inst.
 func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	n := *volumes.Get(t, "id", inst.Volume)
 	node := nodes.Get(t, "id", n.Node)
@@ -122,8 +129,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	return fate
 }
 
-// offerReturned tells the owners of the volumes that were set aside while their node was unreachable. The time until the
-// deletion of these volumes begins now.
+// offerReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
+// retention period of those volumes.
 func (t volumeRules) offerReturned(node *model.Node) {
 	for v := range volumes.Scan(t, "lasting") {
 		if v.Node == node.ID && v.AwaitsNode && !v.Purging {

@@ -5,9 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// RunCount has the totals of the active or the waiting runs of a scope. Every write to the table runs updates the
-// counts, and commands never change the counts directly. Snapshots don't contain the counts, so a restore computes them
-// again.
+// RunCount holds the totals for either the active or the waiting runs in a scope. Commands never change the counts
+// directly: every write to the runs table updates them. They aren't stored in snapshots, so a restore recomputes them.
 type RunCount struct {
 	RunScope
 	Group string // RunsActive or RunsWaiting
@@ -16,18 +15,19 @@ type RunCount struct {
 	External    int64 // number of external runs
 }
 
-// RunScope is a workspace, or a user there. An empty workspace stands for the whole cluster, an empty user for all users.
+// RunScope selects the runs of a workspace, a user or both. An empty Workspace means the whole cluster, and an empty
+// User means all users.
 type RunScope struct{ Workspace, User string }
 
 func (s RunScope) includes(r *model.Run) bool {
 	return (s.Workspace == "" || s.Workspace == r.Workspace) && (s.User == "" || s.User == r.User)
 }
 
-// ScopesOf returns the scopes in which a run of a user counts.
+// ScopesOf returns the scopes that a user's run in a workspace counts toward.
 func ScopesOf(workspace, user string) []RunScope {
 	scopes := []RunScope{{Workspace: workspace}, {}, {workspace, user}, {User: user}}
 	if user == "" {
-		return scopes[:2]
+		return scopes[:2] // only the scopes that cover all users
 	}
 	return scopes
 }
@@ -40,7 +40,7 @@ type RunTotals struct {
 
 func runTotalsOf(r *model.Resources) RunTotals { return RunTotals{1, ResourceTotalsOf(r)} }
 
-// Add adds several equal runs.
+// Add adds the given number of runs, each with resources r. A negative number subtracts them.
 func (n *RunTotals) Add(r *model.Resources, runs int64) {
 	n.Runs += runs
 	n.Resources.Add(ResourceTotalsOf(r), runs)
@@ -52,7 +52,7 @@ func (n RunTotals) plus(o RunTotals) RunTotals {
 	return n
 }
 
-// milli returns the amount that a limit restricts (runs or GPUs), in thousandths.
+// milli returns the total that l restricts, either runs or GPUs, in thousandths.
 func (n RunTotals) milli(l *model.Limit) int64 {
 	switch l.Holds {
 	case "runs":
@@ -63,7 +63,7 @@ func (n RunTotals) milli(l *model.Limit) int64 {
 	return 0
 }
 
-// ResourceTotals are the resources that runs use of nodes, as fair share counts them.
+// ResourceTotals sums the node resources that runs use, as counted by fair share.
 type ResourceTotals struct{ GPUMilli, CPUMilli, MemoryMiB int64 }
 
 // ResourceTotalsOf returns the resources that one run uses.
@@ -71,7 +71,7 @@ func ResourceTotalsOf(r *model.Resources) ResourceTotals {
 	return ResourceTotals{GPUMilli: r.GPUMilli(), CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}
 }
 
-// Add adds the resources of several equal runs.
+// Add adds the resources of the given number of runs, each of which uses o.
 func (h *ResourceTotals) Add(o ResourceTotals, runs int64) {
 	h.GPUMilli += runs * o.GPUMilli
 	h.CPUMilli += runs * o.CPUMilli
@@ -80,21 +80,22 @@ func (h *ResourceTotals) Add(o ResourceTotals, runs int64) {
 
 var runCounts = memdb.NewTable("tallies", func(t *RunCount) []byte { return memdb.Key(t.Workspace, t.Group, t.User) })
 
-// runGroupOf returns the group in which a run counts; empty: in no group.
+// runGroupOf returns the group that a run is counted in, or the empty string if it isn't counted. r may be nil.
 func runGroupOf(r *model.Run) string {
 	switch {
 	case r == nil:
 		return ""
 	case r.Phase.IsActive():
 		return RunsActive
-	// Waiting jobs count for no limit on concurrency, so that a user can queue many of them.
 	case r.Phase == model.PhasePending && r.Kind == model.KindInteractive && !r.AwaitsDependencies:
+		// Pending jobs don't count toward any concurrency limit, so that a user can queue many of them.
 		return RunsWaiting
 	}
 	return ""
 }
 
-// updateRunCounts updates the counts after a run was written; nil stands for no row.
+// updateRunCounts updates the counts after a write to the runs table. before is nil for a new run, and after is nil
+// for a deleted one.
 func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 	from := runGroupOf(before)
 	to := runGroupOf(after)
@@ -104,7 +105,8 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 
 	add := func(group string, r *model.Run, runs int64) {
 		for _, scope := range ScopesOf(r.Workspace, r.User) {
-			// An admin of the workspace can name any user for such a run, and must not use up that user's cluster-wide limit.
+			// A workspace admin can attribute such a run to any user, so it must not use up that user's
+			// cluster-wide limit.
 			if r.IsUserUnverified && scope == (RunScope{User: r.User}) {
 				continue
 			}
@@ -134,7 +136,7 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 	}
 }
 
-// CountRuns returns the totals of a group of runs in a scope.
+// CountRuns returns the totals for the runs in scope that belong to group, which is RunsActive or RunsWaiting.
 func CountRuns(in memdb.Reader, scope RunScope, group string) RunCount {
 	if n := runCounts.Get(in, "id", scope.Workspace, group, scope.User); n != nil {
 		return *n

@@ -8,17 +8,18 @@ import (
 	"berth/state/memdb"
 )
 
-// A job that keeps crashing gives its GPUs back after each crash, and would reclaim them before their next user has made
-// any progress. So it waits while its victims are new. It doesn't look for older victims, which would lose more work.
-// An array of short tasks can do the same without ever failing.
+// A job that keeps crashing frees its GPUs after each crash, and would then preempt whichever run got them before that
+// run made any progress. An array of short tasks can do the same without ever failing. To prevent this, such a job
+// waits while its victims are still new. It doesn't look for older victims instead, since they would lose more work.
 
-// Victims are spared for minSpareTime after one crash, and twice as long after each further crash, up to 320 minutes.
+// Victims are spared for minSpareTime after one crash. The time doubles with each further crash, up to 320 minutes.
 const (
 	minSpareTime      = 10 * time.Minute
 	maxCountedCrashes = 6
 )
 
-// crashLoopHolder returns the instance that counts the crashes of a run's whole job, or nil.
+// crashLoopHolder returns the instance that counts crashes for run: its array, its gang or else its own instance. It
+// returns nil if that instance doesn't exist.
 func crashLoopHolder(in memdb.Reader, run *model.Run) *model.Instance {
 	return instances.Get(in, "id", cmp.Or(run.Array, run.Group, run.Instance))
 }
@@ -28,7 +29,7 @@ func isStartedByUser(run *model.Run) bool {
 	return run.Restarts == 0 && run.Timeouts == 0 && run.Array == ""
 }
 
-// countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has ended.
+// countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has finished.
 func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	holder := crashLoopHolder(t, ended)
 	if holder == nil || ended.Node == "" {
@@ -54,7 +55,8 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	}
 }
 
-// notePreemption records that other work was stopped for a waiting run.
+// notePreemption records the first time that other runs were preempted for an array's task. It does nothing if waiting
+// isn't part of an array.
 func (t restarter) notePreemption(waiting *model.Run) {
 	if array := instances.Get(t, "id", waiting.Array); array != nil && array.CrashLoop.PreemptingSince.IsZero() {
 		n := *array
@@ -63,12 +65,12 @@ func (t restarter) notePreemption(waiting *model.Run) {
 	}
 }
 
-// SparedUntil returns when a waiting run whose job keeps exiting early may stop victims, or zero if it may stop them now.
+// SparedUntil returns how long the victims are protected from a waiting run whose job keeps exiting early. It returns
+// the zero time if the run can preempt them now.
 func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now time.Time) (until time.Time) {
 	if len(victims) == 0 || isStartedByUser(waiting) {
 		return until
 	}
-
 	holder := crashLoopHolder(in, waiting)
 	if holder == nil {
 		return until
@@ -91,8 +93,8 @@ func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) (until 
 	return until
 }
 
-// sparedFromShortTasks only protects work that has restarted since the array began to preempt. Short tasks are common, so
-// the time doubles with the victim's restarts, not with the number of tasks.
+// sparedFromShortTasks returns the time until which victim is protected from an array of short tasks, or the zero time
+// if it isn't protected. Only a victim that has restarted since the array first preempted a run is protected.
 func sparedFromShortTasks(job *model.Instance, victim *model.Run) (until time.Time) {
 	since := job.CrashLoop.PreemptingSince
 	if since.IsZero() || victim.Attempt < 2 || victim.Times.Created.Before(since) {

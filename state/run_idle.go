@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// The owner of a job is told after idleNoticeAfter of idle GPU time, and after each further idleNoticeEvery.
+// A job's owner is notified once its GPUs have been idle for idleNoticeAfter, and again every idleNoticeEvery.
 const (
 	idleNoticeAfter = 2 * time.Hour
 	idleNoticeEvery = 24 * time.Hour
@@ -48,8 +48,8 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 		words.RoughDuration(time.Duration(idleMS)*time.Millisecond), outlook, instances.Get(t, "id", run.Instance).TaskName()))
 }
 
-// applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the
-// time that the warning announces, Tick (the command for all timed work) stops the run.
+// applyIdle handles a node's report that a run has become idle or is in use again. It warns the owner of an idle run,
+// or withdraws the warning. If the warning runs out, the Tick command stops the run.
 func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || !run.Spec.WatchesIdleness() {
@@ -63,7 +63,7 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 		return
 	}
 
-	// The stop of one rank ends a whole gang, so a gang is idle only while all its ranks are.
+	// Stopping one rank stops the whole gang, so a gang is only idle while all of its ranks are.
 	gang := WithGangs(t, []*model.Run{run})
 	isIdle := func(rank *model.Run) bool {
 		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
@@ -85,8 +85,8 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	}
 }
 
-// askGangForIdleReports makes the nodes report the idle ranks of a gang again after the end of a rank, which may have
-// been the last one in use.
+// askGangForIdleReports is called when a rank finishes. That rank may have been the gang's last busy one, so this
+// makes the nodes report the idle ranks again.
 func (t runRules) askGangForIdleReports(ended *model.Run) {
 	if ended.Group == "" {
 		return
@@ -100,7 +100,7 @@ func (t runRules) askGangForIdleReports(ended *model.Run) {
 	}
 }
 
-// warnIdle announces the stop of an idle run: after the warning time, but not before KeptUntil.
+// warnIdle warns that an idle run will be stopped after its warning time, or at KeptUntil if that is later.
 func (t runRules) warnIdle(run *model.Run) {
 	end := t.at.Add(run.Spec.IdleWarningTime())
 	if run.KeptUntil.After(end) {
@@ -109,7 +109,9 @@ func (t runRules) warnIdle(run *model.Run) {
 
 	n := *run
 	n.IdleWarningTerm = t.term
-	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle}) // KeepCommand counts from the warning
+
+	// KeepCommand counts from IdleWarnedAt only if the run has an idle warning, so add a placeholder first.
+	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle})
 	text := message.New("GPUs are idle")
 	if keep := t.view().KeepCommand(&n, end); keep != "" {
 		text = text.Advise("To keep it running: `%s`", keep)
@@ -117,8 +119,9 @@ func (t runRules) warnIdle(run *model.Run) {
 	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
 }
 
-// keepDeadline returns the latest time until which the limit of the workspace lets a run be kept; zero: there is no limit.
-// The limit counts from the first warning, so all keeps together at most double the idle time that the limit allows.
+// keepDeadline returns the latest time to which `berth keep` can extend an idle run, or the zero time if the workspace
+// has no idle timeout limit. The limit counts from the first warning, so keeping a run repeatedly can at most double
+// the idle time that the workspace allows.
 func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
 	limit := v.Workspace(run.Workspace).Limits.IdleTimeout
 	if limit == nil {
@@ -130,8 +133,8 @@ func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
 	return now.Add(time.Duration(*limit) * time.Second)
 }
 
-// KeepCommand returns a command that keeps an idle run, and that works until the announced stop; empty: the run can't be
-// kept any longer.
+// KeepCommand returns a `berth keep` command for an idle run, which will be accepted at any time up to the announced
+// stop. It returns the empty string if the run can't be kept any longer.
 func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	span := model.DefaultIdleKeep
 	if deadline := v.keepDeadline(run, stop); !deadline.IsZero() {
@@ -143,7 +146,7 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).TaskName(), words.Seconds(int64(span/time.Second)))
 }
 
-// idleStopAt returns when a Tick stops an idle run; zero: never.
+// idleStopAt returns when Tick will stop an idle run, or the zero time if it won't.
 func idleStopAt(r *model.Run) time.Time {
 	switch w := r.Warnings.Of(model.ReasonIdle); {
 	case r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped:
@@ -155,14 +158,15 @@ func idleStopAt(r *model.Run) time.Time {
 	return time.Time{}
 }
 
-// stopIdle stops the instance of an idle run. If the node is unreachable, the run may be in use, so the
-// warning is removed. The node reports an idle run again when the node is reachable.
+// stopIdle stops the instance of an idle run, unless the run might be in use after all.
 func (t runRules) stopIdle(run *model.Run) {
 	if run.Spec.IsService() {
 		t.putToSleep(run)
 		return
 	}
 
+	// If the node is unreachable, the run could be in use without our knowing, so withdraw the warning. The node
+	// will report the run again when it comes back, if it is still idle.
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
 		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")
@@ -173,8 +177,8 @@ func (t runRules) stopIdle(run *model.Run) {
 		return
 	}
 
-	// A new Raft term means that the cluster had no leader for some time after the warning. In that time the node
-	// couldn't report a new use, and the owner couldn't call KeepInstance. So the warning begins again.
+	// A new Raft term means that the cluster was without a leader for a while after the warning. During that time the
+	// node couldn't report new activity and the owner couldn't keep the run, so start the warning over.
 	if run.IdleWarningTerm != t.term {
 		t.warnIdle(run)
 		return

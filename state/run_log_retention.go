@@ -8,22 +8,23 @@ import (
 	"berth/state/memdb"
 )
 
-// The log of an ended run is on its node. A job holds the logs of its attempts until the job is deleted. All other logs
-// have a time of their own, Run.LogExpiresAt.
+// A finished run's log stays on its node. A job holds the logs of its attempts, which means that they're kept until
+// the job is deleted. Every other log expires on its own, at Run.LogExpiresAt.
 
 // maxLogOrders limits the logs in one message to a node, since thousands of logs can expire with an array.
 const maxLogOrders = 500
 
-// isLogHeld reports whether the log of a run stays as long as its job.
+// isLogHeld reports whether a run's log is kept for as long as its job exists.
 func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpiresAt.IsZero() }
 
-// heldKey is the key of a run in the index "held". ScanByID needs the empty text before the id.
+// heldKey is a run's key in the "held" index. memdb.ScanByID requires a string just before the ID, hence the empty one.
 func heldKey(r *model.Run) []byte {
 	job := cmp.Or(r.Array, r.Instance)
 	return memdb.KeyIf(isLogHeld(r), job, taskOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
 }
 
-// taskOrEmpty returns the id of an array's task, and nothing for the job itself. That keeps the keys of most jobs short.
+// taskOrEmpty returns instance if it is a task of the array job, or the empty string if it is the job itself. That
+// keeps the index keys of most jobs short.
 func taskOrEmpty(job, instance string) string {
 	if instance == job {
 		return ""
@@ -31,13 +32,15 @@ func taskOrEmpty(job, instance string) string {
 	return instance
 }
 
-// keepLog decides how long to keep the log of run n, which ends now. The caller writes n.
+// keepLog decides how long to keep the log of run n, which is finishing now. The caller must store n.
 func (t runRules) keepLog(n *model.Run) {
 	if n.Node == "" {
-		return
+		return // the run was never placed, so it has no log
 	}
 	n.Log = model.LogKept
 	until := t.at.Add(t.workspace(n.Workspace).Retention.Duration())
+
+	// With no job to hold it, the log expires after the workspace's retention period.
 	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
 		n.LogExpiresAt = t.limitLogTime(n, until)
@@ -46,15 +49,16 @@ func (t runRules) keepLog(n *model.Run) {
 	}
 }
 
-// releaseLog lets a log that a job has held expire at a time.
+// releaseLog schedules a log that a job was holding to expire at the given time.
 func (t runRules) releaseLog(run *model.Run, at time.Time) {
 	n := *run
 	n.LogExpiresAt = t.limitLogTime(run, at)
 	t.put(&n)
 }
 
-// limitLogTime shortens the time of a log that no job holds, if its user has nearly used up the quota for ended jobs and
-// runs in the state. The user has no command that deletes such a log, and would have to wait for the whole retention.
+// limitLogTime returns when a log that no job holds should expire. That is normally at, but it is sooner if the run's
+// user has nearly used up their quota for finished jobs and runs. Users have no command to delete such a log, so they
+// would otherwise have to wait out the whole retention period.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 	if sum, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User}); isNearlyFull(sum, limit) {
 		return earliest(at, t.at.Add(minHistory))
@@ -62,17 +66,18 @@ func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 	return at
 }
 
-// expireLog orders the node of a run to delete the log.
+// expireLog tells a run's node to delete its log.
 func (t runRules) expireLog(run *model.Run) {
 	n := *run
 	n.Log = model.LogDeleting
-	if removedNodes.Get(t, "id", n.Node) != nil { // no node can confirm the deletion
+	if removedNodes.Get(t, "id", n.Node) != nil {
+		// The node is gone, so it will never confirm the deletion.
 		n.Log = model.LogDeleted
 	}
 	t.put(&n)
 }
 
-// markLogDeleted stores that a node has deleted a log as ordered.
+// markLogDeleted records a node's confirmation that it has deleted the log of the run with the given ID.
 func (t runRules) markLogDeleted(node, id string) {
 	if run := runs.Get(t, "id", id); run != nil && run.Node == node && run.Log == model.LogDeleting {
 		n := *run
@@ -81,7 +86,7 @@ func (t runRules) markLogDeleted(node, id string) {
 	}
 }
 
-// logOrders returns the ids of the next runs whose logs a node has to delete.
+// logOrders returns the IDs of the next batch of runs whose logs a node must delete.
 func logOrders(in memdb.Reader, node string) (ids []string) {
 	for r := range runs.Scan(in, "expiring", node) {
 		ids = append(ids, r.ID)

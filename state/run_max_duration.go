@@ -13,11 +13,12 @@ import (
 	"berth/state/memdb"
 )
 
-// The max duration is the time limit of a run, and the scheduler relies on it: a short run may overtake a waiting run
-// (backfill), or use GPUs until their reservation begins. So an active run can't always get more time.
+// A run's max duration is its time limit, and the scheduler relies on it: a short run can overtake a queued one
+// (backfill), or use reserved GPUs until the reservation starts. That's why an active run can't always be extended.
 
-// MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
-// change is allowed. More time is checked like a new start. A run must not delay a run that it has overtaken.
+// MaxDurationBlocker returns why the caller can't change an active run's max duration to the given number of seconds,
+// or the empty string if the change is allowed. An extension is checked like a new start, and must not delay a run
+// that this one has overtaken.
 func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
 	n := *run
 	n.Spec.MaxDuration = seconds
@@ -50,8 +51,8 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	return ""
 }
 
-// findCrossedReservation returns a reservation for which a run would have to be stopped only because an active run gets
-// more time; nil: there is none. extended is the active run with its new max duration.
+// findCrossedReservation returns a reservation that would displace some run only because an active run is being
+// extended, or nil if there is none. extended is the active run with its new max duration.
 func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.Reservation {
 	c := CalendarOf(v, v.Node(extended.Node))
 	if c == nil {
@@ -73,8 +74,8 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 	return nil
 }
 
-// ExtensionCommand returns the command that doubles the max duration of an active run; empty: the caller can't extend
-// the run now.
+// ExtensionCommand returns the command that doubles an active run's max duration, as far as limits allow. It returns
+// the empty string if the caller can't extend the run right now.
 func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string {
 	seconds := model.CapTime(min(2*run.Spec.MaxDuration, model.LongestMaxDuration), v.Workspace(run.Workspace).Limits.MaxDuration)
 	if seconds <= run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
@@ -83,8 +84,8 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.JobID(), run.Instance)).Name, words.Seconds(seconds))
 }
 
-// hasOvertaken reports whether a pending run that "matches" accepts was already waiting when the active run was placed.
-// The pending run must wait for hardware, or for a GPU limit against which the active run counts too.
+// hasOvertaken reports whether the active run was placed ahead of a run that satisfies matches and is still pending.
+// A pending run only counts if it is waiting for hardware, or for a GPU limit that the active run also counts against.
 func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) bool) bool {
 	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
 		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
@@ -92,8 +93,8 @@ func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) b
 	})) != nil
 }
 
-// waitsForGPUsOf reports whether a GPU limit of a workspace or of the cluster holds back the waiting run, and the active
-// run counts against this limit.
+// waitsForGPUsOf reports whether the waiting run is held back by a workspace or cluster GPU limit that the active run
+// counts against.
 func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
 	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
@@ -107,9 +108,8 @@ func isLarger(a, b *model.Run) bool {
 	return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())
 }
 
-// runWarningDueAt returns when a run is warned that it will reach its max duration. The warning comes the time
-// endWarning before the stop, but at most a tenth of the duration before it. Otherwise short runs that end in time would
-// be listed as ending soon. A run that a budget ends earlier gets no such warning.
+// runWarningDueAt returns when to warn a run that it is about to reach its max duration, or the zero time if no warning
+// is needed.
 func runWarningDueAt(r *model.Run) time.Time {
 	end := r.LatestEnd()
 	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||
@@ -123,6 +123,7 @@ func maxDuration(r *model.Run) time.Duration {
 	return time.Duration(r.Spec.MaxDuration) * time.Second
 }
 
+// tickWarning warns a run's owner that it is about to reach its max duration.
 func (t runRules) tickWarning(r *model.Run) {
 	t.warn(r, model.Warning{
 		Reason: model.ReasonMaxDuration,

@@ -7,7 +7,7 @@ import (
 	"berth/state/billing"
 )
 
-// applyReport applies the phase of a run that its node has reported. late means that a newer report was applied before.
+// applyReport applies a node's report of a run's phase. late is true if a newer report has already been applied.
 func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
 	isOfThisPlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
@@ -75,7 +75,7 @@ func (t runRules) addPressureEvent(before, after *model.Run) {
 	}
 }
 
-// publishAccess stores on the instance how users reach its running container.
+// publishAccess records on the instance how users can reach its running container.
 func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
 	inst := instanceOfLatest(t, run)
 	if inst == nil || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
@@ -86,13 +86,15 @@ func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
 	instances.Put(t, &n)
 }
 
-// findFailureCause returns the reason and the message of a reported end. If the process of the run failed while a GPU
-// of the run was broken, the GPU is the reason.
+// findFailureCause returns the reason and message to record for a finished run. It improves on the node's report where
+// the cluster knows more. For example, if the process failed while one of its GPUs was broken, the GPU is blamed.
 func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, message string) {
 	if r.Phase != model.PhaseFailed {
 		return r.Reason, r.Message
 	}
-	if inst := instanceOfLatest(t, run); inst != nil && r.Reason == model.ReasonImageMissing { // the registry may have dropped the digest
+
+	// The registry may have dropped the digest that the instance is pinned to.
+	if inst := instanceOfLatest(t, run); inst != nil && r.Reason == model.ReasonImageMissing {
 		return r.Reason, r.Message + ". To switch to the current image: " + inst.UpdateCommand()
 	}
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
@@ -102,7 +104,8 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 		return model.ReasonGPUMemoryTaken, message
 	}
 
-	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the pressure may be gone at the exit, if the program has deleted its files
+	// Mention earlier resource pressure. It may be gone by the time of the exit, if the process deleted its files.
+	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited {
 		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}
 	return r.Reason, explainFailure(run, r.Message, t.at)

@@ -11,20 +11,22 @@ import (
 	"berth/state/memdb"
 )
 
-// When a run ends although its instance should be running, a new run may follow. A failure of the program counts for
-// max_restarts (Run.Restarts), and the next run has a growing delay. A stop for an outside reason, such as a drain or a
-// preemption, doesn't count (requeue). Failed GPUs and lost nodes have their own counts, Run.GPUFailures and Run.Losses,
-// and so does the max duration: Run.Timeouts.
+// When a run finishes while its instance should still be running, a new run may follow. A failure of the workload
+// counts toward max_restarts (Run.Restarts), and delays the next run by a growing amount. A stop for an external
+// reason, such as a drain or a preemption, doesn't count: the run is simply requeued. GPU failures, lost nodes and
+// reaching the max duration each have their own counter: Run.GPUFailures, Run.Losses and Run.Timeouts.
 
-// restart applies the restart policy after a run has ended although its instance should be
-// running. No run follows a run that was never placed. After the max duration, only TimeoutRestarts applies.
-// All other failures count alike, whether of the process or of the node: nobody can know which
-// failure a restart solves. The delays between restarts limit the waste.
+// restart applies the restart policy to an instance that should be running, but whose run has finished. A run that was
+// never placed isn't restarted, and one that reached its max duration is restarted only under TimeoutRestarts.
+// All other failures count the same, whether the process or the node failed, because there's no telling which ones a
+// restart will fix. The delay between restarts limits the waste.
 func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	if ended = t.instances.gangEndCause(inst, ended); ended == nil {
 		return
 	}
-	defer t.countCrash(inst, ended) // last, because the next run is added to a copy of inst
+
+	// Count the crash last. Adding the next run stores a copy of inst, which would overwrite the count.
+	defer t.countCrash(inst, ended)
 
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
@@ -34,6 +36,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
+	// Requeue a run that never got the chance to start.
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
 	if isRefusedByNode(ended) || ended.Reason == model.ReasonMoveFailed && !hasStarted(ended) ||
 		policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended) {
@@ -63,7 +66,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
-	// Local restarts share one max duration, so the last process hasn't had all of it.
+	// Local restarts share one max duration, so after any of them the last process hasn't had the full time.
 	hasUsedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
 	if ended.Node == "" || hasUsedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
@@ -71,8 +74,9 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	t.restartCounted(inst, ended, policy)
 }
 
-// restartAfterTimeout handles a job that has reached its max duration and asked to be requeued. The next run joins the end
-// of the queue and must be admitted like any other, so the time limit still lets others take their turn.
+// restartAfterTimeout handles a job that reached its max duration and asked to be requeued, and reports whether that
+// was the case. The next run goes to the back of the queue and must be admitted like any other, so the time limit
+// still gives other runs a chance.
 func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) bool {
 	if inst.Kind != model.KindJob || inst.TimeoutRestarts == 0 || ended.Phase != model.PhaseFailed {
 		return false
@@ -102,7 +106,8 @@ func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
 // restartCounted creates a restart that counts toward max_restarts.
 func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
 	count, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
-	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay { // after a first loss, the next run isn't likely to fail
+	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay {
+		// After a first loss, the next run isn't likely to fail.
 		delay = 0
 	}
 
@@ -130,10 +135,11 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		fmt.Sprintf("restarting %s (%s) after run %d %s: %s", when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message))
 }
 
-// failureCounts has the values of Run.Restarts and Run.GPUFailures for the next run.
+// failureCounts holds the values of Run.Restarts and Run.GPUFailures for the next run.
 type failureCounts struct{ restarts, gpuFailures int }
 
-// addNextRuns creates the run after an ended one, or the next runs of the whole gang.
+// addNextRuns queues the run that replaces ended, or one run per rank for a gang. If notBefore isn't zero, the new
+// runs won't start until then.
 func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts failureCounts, notBefore time.Time, message string) {
 	// No process has started, and the unused volumes would tie the next runs to the same nodes.
 	if ended.GangWait != "" || ended.Reason == model.ReasonNodeUnreachable {
@@ -148,7 +154,6 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		n := t.runs.next(rank, t.derivedID())
 		n.Restarts, n.CountedForMonth, n.User = counts.restarts, true, user // a restart isn't another run of the month
 		changed := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
-		// Run.User pays for the run. ended.User has asked only for the old settings, so the owner pays for the new ones.
 		if changed && rank.IsChangedByOwner {
 			n.User = rank.Owner
 		}
@@ -160,7 +165,6 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		if ended.Phase == model.PhaseStopped { // the cluster has stopped the run, so it keeps its age in the queue
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
-
 		switch ended.StopReason {
 		case model.ReasonGPUsReclaimed:
 			n.OvertookAt = ended.OvertookAt
@@ -175,8 +179,8 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 	}
 }
 
-// restartDrained starts a run again that was stopped because its node or its GPU is drained. A drain counts as a loss of
-// the node: if the restart policy doesn't restart lost runs, no new run starts. The restart isn't counted and has no delay.
+// restartDrained requeues a run that was stopped because its node or GPU was drained. A drain is treated like losing
+// the node, so no new run starts unless the restart policy restarts lost runs. The restart isn't counted or delayed.
 func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
 	cause := "node " + nodeName(t, ended.Node) + " was drained"
 	if ended.StopReason == model.ReasonGPUDrained {
@@ -193,16 +197,16 @@ func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy
 	t.requeue(inst, ended, "because "+cause)
 }
 
-// requeue creates the next run of an instance whose run was stopped for a reason outside the
-// instance.
+// requeue queues the next run of an instance whose run was stopped through no fault of its own. It doesn't count
+// toward max_restarts.
 func (t restarter) requeue(inst *model.Instance, ended *model.Run, why string) {
 	notBefore, when := t.delayAfterUnusableGPUs(ended)
 	t.addNextRuns(inst, ended, failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)},
 		notBefore, fmt.Sprintf("restarting%s after run %d was stopped %s", when, ended.Attempt, why))
 }
 
-// hasRunLong reports whether a run is so old at the time "until" that its failure resets the counts of failures in a
-// row.
+// hasRunLong reports whether, by the given time, a run has been running long enough to reset the counts of consecutive
+// failures.
 func hasRunLong(run *model.Run, until time.Time) bool {
 	return !run.Times.Running.IsZero() && until.Sub(run.Times.Running) >= model.RestartCountResetAfter
 }
@@ -211,10 +215,10 @@ func phaseVerb(p model.Phase) string {
 	if p == model.PhaseLost {
 		return "was lost"
 	}
-	return string(p) // failed, succeeded
+	return string(p) // "failed" and "succeeded" are verbs already
 }
 
-// giveUp writes into a run why there is no further restart.
+// giveUp records on a run why it won't be restarted again.
 func (t restarter) giveUp(run *model.Run, why string) {
 	n := *run
 	n.Message += "; " + why
@@ -222,8 +226,8 @@ func (t restarter) giveUp(run *model.Run, why string) {
 	t.addEventOf("run.restarts_exhausted", &n, n.Reason, n.Message)
 }
 
-// startNow ends the delay of a restart because a user asks for the start. The count of restarts
-// begins again.
+// startNow skips the rest of a restart delay because a user asked for the run to start. It also resets the restart
+// count.
 func (t restarter) startNow(run *model.Run) {
 	n := *run
 	n.NotBefore = time.Time{}
@@ -231,9 +235,10 @@ func (t restarter) startNow(run *model.Run) {
 	t.runs.setWaiting(&n, model.ReasonWaitingForPlacement, "started early by "+t.env.Principal)
 }
 
-// resetsCounts reports whether an ended run has worked for so long that the counts of failures in a row begin again. For
-// a lost job, only the lifetime that the node has reported counts: otherwise a program that crashes its host at once
-// would seem to have worked until the leader declares the run lost, and would crash one host after another.
+// resetsCounts reports whether a finished run worked long enough to reset the counts of consecutive failures.
+//
+// For a lost job, only the lifetime that its node reported counts. Otherwise a job that immediately crashes its node
+// would appear to have worked until the leader declared it lost, and would go on to crash one node after another.
 // After local restarts, only the last process counts.
 func resetsCounts(inst *model.Instance, ended *model.Run) bool {
 	reportedMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
@@ -247,6 +252,7 @@ func (t runRules) noteLocalRestarts(run *model.Run, r model.LocalRestarts) *mode
 	if added <= 0 {
 		return run
 	}
+
 	n := *run
 	n.Restarts = r.Count
 	n.LocalRestarts = model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
@@ -256,7 +262,7 @@ func (t runRules) noteLocalRestarts(run *model.Run, r model.LocalRestarts) *mode
 	return &n
 }
 
-// countLosses returns Run.Losses for the run that follows an ended run.
+// countLosses returns the value of Run.Losses for the run that replaces ended.
 func countLosses(inst *model.Instance, ended *model.Run) (count int) {
 	if !resetsCounts(inst, ended) {
 		count = ended.Losses
@@ -267,9 +273,9 @@ func countLosses(inst *model.Instance, ended *model.Run) (count int) {
 	return count
 }
 
-// restartAfterLoss restarts a job with a failover time, whose run has ended because its node had no contact to the
-// cluster. The restart has no delay, and doesn't count for max_restarts. If the result is false, the caller applies the
-// normal restart policy.
+// restartAfterLoss restarts a job with a failover time whose run was lost because its node was cut off from the
+// cluster. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss returns false, the
+// caller applies the normal restart policy.
 func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool {
 	if !inst.IsLostJobRun(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) || countLosses(inst, ended) > model.MaxUncountedLosses {
 		return false
@@ -279,19 +285,20 @@ func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool
 	return true
 }
 
-// Each restart adds a run to the replicated state, where each user has a quota of bytes ("space", fsm_quota.go). An
-// automatic restart has no request that the quota could refuse. So earlier runs are shrunk, and a loop of quick restarts
-// ends before it fills the quota.
+// Each restart adds a run to the replicated state, where every user has a quota in bytes (see fsm_quota.go). An
+// automatic restart doesn't come from a request that the quota could reject. Instead, replaced runs are shrunk, and a
+// loop of quick restarts is cut off before it fills the quota.
 
-// maxReplacedSpecBytes limits the texts, such as command and environment, that an old run keeps after a restart.
+// maxReplacedSpecBytes is how much text, such as the command and environment, a run can keep once it is replaced.
 const maxReplacedSpecBytes = 4 << 10
 
-// shrinkReplaced removes large options from a run that a new run replaces. The instance has these options.
+// shrinkReplaced drops large options from a run that is being replaced. The instance still has these options.
 func (t runRules) shrinkReplaced(id string) {
 	old := runs.Get(t, "id", id)
 	if old == nil || old.Spec.TextSize() <= maxReplacedSpecBytes {
 		return
 	}
+
 	n := *old
 	n.Spec.Env = nil
 	n.Spec.Command = nil
@@ -300,10 +307,10 @@ func (t runRules) shrinkReplaced(id string) {
 	t.put(&n)
 }
 
-// restartsWithoutSpace is how many restarts an instance gets although lacksSpaceForRestarts is true.
+// restartsWithoutSpace is how many restarts an instance still gets when its user's history quota is nearly used up.
 const restartsWithoutSpace = 3
 
-// giveUpWithoutSpace ends a loop of quick restarts that is about to fill the quota, and reports whether it did.
+// giveUpWithoutSpace cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did.
 func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, count int) bool {
 	if count > restartsWithoutSpace && !resetsCounts(inst, ended) && lacksSpaceForRestarts(t, ended) {
 		t.giveUp(ended, "not restarting because "+ended.User+"'s run history quota is nearly exhausted. Fix what's causing the repeated restarts")
@@ -312,8 +319,8 @@ func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, co
 	return false
 }
 
-// lacksSpaceForRestarts reports whether the user of a run has used three quarters of the quota for history, such as ended
-// runs.
+// lacksSpaceForRestarts reports whether a run's user has used more than three quarters of their quota for history,
+// such as finished runs.
 func lacksSpaceForRestarts(in memdb.Reader, run *model.Run) bool {
 	used, limit := historySpaceOf(in, spaceUse{workspace: run.Workspace, user: run.User})
 	return used.Bytes > limit.bytes/4*3

@@ -10,16 +10,17 @@ import (
 	"berth/state/memdb"
 )
 
+// Run returns the run with the given ID, or nil if there is none.
 func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }
 
-// Runs returns the runs of a workspace from an id on, by id.
+// Runs returns a workspace's runs in ID order, starting at the ID from.
 func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 	return takeWhile(runs.ScanFrom(v.txn, "workspace", workspaceID, from),
 		func(r *model.Run) bool { return r.Workspace == workspaceID })
 }
 
-// InstanceRuns returns all runs of an instance or a whole job, the oldest first. InstanceRuns follows the links in
-// Run.Replaces, so the table runs needs no index by instance.
+// InstanceRuns returns all runs of an instance, oldest first. For a gang or an array, it returns the runs of all its
+// ranks or tasks.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
 	if job := InstanceOrTask(v, id); job != nil && job.HasParts() {
@@ -37,21 +38,21 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 		return runs.Scan(v.txn, "task", id)
 	}
 
+	// Following the Run.Replaces links saves the runs table an index by instance.
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
 			all = append(all, run)
 		}
 	}
-
 	slices.Reverse(all)
 	return slices.Values(all)
 }
 
-// AllRuns returns all runs of the cluster, also ended ones.
+// AllRuns returns every run in the cluster, including finished ones.
 func (v View) AllRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "id") }
 
-// RunsWrittenSince returns the runs that differ from those of an earlier view, without reading the others. For the zero
-// View, these are all runs.
+// RunsWrittenSince returns the runs that have changed since an earlier view, without reading the others. If earlier is
+// the zero View, it returns all runs.
 func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
 	if earlier.txn == nil {
 		return v.AllRuns()
@@ -59,31 +60,32 @@ func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
 	return memdb.WrittenSince(runs, v, earlier)
 }
 
-// TroubledRuns returns the runs that have ended since a time, and have failed to start or have lived beyond their paid time.
+// TroubledRuns returns the runs that failed to start or outlived their paid time, and finished since the given time.
 func (v View) TroubledRuns(since time.Time) iter.Seq[*model.Run] {
 	return runs.ScanFrom(v.txn, "troubled", dueKey(since, ""))
 }
 
-// ExternalRuns returns the runs of a workspace that run outside of the cluster, by id.
+// ExternalRuns returns a workspace's runs that execute outside the cluster, in ID order.
 func (v View) ExternalRuns(workspaceID string) iter.Seq[*model.Run] {
 	return runs.Scan(v.txn, "external", workspaceID)
 }
 
-// NewestRuns returns the runs of a workspace, the newest first.
+// NewestRuns returns a workspace's runs, newest first.
 func (v View) NewestRuns(workspaceID string) iter.Seq[*model.Run] {
 	return runs.ScanBackward(v.txn, "workspace", workspaceID)
 }
 
-// PendingRuns returns the runs that wait for a node, the oldest first. Runs that wait for dependencies aren't among them.
+// PendingRuns returns the runs that are waiting for a node, oldest first. It omits runs that are waiting for their
+// dependencies.
 func (v View) PendingRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "pending") }
 
-// ActiveRuns returns the runs of a workspace that count against its limit on concurrent runs.
+// ActiveRuns returns the runs that count against a workspace's limit on concurrent runs.
 func (v View) ActiveRuns(workspaceID string) iter.Seq[*model.Run] {
 	return runs.Scan(v.txn, "live", workspaceID, RunsActive)
 }
 
-// NodeRuns returns the runs that the agent of a node must know: active runs, and ended runs
-// with unreleased devices.
+// NodeRuns returns the runs that a node's agent must know about: active runs, and finished runs whose devices haven't
+// been released.
 func (v View) NodeRuns(node string) iter.Seq[*model.Run] {
 	return runs.Scan(v.txn, "node", node)
 }

@@ -12,13 +12,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Each stop that the cluster can foresee is a warning in Run.Warnings. From there it reaches the owner's notifications,
-// the API and the notice file in the container. For any other stop, the event of runRules.stop is the notification.
+// Every stop that the cluster can foresee is recorded as a warning in Run.Warnings. From there it reaches the owner's
+// notifications, the API and the notice file in the container. For any other stop, the only notification is the event
+// that runRules.stop adds.
 
-// endWarning is how long before the end of an instance or a run its owner is warned.
+// endWarning is how much notice an owner gets before an instance or run ends.
 const endWarning = time.Hour
 
-// warn writes a run with a new or changed warning, and tells the owner.
+// warn adds or replaces a warning on a run, stores the run and notifies its owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
 	n := *run
 	stored := w
@@ -27,7 +28,7 @@ func (t runRules) warn(run *model.Run, w model.Warning) {
 	t.putWarned(&n, &w)
 }
 
-// putWarned writes a run, and adds the event about a warning.
+// putWarned stores run n and adds the event that announces warning w.
 func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.put(n)
 	message := "will stop at " + words.ExactTime(w.EndsAt) + ": " + w.Message
@@ -37,7 +38,8 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.addEventOf("run.ends_soon", n, w.Reason, message)
 }
 
-// describeGrace returns the end of the message for a warning whose time is that of SIGKILL. Most programs end at SIGTERM.
+// describeGrace returns a suffix for a warning that gives the time of SIGKILL. It points out that the stop signal comes
+// earlier, since most processes exit on SIGTERM.
 func describeGrace(run *model.Run, grace time.Duration) string {
 	if grace == 0 {
 		return ""
@@ -45,7 +47,7 @@ func describeGrace(run *model.Run, grace time.Duration) string {
 	return " (" + run.Spec.StopSignalName() + " is sent up to " + words.Duration(grace) + " earlier)"
 }
 
-// withdrawWarning writes a run without the warning with a reason. why is the message of the event.
+// withdrawWarning removes a run's warning with the given reason, stores the run and adds an event with the message why.
 func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
 	n := *run
 	n.Warnings = n.Warnings.Without(reason)
@@ -53,11 +55,13 @@ func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
 	t.addEventOf("run.renewed", &n, "", why)
 }
 
-// placeWarnings are the warnings that follow from the node and the GPUs of a run. Commands don't write them directly:
-// updatePlaceWarnings derives them.
+// placeWarnings lists the warnings that follow from the state of a run's node and GPUs. Commands don't set them
+// directly: updatePlaceWarnings derives them.
 var placeWarnings = []struct {
-	reason    string
-	find      func(memdb.Reader, *model.Run) model.Warning // a zero EndsAt: no warning
+	reason string
+	// find returns the warning that a run should have. Its EndsAt is zero if the run needs none.
+	find func(memdb.Reader, *model.Run) model.Warning
+	// withdrawn is the message for when the warning no longer applies.
 	withdrawn string
 }{
 	{model.ReasonNodeDrained, findNodeDrain, "stop canceled: no longer affected by the node drain"},
@@ -65,6 +69,7 @@ var placeWarnings = []struct {
 	{model.ReasonNodeUnreachable, findLeaseEnd, "stop canceled: the run's prepaid time can be extended again"},
 }
 
+// findNodeDrain returns the warning for a run whose node is being drained, by an operator or for a GPU repair.
 func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	end := nodeDueAt(node)
@@ -76,6 +81,7 @@ func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 	return model.Warning{EndsAt: end, Text: message.Plain("node " + node.Name + " is draining")}
 }
 
+// findGPUDrain returns the warning for a run that has a drained GPU.
 func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	d := drainedGPUOf(in, run)
 	if d == nil {
@@ -87,7 +93,8 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	}
 }
 
-// findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).
+// findLeaseEnd returns the warning for a run whose node is unreachable, and will stop the run when its lease (its
+// prepaid time) runs out.
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	m := billing.Meters.Get(in, run.ID)
@@ -101,7 +108,8 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	}
 }
 
-// noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.
+// noteWarningChange is called when a row changes from before to after, either of which may be nil. It remembers the
+// nodes whose runs may need their placeWarnings updated as a result.
 func (t *entryTx) noteWarningChange(was, row any) {
 	switch now := row.(type) {
 	case *model.Node:
@@ -121,7 +129,8 @@ func (t *entryTx) noteWarningChange(was, row any) {
 	}
 }
 
-// updatePlaceWarnings is called after each command.
+// updatePlaceWarnings recomputes the placeWarnings of the runs on every node that noteWarningChange remembered. It runs
+// after each command.
 func (t runRules) updatePlaceWarnings() {
 	slices.Sort(t.staleWarnings)
 	for _, node := range slices.Compact(t.staleWarnings) {
@@ -131,8 +140,8 @@ func (t runRules) updatePlaceWarnings() {
 	}
 }
 
-// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang. A gang ends with its first stopped rank,
-// so all ranks get the earliest warning.
+// warnOfPlaces updates the placeWarnings of a single run, or of all the runs in a gang. Stopping one rank stops the
+// whole gang, so every rank gets the earliest warning of any of them.
 func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
 		var first model.Warning

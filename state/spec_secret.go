@@ -9,18 +9,18 @@ import (
 	"berth/state/memdb"
 )
 
-// secrets has the secrets of users and workspaces. Their values are encrypted in the log and in
-// snapshots.
+// secrets holds the secrets of users and workspaces. Their values are encrypted in the Raft log and in snapshots.
 var secrets = memdb.NewTable("secrets", func(s *model.NamedSecret) []byte {
 	return memdb.Key(s.Workspace, s.Owner, s.Name)
 })
 
-// SetSecret creates or replaces a secret. Containers get the new value at their next start.
+// SetSecret creates or replaces a secret. Containers get the new value the next time they start.
 type SetSecret struct {
 	Name      string             `cbor:"1,keyasint"`
 	Workspace string             `cbor:"2,keyasint"`
 	Value     model.SealedSecret `cbor:"3,keyasint"`
-	Shared    bool               `cbor:"4,keyasint,omitempty"` // for all instances of the workspace, not only for those of the caller
+	// Shared makes the secret available to every instance in the workspace, not just the caller's.
+	Shared bool `cbor:"4,keyasint,omitempty"`
 }
 
 func (c *SetSecret) apply(t *entryTx) error {
@@ -41,13 +41,15 @@ func (c *SetSecret) apply(t *entryTx) error {
 		UpdatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
-
 	if err := s.Validate(); err != nil {
 		return err
 	}
 
 	if old := secrets.Get(t, "id", w.ID, owner, c.Name); old != nil {
 		s.CreatedAt = old.CreatedAt
+
+		// Remember a user's last few values. They may still be valid and still be in files, so berth keeps
+		// searching for them.
 		if owner != "" {
 			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:min(len(old.Earlier), model.MaxEarlierValues-1)]...)
 		}
@@ -58,7 +60,7 @@ func (c *SetSecret) apply(t *entryTx) error {
 	return nil
 }
 
-// RemoveSecret deletes a secret. Instances that need the secret can't start any more.
+// RemoveSecret deletes a secret. Instances that need it can no longer start.
 type RemoveSecret struct {
 	Name      string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -82,8 +84,8 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 	return nil
 }
 
-// requireSecretOwner returns the workspace and the owner of the caller's secrets, or of the shared
-// secrets if the caller may change them.
+// requireSecretOwner checks that the caller can change secrets in a workspace, and returns the owner to store them
+// under. That is the caller, or the empty string for shared secrets, which only workspace admins can change.
 func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.Workspace, owner string, err error) {
 	if shared {
 		w, err = t.requireWorkspaceAdmin(workspaceID)
@@ -93,8 +95,8 @@ func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.
 	return w, t.env.Principal, err
 }
 
-// addSecretEvent reports a change of a shared secret. The names of other secrets are only for their
-// owners, so they have no event.
+// addSecretEvent sets the command's result, and adds an event if s is a shared secret. A user's own secrets get no
+// event, because even their names are private.
 func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	t.result.Object = s.Name
 	if s.Owner == "" {
@@ -107,7 +109,7 @@ func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	}
 }
 
-// checkSecrets refuses the start of an instance that needs a missing secret.
+// checkSecrets returns an error if inst needs a secret that doesn't exist.
 func (t instanceRules) checkSecrets(inst *model.Instance) error {
 	for _, r := range inst.Spec.Secrets {
 		if _, err := t.view().Secret(inst, r.Name); err != nil {
@@ -117,8 +119,8 @@ func (t instanceRules) checkSecrets(inst *model.Instance) error {
 	return nil
 }
 
-// Secret returns the secret that an instance gets by this name: the secret of the instance's owner, or else the shared
-// secret of the workspace. So no instance gets the secret of another user, whoever has created or started the instance.
+// Secret returns the named secret for inst: its owner's if there is one, and otherwise the workspace's shared one.
+// An instance never gets another user's secret, no matter who created or started it.
 func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, error) {
 	if s := cmp.Or(secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name), secrets.Get(v.txn, "id", inst.Workspace, "", name)); s != nil {
 		return s, nil
@@ -128,14 +130,14 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 		Advise("To create it: `berth secret set %s`", name)
 }
 
-// Secrets returns the shared secrets of a workspace, then those of a user, each in order of name.
+// Secrets returns a workspace's shared secrets followed by the user's own, each sorted by name.
 func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
 	return memdb.Filter(secrets.Scan(v.txn, "id", workspaceID), func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user })
 }
 
-// SecretsOfRun returns the secrets that a run of an instance has got, by names that are unique. It fails if a secret of the
-// owner was changed or deleted since the run's placement, because the run's value is unknown then. All members can use
-// the secrets of the workspace, so their old values needn't be known.
+// SecretsOfRun returns the secrets that a run was given, each under a unique key, so that they can be redacted from
+// its log. It fails if one of the owner's secrets was changed or deleted after the run was placed, because the value
+// that the run saw is then unknown. A change to a shared secret doesn't matter, since every member can use those.
 func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]model.SealedSecret, error) {
 	all := map[string]model.SealedSecret{}
 	maps.Copy(all, inst.Secrets)

@@ -9,7 +9,7 @@ import (
 	"berth/state/memdb"
 )
 
-// templates has the templates of instances, which all workspaces share.
+// templates holds the instance templates, which are shared by all workspaces.
 var templates = memdb.NewTable("templates", func(t *model.Template) []byte { return memdb.Key(t.Name) })
 
 // PutTemplate creates or replaces a template. Existing instances don't change.
@@ -47,7 +47,7 @@ func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
 	templates.Put(t, &n)
 }
 
-// DeleteTemplate deletes a template. Its instances stay.
+// DeleteTemplate deletes a template. Instances that were created from it aren't affected.
 type DeleteTemplate struct {
 	Name string `cbor:"1,keyasint"`
 }
@@ -60,14 +60,15 @@ func (c *DeleteTemplate) apply(t *entryTx) error {
 	case old.BuiltIn:
 		return model.Errorf(model.CodeConflict, "can't delete built-in template %q", c.Name)
 	}
+
 	templates.Delete(t, old)
 	t.result.Object = c.Name
 	t.addEvent(model.Event{Type: "template.deleted", Object: c.Name, Message: "template " + c.Name + " deleted"})
 	return nil
 }
 
-// InstallTemplates updates the built-in templates. The leader proposes the missing and the
-// changed ones. A user's template with the same name stays.
+// InstallTemplates installs or updates built-in templates. The leader proposes it for those that are missing or have
+// changed. A custom template with the same name is left in place.
 type InstallTemplates struct {
 	Templates []model.Template `cbor:"1,keyasint"`
 }
@@ -89,6 +90,7 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 				Message: "custom template " + n.Name + " overrides the built-in one. Delete it to install the built-in template",
 			})
 		case old != nil && SameTemplate(old, n):
+			// The template is already up to date.
 		default:
 			t.putTemplate(n, true)
 			t.addEvent(model.Event{
@@ -101,8 +103,8 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 	return nil
 }
 
-// SameTemplate reports whether two templates have the same content, apart from their times and
-// origin.
+// SameTemplate reports whether two templates have the same content, ignoring when they were written and whether they
+// are built in.
 func SameTemplate(a, b *model.Template) bool {
 	content := func(t model.Template) []byte {
 		t.BuiltIn = false
@@ -114,9 +116,10 @@ func SameTemplate(a, b *model.Template) bool {
 	return bytes.Equal(content(*a), content(*b))
 }
 
+// Template returns the named template, or nil if there is none.
 func (v View) Template(name string) *model.Template { return templates.Get(v.txn, "id", name) }
 
-// Templates returns the templates from a name on, by name.
+// Templates returns the templates in name order, starting at the name from.
 func (v View) Templates(from string) iter.Seq[*model.Template] {
 	return templates.ScanFrom(v.txn, "id", from)
 }

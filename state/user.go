@@ -9,11 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// knownUser holds a user's name from the first membership or API key until RemoveUser. Service accounts have no row:
-// they exist as long as their key, so workspace admins can't add rows.
+// knownUser records that a user exists, from their first membership or API key until RemoveUser. Service accounts have
+// no row, since they exist only as long as their key does. That keeps workspace admins from adding rows.
 type knownUser struct {
 	Name string `cbor:"1,keyasint"`
-	// IsOperator is true once the user, as a cluster admin, has created a workspace or a key for herself. It grants no access.
+	// IsOperator is true once the user, acting as a cluster admin, has created a workspace or a key for themselves.
+	// It doesn't grant any access.
 	IsOperator bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -21,6 +22,8 @@ var knownUsers = memdb.NewTable("users", func(u *knownUser) []byte { return memd
 
 func userExists(in memdb.Reader, name string) bool { return knownUsers.Get(in, "id", name) != nil }
 
+// registerUser adds a user to knownUsers, unless it is a service account. A cluster admin who registers themselves is
+// marked as an operator.
 func (t *entryTx) registerUser(name string) {
 	isOperator := name == t.env.Principal && t.env.isClusterAdmin()
 	if (isOperator || !userExists(t, name)) && keyOfProgram(t, name) == nil {
@@ -28,8 +31,8 @@ func (t *entryTx) registerUser(name string) {
 	}
 }
 
-// IsIndividual reports whether a user is one person in all workspaces. An operator may instead run the work of many
-// teams under one name, as a portal does.
+// IsIndividual reports whether a user name stands for the same person in every workspace. That isn't true of an
+// operator, who may run many teams' work under one name, as a portal does.
 func IsIndividual(in memdb.Reader, name string) bool {
 	u := knownUsers.Get(in, "id", name)
 	return u != nil && !u.IsOperator
@@ -46,8 +49,8 @@ func (v View) UserNames() iter.Seq[string] {
 	}
 }
 
-// PersonOf returns whose turns in the queue the runs of a user take. Neither a new service key nor a removal from a
-// workspace makes a new person.
+// PersonOf returns the person whose fair share a user's runs count against. A service account maps to its sponsor and
+// a former member to their original name, so neither a new key nor leaving a workspace earns a fresh share.
 func PersonOf(in memdb.Reader, user string) string {
 	user = strings.TrimPrefix(user, model.FormerUserPrefix)
 	if k := keyOfProgram(in, user); k != nil && k.Sponsor != "" {
@@ -56,13 +59,15 @@ func PersonOf(in memdb.Reader, user string) string {
 	return user
 }
 
-// overdueRunsOf returns the runs that are or were overdue, of all users who have the same PersonOf as a user.
+// overdueRunsOf returns the runs that are or once were overdue, across every user name that belongs to the same person
+// as user (see PersonOf).
 func overdueRunsOf(in memdb.Reader, user string) (all []*model.Run) {
 	person := PersonOf(in, user)
 	names := []string{person, model.FormerUserPrefix + person}
 	for k := range keys.Scan(in, "sponsor", person) {
 		names = append(names, k.User)
 	}
+
 	for _, name := range names {
 		all = slices.AppendSeq(all, runs.Scan(in, "overdue", name))
 	}

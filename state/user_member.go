@@ -18,16 +18,16 @@ var members = &memdb.Table[model.Member]{
 	},
 }
 
-// SetMember adds a user to a workspace, or changes the role of a member. A call by a cluster admin also marks the
-// membership as approved (model.Member.IsConfirmed), even if the role stays.
+// SetMember adds a user to a workspace or changes a member's role. When a cluster admin calls it, it also confirms the
+// membership (see model.Member.IsConfirmed), even if the role doesn't change.
 type SetMember struct {
 	Workspace string     `cbor:"1,keyasint"`
 	User      string     `cbor:"2,keyasint"`
 	Role      model.Role `cbor:"3,keyasint"`
-	// New says that the user isn't a member yet. Without it the user must be a member, so that
-	// a typing error in a name adds nobody.
+	// New must be set to add a user who isn't a member yet. Otherwise the user must already be a member, so that a
+	// typo in the name can't add someone.
 	New bool `cbor:"4,keyasint,omitempty"`
-	// NewLogin says that the caller will create an API key for the user next.
+	// NewLogin is set if the caller is about to create an API key for the user.
 	NewLogin bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -55,7 +55,6 @@ func (c *SetMember) apply(t *entryTx) error {
 	if err := t.workspaces.checkRoleChange(w, c.User, was, c.Role); err != nil {
 		return err
 	}
-
 	if c.New {
 		if err := t.workspaces.checkNewMember(w, c.User, c.NewLogin); err != nil {
 			return err
@@ -79,7 +78,6 @@ func (c *SetMember) apply(t *entryTx) error {
 		Workspace: w.ID,
 		Message:   c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role),
 	}
-
 	if c.New {
 		m.CreatedAt = t.at
 		m.IsUnsolicited = !m.IsConfirmed
@@ -92,8 +90,9 @@ func (c *SetMember) apply(t *entryTx) error {
 	return nil
 }
 
-// acceptMembership makes a workspace in which the caller creates work her implicit one, unless she already has one. A
-// workspace key proves no consent, because the workspace's admins can issue it.
+// acceptMembership is called when the caller creates work in w. If they were added to w without being asked and have
+// no home workspace yet, w becomes their home workspace. Using a workspace-scoped key doesn't count as consent,
+// because the workspace's admins can issue such keys.
 func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	m := t.copyMember(w, t.env.Principal)
 	if m.IsUnsolicited && t.env.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
@@ -102,7 +101,7 @@ func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	}
 }
 
-// HomeWorkspaces returns the open workspaces that a user has created or accepted, or was assigned by a cluster admin.
+// HomeWorkspaces returns the unarchived workspaces that a user created, accepted, or was added to by a cluster admin.
 func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
 	for m := range members.Scan(v, "user", user) {
 		if w := v.Workspace(m.Workspace); m.Role != "" && !m.IsUnsolicited && !w.IsArchived() {
@@ -112,12 +111,13 @@ func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
 	return all
 }
 
-// copyMember returns a copy of the row of a user, or a new row. A user without a role isn't a member, but may be blocked.
+// copyMember returns a copy of a user's row in w, or a new row if there is none. A row without a role means that the
+// user isn't a member, though they may be blocked.
 func (t workspaceRules) copyMember(w *model.Workspace, user string) model.Member {
 	return *cmp.Or(members.Get(t, "id", w.ID, user), &model.Member{Workspace: w.ID, User: user, CreatedAt: t.at})
 }
 
-// putMember writes the row of a user, or deletes the row if the user is neither a member nor blocked.
+// putMember stores m, or deletes it if the user is neither a member nor blocked.
 func (t workspaceRules) putMember(m *model.Member) {
 	m.UpdatedAt = t.at
 	if m.Role == "" && !m.Blocked {
@@ -142,8 +142,10 @@ func colourFor(in memdb.Reader, user string) int {
 		}
 	}
 
-	const maxCounted = 500 // among more users, each colour is in use many times
-	var uses [1 + model.Colours]int
+	// Count the users of each color. There's no point in counting a large cluster exactly, since every color is
+	// used many times there.
+	const maxCounted = 500
+	var uses [1 + model.Colours]int // colors start at 1
 	counted := 0
 	last := ""
 	for m := range members.Scan(in, "user") {
@@ -165,8 +167,8 @@ func notMemberError(w *model.Workspace, user string) error {
 		Advise("To list members: `berth member ls`")
 }
 
-// checkRoleChange checks that the caller may change a user's role from was to role. The empty
-// role means no membership.
+// checkRoleChange checks that the caller can change a user's role from oldRole to newRole. An empty role means that
+// the user isn't a member.
 func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, role model.Role) error {
 	if user == t.env.Principal && was != "" {
 		return t.deniedError("only another owner or a cluster admin can change your membership")
@@ -185,19 +187,19 @@ func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, ro
 	return nil
 }
 
-// isLastOwner reports whether a member with this role is the only owner of a workspace.
+// isLastOwner reports whether a member with the given role is the only owner of w.
 func (t workspaceRules) isLastOwner(w *model.Workspace, role model.Role) bool {
 	return role == model.RoleOwner && memdb.Count(members.Scan(t, "id", w.ID), func(m *model.Member) bool { return m.Role == role }) == 1
 }
 
-// Members returns the members of a workspace in the order of their names. The result also has rows without a role:
-// they store that a user who is no member is blocked.
+// Members returns a workspace's members, sorted by name. It also returns rows without a role, which record that a
+// nonmember is blocked.
 func (v View) Members(workspaceID string) iter.Seq[*model.Member] {
 	return members.Scan(v.txn, "id", workspaceID)
 }
 
-// Memberships returns the memberships of a user by workspace id. Without a user name it returns
-// all memberships, by user name.
+// Memberships returns a user's memberships, sorted by workspace ID. If user is empty, it returns everyone's
+// memberships, sorted by user name.
 func (v View) Memberships(user string) iter.Seq[*model.Member] {
 	if user == "" {
 		return members.Scan(v.txn, "user")
@@ -205,7 +207,7 @@ func (v View) Memberships(user string) iter.Seq[*model.Member] {
 	return members.Scan(v.txn, "user", user)
 }
 
-// BlockUser prevents a user from starting runs in a workspace, or allows that again.
+// BlockUser blocks a user from starting runs in a workspace, or unblocks them.
 type BlockUser struct {
 	Workspace string `cbor:"1,keyasint"`
 	User      string `cbor:"2,keyasint"`
@@ -229,24 +231,23 @@ func (c *BlockUser) apply(t *entryTx) error {
 	m.Blocked = c.Blocked
 	t.workspaces.putMember(&m)
 	t.result.Object = c.User
+
 	e := model.Event{
 		Type:      "member.unblocked",
 		Object:    c.User,
 		Workspace: w.ID,
 		Message:   "user " + c.User + " unblocked",
 	}
-
 	if c.Blocked {
 		e.Type = "member.blocked"
 		e.Message = "user " + c.User + " blocked from starting runs; active runs aren't affected"
 	}
-
 	t.addEvent(e)
 	return nil
 }
 
-// checkBlock checks that the caller may block or unblock a user: admins may for members, owners
-// also for admins, and only cluster admins for owners.
+// checkBlock checks that the caller can block or unblock m. Workspace admins can block members, owners can also block
+// admins, and only cluster admins can block owners.
 func (t workspaceRules) checkBlock(m *model.Member) (err error) {
 	switch m.Role {
 	case model.RoleOwner:
@@ -267,8 +268,9 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 	return slugs
 }
 
-// checkNewMember lets only cluster admins bring a new name into the cluster. It refuses a new login for an
-// existing user: a person who needs a login is probably not the person who has this name already.
+// checkNewMember checks that the caller can add user to w. Only cluster admins can introduce a new name to the cluster.
+// A new login is refused for an existing user, because someone who needs a login probably isn't the person who
+// already has that name.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
 	switch exists, name := userExists(t, user), model.ShellWord(user); {
 	case isServiceUser(t, user):
@@ -286,6 +288,7 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	return nil
 }
 
+// Member returns a user's row in a workspace, or nil if there is none.
 func (v View) Member(workspaceID, user string) *model.Member {
 	return members.Get(v.txn, "id", workspaceID, user)
 }

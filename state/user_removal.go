@@ -12,26 +12,28 @@ import (
 	"berth/state/memdb"
 )
 
-// This file has the removal of users (docs/internals/rules/users.md). Each kind of row through which a user has access, or
-// receives something, needs a method of the type removal that ends it.
+// This file removes users, following docs/internals/rules/users.md. Every kind of row that gives a user access, or
+// sends them something, needs a method on removal that revokes it.
 
 // TopicRemovals changes when a user is removed from a workspace or from the cluster.
 const TopicRemovals Topic = "removed_users"
 
-// removedUser is the latest removal of a user from a scope. Servers don't store sessions and tokens, so they can't
-// delete them: they refuse those that are older than this row. The row also lets a restore repeat the removal.
+// removedUser records the latest time that a user was removed from a workspace or the cluster. Servers don't store
+// sessions and tokens, so they can't delete them. Instead they reject those that are older than this row. The row also
+// lets a restore repeat the removal.
 type removedUser struct {
 	User  string    `cbor:"1,keyasint"`
-	Scope string    `cbor:"2,keyasint"` // id of a workspace, or scopeCluster
+	Scope string    `cbor:"2,keyasint"` // a workspace ID, or scopeCluster
 	At    time.Time `cbor:"3,keyasint"`
 	Index uint64    `cbor:"4,keyasint"`
 }
 
-const scopeCluster = "cluster" // RemoveUser
+// scopeCluster is the Scope of a user who was removed from the whole cluster by RemoveUser.
+const scopeCluster = "cluster"
 
 var removedUsers = memdb.NewTable(TopicRemovals, func(r *removedUser) []byte { return memdb.Key(r.User, r.Scope) })
 
-// WasRemovedSince reports whether a removal has ended the rights that a caller had at a time.
+// WasRemovedSince reports whether the caller has been removed since the given time, and so lost the rights they had.
 func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
 	scopes := []string{scopeCluster}
 	if !by.isClusterAdmin() {
@@ -43,8 +45,8 @@ func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
 	})
 }
 
-// RemoveMember ends the access and the work of a user in a workspace, and nothing else: any workspace admin can add
-// and remove any user. A blocked user stays blocked.
+// RemoveMember revokes a user's access to a workspace and stops their work there. It must not affect anything outside
+// the workspace, because any workspace admin can add and remove any user. A blocked user stays blocked.
 type RemoveMember struct {
 	Workspace string `cbor:"1,keyasint"`
 	User      string `cbor:"2,keyasint"`
@@ -69,6 +71,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	r.leaveWorkspace(w, c.User)
 	r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Workspace == w.ID })
 	r.endIssuedBy(removed)
+
 	if t.env.isClusterAdmin() {
 		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s. To revoke all access: berth admin user rm %s",
 			c.User, words.Count(len(t.workspacesOf(c.User)), "workspace"), words.Count(t.keys.countValid(c.User), "API key"), model.ShellWord(c.User)))
@@ -78,12 +81,13 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	return nil
 }
 
-// RemoveUser ends all access and all work of a user, also of a cluster admin and of the last owner of a workspace. The
-// keys that the user has issued for others end too, because the user has seen their secrets. Only RemoveUser frees
-// the name.
+// RemoveUser revokes all of a user's access and stops all of their work, even if they are a cluster admin or a
+// workspace's last owner. Keys that the user issued to others are revoked too, because the user has seen their secrets.
+// This is the only command that frees up a user name.
 type RemoveUser struct {
-	User       string `cbor:"1,keyasint"`
-	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // the keys of other users and of programs stay valid
+	User string `cbor:"1,keyasint"`
+	// KeepIssued leaves the keys that the user issued to other users and service accounts valid.
+	KeepIssued bool `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *RemoveUser) apply(t *entryTx) error {
@@ -94,7 +98,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("you can't remove yourself")).Advise("Ask another cluster admin")
 	}
 
-	// The event comes first, so that the audit record belongs to no workspace.
+	// Add this event first, so that the audit record isn't attributed to a workspace.
 	t.addEvent(model.Event{
 		Type:    "user.removed",
 		Object:  c.User,
@@ -123,34 +127,37 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	return nil
 }
 
-// removal ends what users have, and collects the list for the caller.
+// A removal revokes or stops what belongs to a user, and collects a summary of it for the caller.
 type removal struct {
 	*entryTx
-	kinds       []string // keys of counts and names, in the order of their first use
-	counts      map[string]int
-	names       map[string][]string
+	kinds       []string            // the kinds of objects affected, in the order first seen
+	counts      map[string]int      // keyed by kind
+	names       map[string][]string // keyed by kind
 	keptVolumes int
-	notes       []string
+	notes       []string // extra sentences for the summary
 }
 
 func newRemoval(t *entryTx) *removal {
 	return &removal{entryTx: t, counts: map[string]int{}, names: map[string][]string{}}
 }
 
+// record stores and returns the row that says that user was removed from scope just now.
 func (r *removal) record(user, scope string) *removedUser {
 	row := &removedUser{User: user, Scope: scope, At: r.at, Index: r.index}
 	removedUsers.Put(r, row)
 	return row
 }
 
-// leaveWorkspace ends all that a user has in a workspace, except API keys. The user needn't be a member, because cluster
-// admins work without a membership.
+// leaveWorkspace takes away everything that a user has in w, except for API keys. Instances, volumes, images and
+// backups are kept under the name "former:NAME", so that an admin can pass them on. The user doesn't have to be a
+// member, because cluster admins can work in a workspace without being one.
 func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
 
-	// The task of an array can have a public page without the name of the user who has opened it.
+	// Scan all public instances too, because an array task can have a public web app without mentioning the user
+	// who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
@@ -161,7 +168,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 
 	r.disownRuns(w, user)
 
-	// External runs run outside of berth and have no instance, so the loop above hasn't stopped them.
+	// External runs have no instance, so the loop above didn't stop them.
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
 			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
@@ -193,8 +200,8 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	}
 }
 
-// reapOrphans orders the end of quarantined containers (containers without a run in the state) that use a volume of the
-// user. A restore may have lost the user's membership.
+// reapOrphans tells nodes to stop the quarantined containers (those with no run in the state) that use one of the
+// user's volumes in w. That includes volumes owned by "former:NAME", since a restore may have lost the membership.
 func (r *removal) reapOrphans(w *model.Workspace, user string) {
 	for n := range nodes.Scan(r, "id") {
 		for _, o := range n.Orphans {
@@ -208,9 +215,9 @@ func (r *removal) reapOrphans(w *model.Workspace, user string) {
 
 const reasonUserRemoved = "user_removed"
 
-// disownRuns handles the runs that the user has started in instances of colleagues. These runs go on, under the user
-// name "former:NAME". They don't pass to the owner of the instance: otherwise an admin could use up that owner's limits
-// by removing a user. An active run only gets the mark IsUserRemoved, because its money is reserved under the old name.
+// disownRuns handles the runs that the user started in other people's instances. These runs continue under the name
+// "former:NAME". They aren't handed to the instance's owner, or an admin could use up that owner's limits by removing
+// someone.
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 
@@ -236,8 +243,8 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 	}
 }
 
-// userOfRestart returns the user of the runs that follow an ended run. It checks all ranks of a gang, because a run
-// that has ended before the removal of its user lacks the mark IsUserRemoved.
+// userOfRestart returns the user for the runs that replace ended. It checks every rank of a gang, because a rank that
+// finished before its user was removed isn't marked with IsUserRemoved.
 func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
 	for _, member := range gangRanks(t, inst) {
 		if run := t.latestRun(member); run.IsUserRemoved {
@@ -247,7 +254,8 @@ func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string 
 	return ended.User
 }
 
-// endMembership ends the role of a user in a workspace, and what the user has stored or was granted there.
+// endMembership revokes a user's role in w, along with their credentials, invitations and reservations there. Their
+// secrets are deleted rather than kept, so that a later user with the same name can't get them.
 func (r *removal) endMembership(w *model.Workspace, user string) {
 	if m := r.workspaces.copyMember(w, user); m.Role != "" {
 		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
@@ -280,7 +288,8 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	r.arrays.stopAllOf(w.ID, user)
 }
 
-// retireInstance stops an instance, and keeps it so that an admin can give it to another user.
+// retireInstance stops a removed user's instance and closes its web and SSH access. The instance is kept, and any
+// scheduled deletion is canceled, so that an admin can transfer it to someone else.
 func (r *removal) retireInstance(old *model.Instance, why string) {
 	n := *old
 	n.Owner = model.FormerUserPrefix + old.Owner
@@ -304,8 +313,8 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	r.add("running or queued instance", n.Name)
 }
 
-// keepVolume keeps a volume so that an admin can give it to another user. The planned deletion of a detached volume is
-// cancelled, because no owner is left to get the warning.
+// keepVolume keeps a removed user's volume so that an admin can transfer it to someone else. If the volume is detached,
+// its scheduled deletion is canceled, because there's no owner left to warn.
 func (r *removal) keepVolume(v model.Volume) {
 	v.Owner = model.FormerUserPrefix + v.Owner
 	if v.Detached && !v.Purging && !v.PurgeAt.IsZero() {
@@ -341,7 +350,7 @@ func (r *removal) removeTargetsOf(user string, isEnded func(*model.NotificationT
 	}
 }
 
-// count adds ended objects to the list, without their names.
+// count adds n objects of a kind to the summary, without naming them.
 func (r *removal) count(kind string, n int) {
 	if r.counts[kind] == 0 && n > 0 {
 		r.kinds = append(r.kinds, kind)
@@ -349,13 +358,13 @@ func (r *removal) count(kind string, n int) {
 	r.counts[kind] += n
 }
 
-// add adds ended objects to the list.
+// add adds the named objects to the summary.
 func (r *removal) add(kind string, names ...string) {
 	r.count(kind, len(names))
 	r.names[kind] = append(r.names[kind], names...)
 }
 
-// finish tells the caller what has ended.
+// finish returns the summary to the caller as the command's notice.
 func (r *removal) finish(user string) {
 	ended := []string{"open sessions and connections"}
 	for _, kind := range r.kinds {
@@ -376,12 +385,12 @@ func (r *removal) finish(user string) {
 	r.grown = nil // skip the limit on the state's size, which must not prevent a removal
 }
 
-// checkStartable refuses the start of an instance that needs a missing secret or a withdrawn image, or whose owner was
-// removed: that user may know the tokens of the instance.
+// checkStartable returns an error if inst's owner was removed, or if it needs a missing secret or a withdrawn image.
 func (t instanceRules) checkStartable(inst *model.Instance) error {
 	return cmp.Or(checkOwnerIsPresent(inst), t.checkSecrets(inst), t.view().checkImage(inst))
 }
 
+// checkOwnerIsPresent returns an error if inst's owner was removed, since that user may still know its tokens.
 func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
 		return model.Errorf(model.CodeConflict,
@@ -391,8 +400,9 @@ func checkOwnerIsPresent(inst *model.Instance) error {
 	return nil
 }
 
-// repeatRemovals removes the users from a restored state who were removed after the snapshot. Credentials need no
-// repetition, because a restore takes them from the present state.
+// repeatRemovals removes users from the restored state again if they were removed after the snapshot was taken.
+// current is the state from before the restore. Credentials don't have to be revoked again, because a restore takes
+// them from current.
 func (t restorer) repeatRemovals(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return

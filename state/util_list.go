@@ -19,6 +19,7 @@ func takeWhile[T any](seq iter.Seq[T], in func(T) bool) iter.Seq[T] {
 
 func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
 
+// valuesOf copies rows into a slice, which is never nil.
 func valuesOf[T any](rows iter.Seq[*T]) []T {
 	all := []T{}
 	for row := range rows {
@@ -29,10 +30,10 @@ func valuesOf[T any](rows iter.Seq[*T]) []T {
 
 const shortListLength = 3
 
-// shortList joins the first three names, and counts the rest.
+// shortList joins the first three names and counts the rest, as in "a, b, c and 2 more".
 func shortList(names []string) string { return shortListOf(names, len(names)) }
 
-// shortListOf is shortList for the first names of a list with a length.
+// shortListOf is like shortList for a list of total elements, of which names only has to hold the first three.
 func shortListOf(names []string, length int) string {
 	if length <= shortListLength {
 		return strings.Join(names, ", ")
@@ -40,7 +41,7 @@ func shortListOf(names []string, length int) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), length-shortListLength)
 }
 
-// idQueue is a queue of ids without duplicates.
+// idQueue is a FIFO queue that holds each ID at most once. The zero value is an empty queue.
 type idQueue struct {
 	ids      []string
 	isQueued map[string]bool
@@ -56,6 +57,7 @@ func (q *idQueue) add(id string) {
 	}
 }
 
+// next removes and returns the oldest ID. The queue must not be empty.
 func (q *idQueue) next() (id string) {
 	id = q.ids[0]
 	q.ids = q.ids[1:]

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// earliestKnown returns the earliest of the times that aren't zero; zero: all are zero.
+// earliestKnown returns the earliest of the nonzero times, or the zero time if there are none.
 func earliestKnown(times ...time.Time) (first time.Time) {
 	for _, at := range times {
 		if !at.IsZero() && (first.IsZero() || at.Before(first)) {
@@ -24,7 +24,7 @@ func earliest(a, b time.Time) time.Time {
 
 func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// longerLimit returns the longer of two time limits; 0 means no limit.
+// longerLimit returns the longer of two time limits, where 0 means no limit.
 func longerLimit(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return 0
@@ -32,5 +32,5 @@ func longerLimit(a, b int64) int64 {
 	return max(a, b)
 }
 
-// isLaterEnd reports whether a is after b; zero means never.
+// isLaterEnd reports whether end time a is later than b, where the zero time means never.
 func isLaterEnd(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }

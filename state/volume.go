@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// volumes has the directories of instances on the disks of nodes. A row is deleted only after
-// the node has confirmed the deletion of the directory.
+// volumes tracks the instances' persistent directories on the nodes' disks. A row is deleted only after the node has
+// confirmed that the directory is gone.
 var volumes = &memdb.Table[model.Volume]{
 	Name:   "volumes",
 	IsCold: holdsFinalResults,
@@ -19,36 +19,44 @@ var volumes = &memdb.Table[model.Volume]{
 		{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 		{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 		{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
-		// orders: by node, the volumes that the node has to send, delete or trim
+
+		// The volumes that each node has to send, delete or trim.
 		{Name: "orders", Key: func(v *model.Volume) []byte {
 			return memdb.KeyIf(v.IsMoving() || v.Purging && (!v.KeepsBackups() || !v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
 		}},
-		// backed-up: by node, the volumes that get regular backups
+
+		// The volumes on each node that are backed up regularly.
 		{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
+
+		// The volumes that expire with a job, by job and task.
 		{Name: "job", Key: func(v *model.Volume) []byte {
 			return memdb.KeyIf(v.Job != "", v.Job, taskOrEmpty(v.Job, v.Instance), v.ID)
 		}},
-		// lasting: the volumes that don't expire with a job
+
+		// The volumes that don't expire with a job.
 		{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
+
 		{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
 		{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
 		{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
-		// move: by the node that receives the volume
+
+		// The volumes that are being moved or restored, by receiving node.
 		{Name: "incoming", Key: func(v *model.Volume) []byte {
 			if v.Incoming == nil {
 				return nil
 			}
 			return memdb.Key(v.Incoming.Node, v.ID)
 		}},
-		// due: by the time at which the command Tick announces or orders the deletion
+
+		// The volumes that are scheduled for deletion, ordered by when the Tick command announces or starts it.
 		{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 	},
 }
 
-// reasonVolume is the reason of a run that waits for its volume.
+// reasonVolume is the Reason of a run that is waiting for its volume.
 const reasonVolume = "waiting_for_volume"
 
-// aboutToResume is the message of a run that waits for the Tick after which it starts from a backup.
+// aboutToResume is the Message of a run that will start from a backup after the next Tick.
 const aboutToResume = "about to resume from backup"
 
 // needsVolume reports whether a run uses a volume at all.
@@ -56,8 +64,8 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the volume that a run needs. The result is nil if the run has no volume, or
-// if the run is the restart of a job that gives up the volume, for example because its node is gone.
+// VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if the run restarts a job
+// that is leaving its volume behind, for example because the volume's node is gone.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if whyVolumeIsLeft(in, run) != "" {
 		return nil
@@ -65,8 +73,8 @@ func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	return instanceVolume(in, run)
 }
 
-// instanceVolume returns the present volume of a run's instance. The result is nil if the instance has no volume, or
-// if the run doesn't use a volume.
+// instanceVolume returns the current volume of a run's instance. It returns nil if the instance has no volume or the
+// run doesn't use one.
 func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	if !needsVolume(run) {
 		return nil
@@ -78,7 +86,7 @@ func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return volumes.Get(in, "id", inst.Volume)
 }
 
-// volumeOfFile returns the volume with a FileID, or nil.
+// volumeOfFile returns the volume whose FileID is file, or nil if there is none.
 func volumeOfFile(in memdb.Reader, file string) *model.Volume {
 	if v := volumes.Get(in, "id", file); v != nil && v.File == "" {
 		return v
@@ -86,8 +94,8 @@ func volumeOfFile(in memdb.Reader, file string) *model.Volume {
 	return volumes.Get(in, "file", file)
 }
 
-// orphanUsingVolume returns the container that uses a volume and belongs to no known run, or nil. The node leaves such a
-// container running ("quarantined").
+// orphanUsingVolume returns the container that is using v but belongs to no known run, or nil if there is none. The
+// node quarantines such a container, which means that it is left running.
 func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
 	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
 		if o.Volume == v.FileID() {
@@ -97,8 +105,8 @@ func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
 	return nil
 }
 
-// runUsingVolume returns the run that may have a volume mounted: an active run, or an ended run
-// whose node hasn't released its devices. It returns nil if there is none.
+// runUsingVolume returns the run that may have v mounted, or nil if there is none. That is an active run, or a finished
+// run whose node hasn't released its devices. For an incoming volume, it is the run that is waiting for it.
 func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	if v.Incoming != nil {
 		return runs.Get(in, "id", v.Incoming.Run)
@@ -106,7 +114,8 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
 
-// VolumeBlocker returns why a run can't use its volume or its inputs now, on any node; empty: it can.
+// VolumeBlocker returns why a run can't use its volume or its inputs right now, no matter which node it goes to. The
+// reason is empty if nothing is in the way.
 func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 	if run.Replaces != "" && wasRequeuedForInputs(in.Run(run.Replaces)) {
 		if why := whyInputsAreOffline(in, run); why != "" {
@@ -118,6 +127,7 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		return reasonVolume, aboutToResume
 	}
 
+	// A job that is leaving its node still waits for its volume if it can take it along. If not, it gets a new one.
 	v := instanceVolume(in, run)
 	// A job that leaves its node still waits for a volume that it can take along.
 	if v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
@@ -126,7 +136,8 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 	return whyVolumeIsUnusable(in, v, run)
 }
 
-// whyVolumeIsUnusable returns why a run can't use a volume now; empty: it can. v is nil if the run gets a new volume.
+// whyVolumeIsUnusable returns why a run can't use v right now, or an empty reason if it can. v is nil if the run will
+// get a new volume.
 func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
 		return whyBackupIsUnusable(in, instances.Get(in, "id", run.Instance))
@@ -150,8 +161,9 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 	return "", ""
 }
 
-// plan returns the volume that a run would have on a node: the instance's volume, moved and grown if necessary, or a new
-// one. Nothing is written. The volume is nil if the run doesn't use one.
+// plan returns the volume that a run would have on node, without storing anything. That is either the instance's
+// volume, moved and grown as necessary, or a new one. The volume is nil if the run doesn't use one, or if it has to
+// wait, in which case reason and message say why.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {
 	inst := instances.Get(t, "id", run.Instance)
 	old := instanceVolume(t, run)
@@ -188,19 +200,20 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	return &n, "", ""
 }
 
-// awaitsVolume reports whether a placed run waits for the move of its volume.
+// awaitsVolume reports whether a placed run is waiting for its volume to arrive.
 func awaitsVolume(in memdb.Reader, run *model.Run) bool {
 	v := volumes.Get(in, "id", run.Volume)
 	return v != nil && v.Incoming != nil && v.Incoming.Run == run.ID
 }
 
-// isHeldByStuckRun reports whether a volume belongs to an ended run whose GPUs its node can't release.
+// isHeldByStuckRun reports whether v is held by a finished run whose node can't release its GPUs.
 func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 	user := runUsingVolume(in, v)
 	return user != nil && user.Phase.IsTerminal() && !isReleasing(in, user)
 }
 
-// planNew returns a new volume for a run, which is empty or comes from the backup that the instance starts from.
+// planNew returns a new volume for a run. The volume is empty, unless the instance starts from a backup. canTransfer
+// says whether that backup can be sent to node.
 func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayBeIncoming bool) (v *model.Volume, reason, message string) {
 	v = &model.Volume{
 		ID:        cmp.Or(run.Volume, run.ID),
@@ -215,7 +228,6 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		OnDisk:    run.Volume != "",
 		Array:     inst.Array,
 	}
-
 	if inst.Kind == model.KindJob {
 		v.Job, v.Scope = cmp.Or(inst.Array, inst.ID), inst.JobScope()
 	}
@@ -229,7 +241,8 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 
-	if volumes.Get(t, "id", v.ID) != nil { // the run had created that volume in a state that is lost
+	// The ID is taken if this run already created a volume in a part of the cluster's history that was lost.
+	if volumes.Get(t, "id", v.ID) != nil {
 		v.ID = t.derivedID()
 	}
 
@@ -239,13 +252,14 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 	return v, "", ""
 }
 
-// storagePolicy returns what happens to the volume after the deletion of the instance. The
-// template's policy was copied into the instance.
+// storagePolicy returns the policy for inst's volume once the instance is deleted. The template doesn't need to be
+// consulted, because its policy was copied into the instance.
 func storagePolicy(inst *model.Instance) string {
 	return cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy)
 }
 
-// attach gives a run the volume that plan has returned. A new volume of a job gets the upload of the job.
+// attach gives a run the volume that plan returned. If that is a new volume for a job, the job's upload is copied to
+// it. The caller must store run.
 func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if old := instanceVolume(t, run); old != nil && old.ID != v.ID {
 		t.replace(old, run)
@@ -272,8 +286,8 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	}
 }
 
-// replace detaches the volume that a job leaves behind, and tells the users. run is being placed on another node, and
-// is written by the caller.
+// replace detaches the volume that a job leaves behind when run is placed on another node, and adds an event that
+// explains where the files are. The caller must store run.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
 	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for this rank of the gang")
@@ -297,12 +311,14 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	t.addEventOf("run.volume_replaced", run, model.ReasonVolumeLost, message)
 }
 
-// keepWithJob detaches a volume that a job leaves behind. The volume stays until the job is deleted.
+// keepWithJob detaches a volume that a job leaves behind. It may hold the results of earlier runs, so it is kept until
+// the job is deleted.
 func (t volumeRules) keepWithJob(v *model.Volume) {
 	if isGone(t, v) {
-		volumes.Delete(t, v)
+		volumes.Delete(t, v) // there's no data left to keep
 		return
 	}
+
 	n := *v
 	n.Detached = true
 	n.AwaitsMember = false
@@ -311,8 +327,8 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 	t.addDetachedEvent(&n, "will be kept until the job is deleted")
 }
 
-// attachDetached gives a new instance a detached volume of its workspace, or lets it start from a backup. The instance's owner
-// becomes the owner of the volume.
+// attachDetached gives a new instance a detached volume from its workspace, and makes the instance's owner the volume's
+// owner. If id names a backup instead, the instance starts from that backup.
 func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	v := volumes.Get(t, "id", id)
 	if b := backups.Get(t, "id", id); v == nil && b != nil && b.Subject.IsDisk() {
@@ -351,13 +367,14 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	n.Job = ""
 	n.AwaitsNode = false
 	n.ShowsBackup = ""
+
 	t.put(&n)
 	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
 	return nil
 }
 
-// followInstance copies the name and the storage policy of an instance to its volume.
+// followInstance copies an instance's name and storage policy to its volume.
 func (t volumeRules) followInstance(inst *model.Instance) {
 	if v := volumes.Get(t, "id", inst.Volume); v != nil && (v.Name != inst.Name || v.Policy != storagePolicy(inst)) {
 		n := *v
@@ -366,12 +383,15 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 	}
 }
 
+// put stores a volume, after applying the rules that hold for every write.
 func (t volumeRules) put(v *model.Volume) {
 	v.UpdatedAt = t.at
 	v.ModifyIndex = t.index
 	t.expireWithWorkspace(v)
 	t.followDeletion(v)
-	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion
+
+	// A removed node will never confirm the deletion, so drop the row now.
+	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil {
 		volumes.Delete(t, v)
 		return
 	}
@@ -387,8 +407,8 @@ func isGone(in memdb.Reader, v *model.Volume) bool {
 	return removedNodes.Get(in, "id", v.Node) != nil && !hasBackup(in, v)
 }
 
-// require returns a volume that the caller may change. Callers outside of the workspace get the same error as for an
-// unknown id.
+// require returns a volume that the caller is allowed to change. Callers outside its workspace get the same error as
+// for an unknown ID.
 func (t volumeRules) require(id string) (*model.Volume, error) {
 	v := volumes.Get(t, "id", id)
 	if v == nil || !t.isMemberOf(v.Workspace) {
@@ -397,7 +417,7 @@ func (t volumeRules) require(id string) (*model.Volume, error) {
 	return v, checkOwner(t, t.env.Caller, v)
 }
 
-// requireDetached returns a detached volume that the caller may change.
+// requireDetached is like require, but also fails if the volume is attached.
 func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 	v, err := t.require(id)
 	if err != nil {
@@ -410,7 +430,7 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 	return v, nil
 }
 
-// shrinkError refuses a size below that of an existing volume.
+// shrinkError returns the error for a request to make a volume smaller than it is.
 func shrinkError(sizeMiB, askedMiB int64) error {
 	asked, has := words.Sizes(askedMiB, sizeMiB)
 	return model.InvalidField("resources.storage_mib", "can't shrink the volume from %s to %s", has, asked)

@@ -10,9 +10,10 @@ import (
 	"berth/state/memdb"
 )
 
-// After the restore of a snapshot, the state lacks the volumes that were made since the snapshot. These "found" volumes
-// are added again as detached volumes, which no instance uses. They are copied from the state before the restore (the
-// argument "present"). If that state was lost, they come from the label that a node stores with each volume.
+// After a snapshot is restored, the state doesn't know about volumes that were created since the snapshot was taken.
+// They hold users' files, so these "found" volumes are added back as detached volumes. They are copied from the state
+// as it was before the restore (the parameter current). If that state was lost, they are rebuilt from the label that
+// a node stores with each volume.
 
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
@@ -33,18 +34,18 @@ func (t restorer) restoreNewVolumes(present View) {
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
 
+		// Each user's share of the state is limited. A volume with Job set is charged to the separate quota for
+		// history, so that the many volumes of a large array don't block new work.
 		if instances.Get(t, "id", v.Job) == nil {
-			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
-			// many volumes of a large array don't prevent new work.
 			found.Job = v.Job
 		}
 		t.volumes.addFound(found)
 	}
 }
 
-// attachNewVolumes attaches a volume to each instance that had none in the snapshot, and has got one since. It skips the
-// volumes of active runs. Their containers go into quarantine: they keep running until an operator decides. If the
-// operator adopts such a container as a run, its volume is attached then.
+// attachNewVolumes handles instances that had no volume in the snapshot but have gotten one since, by attaching that
+// volume. It skips the volumes of active runs. Their containers are quarantined, so they keep running until an operator
+// decides what to do. If the operator adopts such a container as a run, its volume is attached then.
 func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		inst := instances.Get(t, "id", v.Instance)
@@ -57,7 +58,8 @@ func (t restorer) attachNewVolumes(present View) {
 	}
 }
 
-// attachNewVolume adds a volume that the snapshot lacks, and gives it to its instance. It returns the instance's row.
+// attachNewVolume adds a volume that is missing from the snapshot and attaches it to inst. It returns the updated
+// instance.
 func (t restorer) attachNewVolume(inst *model.Instance, v *model.Volume) *model.Instance {
 	n := *v
 	n.AwaitsMember = false
@@ -67,11 +69,10 @@ func (t restorer) attachNewVolume(inst *model.Instance, v *model.Volume) *model.
 	return t.volumes.returnFound(inst, v.Node, v.ID)
 }
 
-// maxFoundVolumes limits the rows that the reports of one node can add.
+// maxFoundVolumes limits how many rows one node's reports can add.
 const maxFoundVolumes = 2000
 
-// applyFound adds a found volume from the label that its node reports. A node that has joined after the restore can't
-// have such a volume, so its reports are ignored.
+// applyFound adds a found volume, using the label that its node reported.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c := t.cluster()
 	l := r.Found
@@ -97,14 +98,15 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	})
 }
 
-// addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. A volume has
-// the id of its first run.
+// addFound adds a found volume, unless the state already has it or has a run that is going to create it.
 func (t volumeRules) addFound(v model.Volume) {
 	if first := runs.Get(t, "id", v.ID); volumes.Get(t, "id", v.ID) == nil && (first == nil || first.Phase.IsTerminal()) {
 		t.putFound(v)
 	}
 }
 
+// putFound stores a found volume as detached. It is kept until someone deletes it, since it may hold the only copy of
+// work done after the snapshot.
 func (t volumeRules) putFound(v model.Volume) {
 	w := t.workspace(v.Workspace)
 	if nodes.Get(t, "id", v.Node) == nil {
@@ -126,14 +128,15 @@ func (t volumeRules) putFound(v model.Volume) {
 	advice := "To open it: berth up NAME --volume " + v.ID
 	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
 		ref := v.Name
-		if len(instancesOrTasksOf(t, w.ID, v.Owner, v.Name)) > 0 { // the name means an older job
+		if len(instancesOrTasksOf(t, w.ID, v.Owner, v.Name)) > 0 {
+			// The name would refer to an older job.
 			ref = v.ID
 		}
 		advice = "To download its results: berth job results " + ref
 	}
-
 	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
 		v.Name, v.Owner, advice)
+
 	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
 	v.Workspace = w.ID
 	v.Detached = true
@@ -144,9 +147,9 @@ func (t volumeRules) putFound(v model.Volume) {
 	}
 }
 
-// restoredOwner returns the owner for something that is newer than the snapshot. If the user isn't a member of the
-// workspace, another person may get the same name later. The owner then becomes "former:NAME", which leaves the object
-// to the workspace's admins. Root needs no membership, and its name never passes to anybody else.
+// restoredOwner returns the owner to record for an object that is newer than the snapshot. If the user isn't a member
+// of the workspace, someone else could get the same name later. The owner is then "former:NAME", which leaves the
+// object to the workspace's admins.
 func restoredOwner(in memdb.Reader, workspace, user string) string {
 	isRootsOwn := user == "root" && workspaces.Get(in, "id", workspace) != nil
 	if isRootsOwn || members.Get(in, "id", workspace, user) != nil {
@@ -155,8 +158,9 @@ func restoredOwner(in memdb.Reader, workspace, user string) string {
 	return model.FormerUserPrefix + strings.TrimPrefix(user, model.FormerUserPrefix)
 }
 
-// ensureRestored returns the workspace for the volumes whose own workspace the latest restore has lost, and creates it if
-// necessary; nil: that has failed. The new workspace has no members, so only cluster admins can read the volumes.
+// ensureRestored returns the workspace that holds the volumes whose own workspace was lost in the latest restore,
+// creating it if necessary. It returns nil if that fails. The workspace has no members, so only cluster admins can
+// read the volumes.
 func (t workspaceRules) ensureRestored() *model.Workspace {
 	id := fmt.Sprintf("00000000-0000-8000-8000-%012x", t.cluster().Incarnation)
 	if w := t.workspace(id); w != nil {
@@ -183,7 +187,8 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 	return w
 }
 
-// returnFound attaches a found volume to the instance that it was made for. It returns the instance's row.
+// returnFound attaches the found volume with the given ID to inst, provided that it is on node and was created for
+// inst. It returns the instance, updated if the volume was attached.
 func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.Instance {
 	v := volumes.Get(t, "id", id)
 	if v == nil || v.Node != node || v.Purging || inst.Volume != "" {

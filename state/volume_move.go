@@ -12,10 +12,12 @@ import (
 	"berth/state/memdb"
 )
 
-// MoveVolume moves a volume that no run uses to another node. A move to the volume's own node cancels an unfinished move.
+// MoveVolume moves a volume that no run is using to another node. Moving a volume to the node that it's already on
+// cancels any unfinished move.
 type MoveVolume struct {
-	ID   string `cbor:"1,keyasint"`
-	Node string `cbor:"2,keyasint,omitempty"` // id; empty: the suitable node with the most free storage
+	ID string `cbor:"1,keyasint"`
+	// Node is the ID of the destination. If it is empty, the suitable node with the most free storage is chosen.
+	Node string `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *MoveVolume) apply(t *entryTx) error {
@@ -44,7 +46,8 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// planMove returns the target of a MoveVolume, or why the volume can't move.
+// planMove returns the node that MoveVolume would move v to, or why v can't move. If node isn't empty, it is the only
+// candidate.
 func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node, why string) {
 	if why = cmp.Or(whySourceIsUnusable(in, v), whyVolumeIsBusy(in, v)); why != "" {
 		return nil, why
@@ -52,7 +55,7 @@ func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node
 	return chooseTarget(in, v, isWorker(in, v.Node), node)
 }
 
-// whySourceIsUnusable says why the node of a volume can't send the volume; empty: it can.
+// whySourceIsUnusable returns why v's node can't send it, or the empty string if it can.
 func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 	switch node := nodes.Get(in, "id", v.Node); {
 	case v.Purging:
@@ -65,12 +68,14 @@ func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 		return "it has no data yet"
 	case !node.Reachable:
 		return "node " + node.Name + " is unreachable"
-	case node.Reason == reasonRestored: // an unknown container may use the volume
+	case node.Reason == reasonRestored:
+		// A container that the restored state doesn't know about could be using the volume.
 		return "node " + node.Name + " hasn't reported since the cluster was restored"
 	}
 	return ""
 }
 
+// whyVolumeIsBusy returns what is using v, as a reason not to move it, or the empty string if nothing is.
 func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 	switch {
 	case runUsingVolume(in, v) != nil:
@@ -81,13 +86,13 @@ func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 	return ""
 }
 
-// MayMove reports whether the placement of a run on another node may move a volume, once no other run uses the volume.
-// After a failed move the result is false until v.MoveFailure.RetryAt.
+// MayMove reports whether v can be moved to follow a run to another node, once no other run is using it. After a
+// failed move, it returns false until v.MoveFailure.RetryAt.
 func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
 }
 
-// MayGoToServers reports whether a server may receive the volume of an instance, or the backup that the instance starts from.
+// MayGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from.
 func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
 	v := volumes.Get(in, "id", inst.Volume)
 	c := backups.Get(in, "id", inst.FromBackup)
@@ -100,12 +105,12 @@ func isWorker(in memdb.Reader, node string) bool {
 	return n != nil && n.Role == model.NodeWorker
 }
 
-// ServerRefusesDisk is the end of a sentence about a server. A worker under attack could send a file system that attacks
-// the kernel of the receiver, and a server has the keys of the cluster.
+// ServerRefusesDisk completes the sentence "node NAME ..." for a server that won't take a worker's volume. Servers hold
+// the cluster's keys, and a compromised worker could send a file system crafted to attack the receiver's kernel.
 const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (to allow it: berth admin cluster set --trust-worker-volumes)"
 
-// chooseTarget returns the best node to receive a volume without a run, or why no node can. If "only" isn't empty, it
-// is the id of the only candidate.
+// chooseTarget returns the best node to receive a volume that is moving without a run, or why no node can. If only
+// isn't empty, it is the ID of the only candidate.
 func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string) (best *model.Node, why string) {
 	var refusals []string
 	for node := range nodes.Scan(in, "id") {
@@ -125,7 +130,7 @@ func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string
 	return best, ""
 }
 
-// hasMoveTarget reports whether another node could receive a volume, which may be nil.
+// hasMoveTarget reports whether another node could receive v. It returns false if v is nil.
 func hasMoveTarget(in memdb.Reader, v *model.Volume) bool {
 	if v == nil {
 		return false
@@ -134,8 +139,9 @@ func hasMoveTarget(in memdb.Reader, v *model.Volume) bool {
 	return target != nil
 }
 
-// rankTarget prefers nodes with the GPUs that the instance of a volume needs, and then nodes with more free storage.
-// The target of a failed move comes last.
+// rankTarget scores node as a destination for v. Scores are compared with slices.Compare, and higher is better. Nodes
+// with the GPUs that v's instance needs come first, then nodes with more free storage. The destination of a failed
+// move comes last.
 func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	if v.MoveFailure != nil && v.MoveFailure.Target == node.ID {
 		return nil
@@ -150,7 +156,7 @@ func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	return []int64{int64(gpus), freeStorage(in, node)}
 }
 
-// resourcesOfVolume returns what the instance of a volume asks for; nothing if the volume is detached.
+// resourcesOfVolume returns the resources that v's instance requests. They are all zero if v is detached.
 func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
 	if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached {
 		return &inst.Resources
@@ -158,7 +164,8 @@ func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
 	return &model.Resources{}
 }
 
-// whyNodeRefuses says why a node can't receive a volume, as the end of a sentence about the node; empty: it can.
+// whyNodeRefuses returns why node can't receive v, worded to complete the sentence "node NAME ...". It returns the
+// empty string if the node can.
 func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWorker bool) string {
 	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), spareStorage(in, node); {
 	case !rule.Allows(node):
@@ -174,15 +181,15 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWork
 	return ""
 }
 
-// freeStorage returns the MiB of a node's storage that aren't promised.
+// freeStorage returns how much of a node's storage isn't spoken for, in MiB.
 func freeStorage(in memdb.Reader, node *model.Node) int64 {
 	return node.Facts.StorageMiB - UsedCapacity(in, node).StorageMiB
 }
 
-// maxDrainMoves limits the volumes that leave a drained node at a time.
+// maxDrainMoves limits how many volumes can be moving off a drained node at once.
 const maxDrainMoves = 2
 
-// dueMoves returns the next moves that empty a node with DrainsVolumes.
+// dueMoves returns the next moves that it takes to empty a node that has DrainsVolumes set.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
 	places := maxDrainMoves - memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
 	for v := range takeWhile(volumes.Scan(in, "node", node.ID), func(*model.Volume) bool { return len(moves) < places }) {
@@ -195,7 +202,7 @@ func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command
 	return moves
 }
 
-// WhyVolumeStays says why a drain can't move a volume now; empty: it can.
+// WhyVolumeStays returns why a drain can't move a volume right now, or the empty string if it can.
 func (v View) WhyVolumeStays(volume *model.Volume) string {
 	_, why := planMove(v, volume, "")
 	if f := volume.MoveFailure; why == "" && f != nil {
@@ -204,7 +211,7 @@ func (v View) WhyVolumeStays(volume *model.Volume) string {
 	return why
 }
 
-// DueMoves returns the moves from drained nodes that the leader has to propose.
+// DueMoves returns the commands that the leader should propose to move volumes off drained nodes.
 func (v View) DueMoves(now time.Time) (due []Command) {
 	for node := range v.Nodes() {
 		if node.DrainsVolumes {

@@ -10,15 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A move brings a volume to a node, from another node or from a backup. A server transfers the data (cluster/transfer).
-// A moving volume belongs to its old node until one entry, EndMove, changes Node and File together. Each move makes
-// a file with a new id, so no node can mount an outdated file.
+// A move brings a volume to a node, either from another node or from a backup. A server transfers the data (see
+// cluster/transfer). A moving volume belongs to its old node until a single EndMove entry changes Node and File
+// together. Every move creates a file with a new ID, so no node can mount an outdated copy.
 
-// obsoleteFile is a file that its node has to delete: the source of a complete move, or the target of a canceled move.
+// obsoleteFile is a file that its node must delete because the volume's data is somewhere else. It is either the
+// source of a completed move or the destination of a canceled one.
 type obsoleteFile struct {
 	Node string `cbor:"1,keyasint"`
 	File string `cbor:"2,keyasint"`
-	MiB  int64  `cbor:"3,keyasint"` // counts as used storage of the node
+	MiB  int64  `cbor:"3,keyasint"` // counts toward the node's used storage
 }
 
 var obsoleteFiles = memdb.NewTable("obsolete_files", func(f *obsoleteFile) []byte { return memdb.Key(f.Node, f.File) })
@@ -29,10 +30,10 @@ func (t volumeRules) addObsoleteFile(node, file string, mib int64) {
 	}
 }
 
-// IncomingVolumes returns the volumes that are on their way to a node.
+// IncomingVolumes returns the volumes that are being moved or restored to a node.
 func (v View) IncomingVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v, "incoming") }
 
-// beginMove completes the new Incoming of a volume, and writes the volume.
+// beginMove starts the move that the caller has set in v.Incoming. It fills in the remaining fields and stores v.
 func (t volumeRules) beginMove(v *model.Volume) {
 	a := v.Incoming
 	a.File = v.ID
@@ -52,7 +53,7 @@ func describeMove(in memdb.Reader, v *model.Volume) string {
 	return fmt.Sprintf("restore of volume %s on node %s", v.Name, nodeName(in, v.Node))
 }
 
-// incomingMiB returns the storage that a moving volume takes on its new node.
+// incomingMiB returns how much storage a moving volume takes up on its new node.
 func incomingMiB(v *model.Volume) int64 {
 	if v.Incoming.Run != "" {
 		return v.SizeMiB
@@ -60,11 +61,12 @@ func incomingMiB(v *model.Volume) int64 {
 	return v.Incoming.DataMiB
 }
 
-// EndMove records the outcome of a move. For a move that has ended already, nothing changes.
+// EndMove records the outcome of a move. It does nothing if the move has already ended.
 type EndMove struct {
 	Volume string `cbor:"1,keyasint"`
 	File   string `cbor:"2,keyasint"`
-	Error  string `cbor:"3,keyasint,omitempty"` // empty: the node has the complete and checked file
+	// Error says why the move failed. It is empty if the receiving node has the complete, verified file.
+	Error string `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *EndMove) apply(t *entryTx) error {
@@ -81,6 +83,7 @@ func (c *EndMove) apply(t *entryTx) error {
 	return nil
 }
 
+// finishMove switches v over to the file that has just arrived.
 func (t volumeRules) finishMove(v *model.Volume) {
 	n := *v
 	a := v.Incoming
@@ -105,7 +108,7 @@ func (t volumeRules) finishMove(v *model.Volume) {
 
 	if run := runs.Get(t, "id", a.Run); run != nil && isActiveAndNotStopping(run) {
 		n.IdleMiB = 0
-		t.runs.put(new(*run)) // the node gets the assignment again
+		t.runs.put(new(*run)) // makes the node get the assignment again
 	}
 
 	t.put(&n)
@@ -113,14 +116,14 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" completed")
 }
 
-// cancelMove ends a move, and lets the receiving node delete its file.
+// cancelMove is like dropMove, but also has the receiving node delete its copy. The source still has the data.
 func (t volumeRules) cancelMove(v *model.Volume, why string) {
 	t.addObsoleteFile(v.Incoming.Node, v.Incoming.File, v.Incoming.DataMiB)
 	t.dropMove(v, why)
 }
 
-// dropMove ends a move and the run that waits for it. A moving volume stays on its node; the new volume of a
-// restore is deleted.
+// dropMove gives up on a move, and finishes the run that was waiting for it. A moving volume stays on its old node. A
+// volume that was being restored is deleted, since it holds nothing that isn't in the backup.
 func (t volumeRules) dropMove(v *model.Volume, why string) {
 	message := describeMove(t, v) + " didn't complete: " + why
 	phase := model.PhaseStopped
@@ -179,15 +182,16 @@ func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
 	return ""
 }
 
-// forgetMoves ends all moves after a restore or a recovery of the cluster, and deletes no data: they may have
-// succeeded in entries that are lost. Nodes report complete files as found volumes.
+// forgetMoves drops all moves after the cluster is restored or recovered. It deletes no files, because a move may have
+// succeeded in log entries that were lost. Nodes will report any complete files as found volumes.
 func (t restorer) forgetMoves() {
 	for v := memdb.First(volumes.Scan(t, "incoming")); v != nil; v = memdb.First(volumes.Scan(t, "incoming")) {
 		t.volumes.dropMove(v, "the cluster was restored")
 	}
 }
 
-// restorePlaces takes the places of volumes, and all backups, from the state before a restore: they are facts about disks.
+// restorePlaces carries over the locations of volumes, and all backups, from the state before a restore. They describe
+// what is really on the disks, which a restore doesn't roll back.
 func (t restorer) restorePlaces(present View) {
 	if t.cluster().ID != present.Cluster().ID {
 		return
@@ -228,7 +232,7 @@ func (t restorer) restorePlaces(present View) {
 	clusters.Put(t, &c)
 }
 
-// AssignedVolume returns the volume of a run as its node must know it; nil: the run has none.
+// AssignedVolume returns what a run's node needs to know about its volume, or nil if the run has none.
 func (v View) AssignedVolume(run *model.Run) *model.AssignedVolume {
 	switch x := v.Volume(run.Volume); {
 	case x == nil:

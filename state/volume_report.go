@@ -7,10 +7,11 @@ import (
 	"berth/model"
 )
 
-// applyReport applies what a node has reported about a volume. late means that a newer report was applied before. A late
-// report can still confirm an ordered deletion (Purging) or trim, or announce a found volume.
+// applyReport applies a node's report about a volume. late is true if a newer report has already been applied. A late
+// report can still confirm a deletion or trim that the cluster asked for, or announce a found volume.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
-	if r.Found != nil { // a volume from before a restore of the cluster, which the state may not know
+	// A found volume dates from before a cluster restore, so the state may not know about it.
+	if r.Found != nil {
 		t.applyFound(node, r)
 		return
 	}
@@ -29,23 +30,28 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 
 	n := *v
 	switch {
-	case r.Deleted && v.KeepsBackups() && v.IsLost(): // a repeated report
+	case r.Deleted && v.KeepsBackups() && v.IsLost():
+		// This deletion has already been recorded.
 	case r.Deleted && v.Purging:
 		t.finishPurge(v)
-	case r.TrimIndex != 0: // the node has deleted unneeded files from the volume, as ordered
+	case r.TrimIndex != 0:
+		// The node has deleted unneeded files from the volume, as requested.
 		t.applyTrim(v, r)
-	case late: // a newer report has described the volume
+	case late:
+		// The remaining cases describe the volume's current state, which a newer report has already done.
 	case r.Deleted:
 		t.markLost(&n, r.Message)
-	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0: // the node has measured an unused volume
+	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
+		// The node has measured an unused volume.
 		if t.isIdle(v) || v.IsMoving() {
 			n.IdleMiB = r.IdleMiB
 			n.IdleSince = t.at
 			t.put(&n)
 		}
-	case r.OnDisk && (!v.OnDisk || v.IsLost()): // created, or found again
+	case r.OnDisk && (!v.OnDisk || v.IsLost()):
 		t.markOnDisk(v, r)
-	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message: // the node can't delete the volume yet
+	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
+		// The node can't delete the volume yet.
 		n.Reason = "purge_waits"
 		n.Message = r.Message
 		t.put(&n)
@@ -53,12 +59,13 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	}
 }
 
-// markLost marks a volume as lost: its node doesn't have it, although nobody has ordered the
-// deletion. A volume that was never created isn't lost.
+// markLost records that a volume has disappeared from its node without anyone asking for its deletion. It ignores a
+// volume that was never created.
 func (t volumeRules) markLost(n *model.Volume, why string) {
 	if !n.OnDisk {
 		return
 	}
+
 	n.OnDisk = false
 	n.Reason = model.ReasonVolumeLost
 	n.Message = cmp.Or(why, "not found on disk")
@@ -66,7 +73,7 @@ func (t volumeRules) markLost(n *model.Volume, why string) {
 	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message))
 }
 
-// finishPurge records that the node has deleted a volume as ordered.
+// finishPurge records a node's confirmation that it has deleted v. The row stays for as long as v's backups are kept.
 func (t volumeRules) finishPurge(v *model.Volume) {
 	if runUsingVolume(t, v) != nil {
 		return

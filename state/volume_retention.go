@@ -9,12 +9,13 @@ import (
 	"berth/state/memdb"
 )
 
-// A volume can outlast its instance: attached → detached → deletion announced (PurgeAnnounced) → deletion ordered from the
-// node (Purging) → row deleted, after the node's confirmation. The storage policy says how long a detached volume stays:
-// delete (not at all), retain (until a user removes it), or retain:DAYS. Its backups can outlast it (backup_retention.go).
+// A volume can outlive its instance. First it is detached. Later its deletion is announced (PurgeAnnounced), and then
+// its node is told to delete it (Purging). The row goes away once the node confirms.
+//
+// The storage policy says how long a detached volume is kept: "delete" (not at all), "retain" (until a user removes
+// it) or "retain:DAYS". A volume's backups can outlive it in turn, as described in backup_retention.go.
 
-// detach detaches the volume of an instance, and returns in words what will happen to the
-// volume. The caller writes inst.
+// detach detaches inst's volume, and returns a phrase that says what will happen to it. The caller must store inst.
 func (t volumeRules) detach(inst *model.Instance) (fate string) {
 	v := volumes.Get(t, "id", inst.Volume)
 	inst.Volume = ""
@@ -22,14 +23,14 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 		return ""
 	}
 	if isGone(t, v) {
-		volumes.Delete(t, v)
+		volumes.Delete(t, v) // there's no data left to keep
 		return "was already lost along with node " + nodeName(t, v.Node)
 	}
 	return t.release(v, inst)
 }
 
-// release gives the volume of an instance a time of deletion by the storage policy, and returns that time in words. Unless
-// a user has chosen the policy, a volume that was created for a job doesn't outlast the retention of the job.
+// release marks inst's volume v as detached and schedules its deletion according to the storage policy. It returns a
+// phrase that says when that will be.
 func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
 	n := *v
 	n.Detached, n.Policy = true, storagePolicy(inst)
@@ -47,27 +48,29 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 	if n.IsLost() {
 		fate = "is missing from its node and " + fate
 	}
-
 	t.addDetachedEvent(&n, fate)
 	return fate
 }
 
-// expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
+// expireWithJob schedules the deletion of a deleted job's volume for the end of the job's retention period. It returns
+// a phrase that says when that will be.
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
 	t.protectBackups(v)
 	v.PurgeAt = end
 	v.Purging = !end.After(t.at)
-	// If the end is near, the event about the deletion of the job counts as the warning.
+	// If there's no time for a separate warning, the event about the job's deletion serves as one.
 	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning
 	t.put(v)
+
 	if v.Purging {
 		return withKeptBackup(t, v, "is being deleted")
 	}
 	return fmt.Sprintf("will be kept until %s (job retention)", words.Time(end))
 }
 
-// expireWithWorkspace precedes each write of a volume. A deleted workspace isn't listed, so nobody would remove its
-// volumes. They're kept no longer than the default storage policy allows.
+// expireWithWorkspace is called before every write of a volume. It limits how long a detached volume in a deleted
+// workspace is kept to the default storage policy. A deleted workspace isn't listed, so nobody would ever remove its
+// volumes by hand.
 func (t volumeRules) expireWithWorkspace(v *model.Volume) {
 	if !v.Detached || v.Purging {
 		return
@@ -87,13 +90,14 @@ func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
 		fmt.Sprintf("volume %s (%s on node %s) %s", v.Name, words.Size(v.SizeMiB), nodeName(t, v.Node), fate))
 }
 
-// setPurgeTime sets when a detached volume is deleted by its storage policy, and returns that
-// time in words.
+// setPurgeTime schedules the deletion of a detached volume according to its storage policy, and stores v. It returns a
+// phrase that says when that will be.
 func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	t.protectBackups(v)
 	v.PurgeAnnounced = false
 	v.PurgeAt, v.Purging = model.PurgeTime(v.Policy, t.at)
 	t.put(v)
+
 	switch {
 	case v.Purging:
 		return withKeptBackup(t, v, "is being deleted (storage policy: delete)")
@@ -103,21 +107,22 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	return fmt.Sprintf("will be kept until %s (storage policy: %s)", words.Time(v.PurgeAt), v.Policy)
 }
 
-// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume. A run on an
-// unreachable node is given up.
+// detachForEmptyVolume detaches inst's volume, so that its next run gets a new, empty one. It abandons any run on an
+// unreachable node.
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
 	n.FromBackup = ""
 	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && IsOutOfReach(t, v) && (v.OnDisk || LastBackup(t, v.ID) != nil) {
 		t.setAside(&n)
 	}
+
 	t.detach(&n)
 	t.instances.put(&n)
 	return t.runs.abandonActive(&n)
 }
 
-// releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
-// the volume after all, the node reports the occupied space later.
+// releaseSpace frees the storage reserved for a volume, unless the volume may hold data. If it turns out that the node
+// did create the volume, the node will report its size later.
 func (t volumeRules) releaseSpace(id string) {
 	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
 		n := *v
@@ -127,8 +132,8 @@ func (t volumeRules) releaseSpace(id string) {
 	}
 }
 
-// discardUncreated deletes a volume that its node has never created. The next run of the instance gets a new volume, on
-// any node. As for each deletion, the row stays until the node has confirmed the deletion.
+// discardUncreated deletes a volume that its node never created, so that the instance's next run can get a new one on
+// any node. A volume that may hold data is left alone. As with any deletion, the row stays until the node confirms.
 func (t volumeRules) discardUncreated(id string) {
 	t.releaseSpace(id)
 	v := volumes.Get(t, "id", id)
@@ -139,13 +144,15 @@ func (t volumeRules) discardUncreated(id string) {
 }
 
 // discardUnused deletes the new volume of a run that never started, so that it doesn't tie the next run to the node.
+// No process has written to it, so nothing is lost.
 func (t volumeRules) discardUnused(run *model.Run) {
 	if v := unusedVolume(t, run); v != nil {
 		t.discard(v, "the run never started and is being rescheduled")
 	}
 }
 
-// unusedVolume returns the volume that was created for a run, if the run never started. Otherwise it returns nil.
+// unusedVolume returns the volume that was created for run, provided that the run never started and the volume wasn't
+// restored from a backup. Otherwise it returns nil.
 func unusedVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	isNew := run.Volume == run.ID // a volume has the id of its first run
 	if v := volumes.Get(in, "id", run.Volume); v != nil && isNew && hasNeverStarted(in, run) && !v.Detached && v.RestoredFrom == "" {
@@ -154,18 +161,21 @@ func unusedVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return nil
 }
 
+// discard deletes v right away, regardless of its storage policy. The caller must be sure that it holds no user data.
 func (t volumeRules) discard(v *model.Volume, why string) {
 	t.removeFromInstance(v)
-	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
+	if removedNodes.Get(t, "id", v.Node) != nil {
+		// The node is gone, so there's nobody to ask for the deletion.
 		volumes.Delete(t, v)
 		return
 	}
+
 	n := *v
 	n.Detached = true
 	t.purge(&n, why)
 }
 
-// removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
+// removeFromInstance makes v's instance forget about it, so that its next run gets a new volume.
 func (t volumeRules) removeFromInstance(v *model.Volume) {
 	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		n := *inst
@@ -174,10 +184,11 @@ func (t volumeRules) removeFromInstance(v *model.Volume) {
 	}
 }
 
-// RemoveVolume deletes a detached volume now.
+// RemoveVolume deletes a detached volume immediately. By default, its backups are kept for a while longer.
 type RemoveVolume struct {
-	ID    string `cbor:"1,keyasint"`
-	Purge bool   `cbor:"720,keyasint,omitempty"` // the backups don't stay; only for cluster admins
+	ID string `cbor:"1,keyasint"`
+	// Purge deletes the volume's backups too. Only cluster admins can set it.
+	Purge bool `cbor:"720,keyasint,omitempty"`
 }
 
 func (c *RemoveVolume) apply(t *entryTx) error {
@@ -203,7 +214,7 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// purge tells the node to delete a volume. The row stays until the node has confirmed that.
+// purge tells v's node to delete it. The row stays until the node confirms.
 func (t volumeRules) purge(v *model.Volume, why string) {
 	n := *v
 	n.Purging = true
@@ -212,8 +223,8 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 		fmt.Sprintf("deleting volume %s on node %s: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
 }
 
-// volumeDueAt returns when the leader's command Tick has to warn of the deletion of a volume, or to delete it;
-// zero: never.
+// volumeDueAt returns when the Tick command has to take the next step toward deleting v, or the zero time if it never
+// does.
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {
 	case v.Purging:
@@ -226,7 +237,8 @@ func volumeDueAt(v *model.Volume) time.Time {
 	return v.PurgeAt
 }
 
-// tick warns of the deletion of a volume, or orders the deletion.
+// tick takes the next step toward deleting v. It first warns the owner, later deletes the volume, and finally deletes
+// its backups.
 func (t volumeRules) tick(v *model.Volume) {
 	if v.Purging {
 		t.dropBackups(v, "retention period expired")
@@ -237,6 +249,7 @@ func (t volumeRules) tick(v *model.Volume) {
 		return
 	}
 
+	// Postpone the deletion if necessary, so that the owner always gets the full warning time to keep the volume.
 	n := *v
 	n.PurgeAnnounced = true
 	if earliest := t.at.Add(model.PurgeWarning); n.PurgeAt.Before(earliest) {

@@ -5,19 +5,21 @@ import (
 	"berth/state/memdb"
 )
 
-// StorageSums has the sums over the volumes and the backups on a node or in a bucket. Each ended job leaves a volume, so
-// adding them up for each placement would make starts slower with each month.
+// StorageSums holds running totals for the volumes and backups on a node or in a bucket. Every finished job leaves a
+// volume behind, so adding them up for each placement would make starts slower month after month.
 type StorageSums struct {
-	Target      string // id of the node, or the bucket
-	PromisedMiB int64  // of the volumes that aren't lost
+	Target      string // a node ID or a bucket
+	PromisedMiB int64  // storage claimed by the volumes that aren't lost
 	DetachedMiB int64  // the part of PromisedMiB that belongs to detached volumes
-	IdleMiB     int64  // of the volumes that no run uses
+	IdleMiB     int64  // storage occupied by volumes that no run is using
 	BackupsMiB  int64
 
-	Attached, Detached, Lost VolumeSum // a lost volume counts as lost while a next start needs it, and then as detached
+	// Each volume is in exactly one of these. A lost volume is in Lost for as long as an instance needs it to start,
+	// and in Detached after that.
+	Attached, Detached, Lost VolumeSum
 }
 
-// VolumeSum is a number of volumes with the sum of their full sizes.
+// VolumeSum counts volumes and adds up their full sizes.
 type VolumeSum struct{ Count, SizeMiB int64 }
 
 func (s *VolumeSum) add(more VolumeSum, sign int64) {
@@ -25,10 +27,10 @@ func (s *VolumeSum) add(more VolumeSum, sign int64) {
 	s.SizeMiB += sign * more.SizeMiB
 }
 
-// storageSums is updated by each write. Snapshots don't contain it.
+// storageSums is updated on every write of a volume or backup. It isn't stored in snapshots.
 var storageSums = memdb.NewTable("storage", func(s *StorageSums) []byte { return memdb.Key(s.Target) })
 
-// StorageOn returns the sums of a node or a bucket.
+// StorageOn returns the totals for a node or bucket.
 func StorageOn(in memdb.Reader, target string) StorageSums {
 	if sums := storageSums.Get(in, "id", target); sums != nil {
 		return *sums
@@ -36,7 +38,7 @@ func StorageOn(in memdb.Reader, target string) StorageSums {
 	return StorageSums{Target: target}
 }
 
-// storageOfRow returns what a row adds to the sums.
+// storageOfRow returns what a row contributes to the totals.
 func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:
@@ -60,7 +62,7 @@ func storageOfRow(row any) (s StorageSums) {
 	return s
 }
 
-// updateStorageSums updates the sums after a write; nil stands for no row.
+// updateStorageSums updates the totals after a write. before is nil for a new row, and after is nil for a deleted one.
 func updateStorageSums(txn *memdb.Txn, before, after any) {
 	if from, to := storageOfRow(before), storageOfRow(after); from != to {
 		addStorage(txn, from, -1)
@@ -68,6 +70,7 @@ func updateStorageSums(txn *memdb.Txn, before, after any) {
 	}
 }
 
+// addStorage adds more to its target's totals, or subtracts it if sign is -1. Totals that drop to zero are deleted.
 func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
 	if more == (StorageSums{Target: more.Target}) {
 		return

@@ -10,21 +10,22 @@ import (
 	"berth/state/memdb"
 )
 
+// Volume returns the volume with the given ID, or nil if there is none.
 func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", id) }
 
-// Volumes returns the volumes of a workspace from an id on, by id.
+// Volumes returns a workspace's volumes in ID order, starting at the ID from.
 func (v View) Volumes(workspaceID, from string) iter.Seq[*model.Volume] {
 	return takeWhile(volumes.ScanFrom(v.txn, "workspace", workspaceID, from),
 		func(x *model.Volume) bool { return x.Workspace == workspaceID })
 }
 
-// NodeVolumes returns the volumes of a node, also detached ones.
+// NodeVolumes returns the volumes on a node, including detached ones.
 func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 	return volumes.Scan(v.txn, "node", node)
 }
 
-// VolumesOf returns the volumes whose present or last instance has an id, oldest first. For an array or a gang, it returns
-// the volumes of all parts. It reads no volumes of other jobs.
+// VolumesOf returns the volumes that belong or last belonged to the instance with the given ID, oldest first. For an
+// array or gang, it returns the volumes of all its tasks or ranks. It doesn't read the volumes of other jobs.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	job, _, isTask := model.SplitTaskRef(instance)
 	ofJob := volumes.Scan(v, "job", instance)
@@ -46,13 +47,13 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	return all
 }
 
-// DetachedVolumes is Volumes for the volumes without an instance.
+// DetachedVolumes is like Volumes, but returns only the volumes that aren't attached to an instance.
 func (v View) DetachedVolumes(workspaceID, from string) iter.Seq[*model.Volume] {
 	return takeWhile(volumes.ScanFrom(v.txn, "detached", workspaceID, from), func(x *model.Volume) bool { return x.Workspace == workspaceID })
 }
 
-// VolumesNamed returns the volumes whose present or last instance has a name or an id, oldest first. It reads no volumes of
-// other jobs, except detached ones.
+// VolumesNamed returns the volumes that belong or last belonged to an instance with the given name or ID, oldest first.
+// It doesn't read the volumes of other jobs unless they are detached.
 func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
 	all := slices.AppendSeq(v.VolumesOf(workspaceID, id), v.DetachedVolumes(workspaceID, ""))
 	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
@@ -64,16 +65,18 @@ func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
 	return slices.CompactFunc(all, func(a, b *model.Volume) bool { return a.ID == b.ID })
 }
 
-// RunsOn returns the runs that were placed with a volume, oldest first. Their instances may be deleted.
+// RunsOn returns the runs that were placed with a volume, oldest first. Their instances may have been deleted.
 func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
 	all := slices.Collect(runs.Scan(v, "volume", volume.ID))
+
+	// The index leaves out the first run, which has the same ID as the volume.
 	if first := v.Run(volume.ID); first != nil && first.Volume == volume.ID {
 		all = slices.Insert(all, 0, first)
 	}
 	return memdb.Filter(slices.Values(all), func(run *model.Run) bool { return run.Workspace == volume.Workspace })
 }
 
-// StoredDisk returns what a node needs to show the files that the last run has left on a volume.
+// StoredDisk returns what a node needs in order to show the files that the last run left on a volume.
 func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk {
 	return model.StoredDisk{
 		Volume:      volume.FileID(),
@@ -89,7 +92,7 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 	}
 }
 
-// addVolumeOrders adds what a node has to do with the files of volumes.
+// addVolumeOrders adds the volume files that a node must send, delete, trim or receive to orders.
 func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 	for x := range volumes.Scan(v, "orders", node) {
 		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.

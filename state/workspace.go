@@ -29,8 +29,8 @@ var workspaces = &memdb.Table[model.Workspace]{
 
 func (t *entryTx) workspace(id string) *model.Workspace { return workspaces.Get(t, "id", id) }
 
-// CreateWorkspace creates a workspace with the caller as its owner. An explicit slug must be
-// free, unless AdjustSlug is set. A slug made of the name gets a suffix if necessary.
+// CreateWorkspace creates a workspace with the caller as its owner. If Slug is empty, it is derived from the name, with
+// a suffix if necessary. An explicit slug must be available unless AdjustSlug is set.
 type CreateWorkspace struct {
 	ID          string           `cbor:"1,keyasint"`
 	Name        *string          `cbor:"2,keyasint,omitempty"`
@@ -39,9 +39,9 @@ type CreateWorkspace struct {
 	Settings    json.RawMessage  `cbor:"5,keyasint,omitempty"`
 	Plan        model.Plan       `cbor:"6,keyasint"`
 	Retention   *model.Retention `cbor:"7,keyasint,omitempty"`
-	// With has further settings, which the same entry applies.
+	// With holds additional settings to apply in the same log entry.
 	With *UpdateWorkspace `cbor:"8,keyasint,omitempty"`
-	// AdjustSlug adds a suffix to a slug that is taken.
+	// AdjustSlug adds a suffix to Slug if it is taken, instead of failing.
 	AdjustSlug bool `cbor:"9,keyasint,omitempty"`
 }
 
@@ -101,8 +101,8 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 	return with.apply(t)
 }
 
-// checkAuthority checks that the caller may create workspaces: cluster admins may, others only
-// if the operator allows that, and then on the default plan.
+// checkAuthority checks that the caller can create workspaces. Cluster admins always can. Other users can only if the
+// operator allows it, and only on the default plan.
 func (c *CreateWorkspace) checkAuthority(t *entryTx) error {
 	switch {
 	case t.env.isClusterAdmin():
@@ -117,8 +117,8 @@ func (c *CreateWorkspace) checkAuthority(t *entryTx) error {
 	return nil
 }
 
-// assignSlug checks the slug of a new workspace, or makes one of its name or id. With adjust, a
-// slug that is taken gets a suffix.
+// assignSlug checks that a new workspace's slug is available, or derives one from its name or ID if it has none. A
+// derived slug that is taken gets a numeric suffix, and so does an explicit one if adjust is true.
 func (t workspaceRules) assignSlug(w *model.Workspace, adjust bool) error {
 	if w.Slug != "" && !adjust {
 		return t.checkSlugFree(w.Slug)
@@ -140,32 +140,33 @@ func (t workspaceRules) checkSlugFree(slug string) error {
 	return nil
 }
 
-// UpdateWorkspace changes a workspace. A nil field stays as it is.
+// UpdateWorkspace changes a workspace. Fields that are nil are left unchanged.
 type UpdateWorkspace struct {
 	ID          string           `cbor:"1,keyasint"`
 	Name        *string          `cbor:"2,keyasint,omitempty"`
 	ClearName   bool             `cbor:"3,keyasint,omitempty"`
 	Description *string          `cbor:"4,keyasint,omitempty"`
-	Settings    json.RawMessage  `cbor:"5,keyasint,omitempty"` // replaced whole
+	Settings    json.RawMessage  `cbor:"5,keyasint,omitempty"` // replaces all existing settings
 	Retention   *model.Retention `cbor:"6,keyasint,omitempty"`
 	Plan        *model.Plan      `cbor:"14,keyasint,omitempty"`
 	KillSwitch  *bool            `cbor:"15,keyasint,omitempty"`
-	// IsDefault set to true makes this workspace the default. For the current default workspace, false is an error.
+	// IsDefault, if true, makes this the default workspace. Setting it to false on the default workspace is an error.
 	IsDefault *bool `cbor:"16,keyasint,omitempty"`
-	// Slug must be free. The old slug can be used again.
+	// Slug must not be in use. The old slug becomes available again.
 	Slug *string `cbor:"17,keyasint,omitempty"`
 	// DefaultIdleTimeout is in seconds.
 	DefaultIdleTimeout *int64             `cbor:"30,keyasint,omitempty"`
 	Limits             model.LimitChanges `cbor:"32,keyasint,omitzero"`
 	Ceilings           model.LimitChanges `cbor:"33,keyasint,omitzero"` // the highest limits that owners may set
-	// NominalLimit is a spending limit in milli-USD that is too high to enforce, and is only stored for clients to read.
-	// It counts only if Limits removes the spending limit.
+	// NominalLimit is a spending limit in milli-USD that is too high to enforce. It is stored only so that clients can
+	// read it back, and is ignored unless Limits removes the spending limit.
 	NominalLimit int64 `cbor:"70,keyasint,omitempty"`
-	// SlugUnconfirmed set to false approves a slug that a user has chosen. Hosts grant shared directories by slug.
-	// Only cluster admins may change the value.
-	SlugUnconfirmed      *bool                `cbor:"40,keyasint,omitempty"`
-	OnFault              *model.FaultPolicy   `cbor:"450,keyasint,omitempty"`
-	Pools                *[]string            `cbor:"530,keyasint,omitempty"` // replaced whole; only cluster admins may change the value
+	// SlugUnconfirmed, if false, approves a slug that a user chose. This matters because nodes grant access to shared
+	// directories by slug. Only cluster admins can change it.
+	SlugUnconfirmed *bool              `cbor:"40,keyasint,omitempty"`
+	OnFault         *model.FaultPolicy `cbor:"450,keyasint,omitempty"`
+	// Pools replaces the workspace's whole list of pools. Only cluster admins can change it.
+	Pools                *[]string            `cbor:"530,keyasint,omitempty"`
 	DefaultResultsAccess *model.ResultsAccess `cbor:"490,keyasint,omitempty"`
 }
 
@@ -175,6 +176,7 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 		return err
 	}
 
+	// Apply the changes to a copy, and check them.
 	w := *old
 	c.merge(&w)
 	if err := cmp.Or(t.workspaces.changeSlug(&w, old, c.SlugUnconfirmed), t.workspaces.changePools(&w, c.Pools)); err != nil {
@@ -183,7 +185,6 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if err := t.workspaces.changeLimits(&w, c.Plan, &c.Limits, &c.Ceilings); err != nil {
 		return err
 	}
-
 	if c.Limits.SpendingLimit.Set {
 		w.NominalLimit = t.workspaces.nominalLimit(old, c)
 	}
@@ -226,7 +227,7 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	return nil
 }
 
-// propagateFaultPolicy gives the pending and the active runs of a workspace its new fault policy, unless a run has its own policy.
+// propagateFaultPolicy applies w's new fault policy to its pending and active runs, except those with their own policy.
 func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 	for _, old := range t.liveRuns(w.ID) {
 		n := *old
@@ -235,8 +236,8 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 			continue
 		}
 
-		// Time on a broken GPU is free, except with the policy "observe", which accepts such GPUs. A run whose GPU was
-		// broken before its start keeps this policy. Otherwise a change of the policy would make its GPU free of charge.
+		// Time on a broken GPU is free, except under the "observe" policy, which accepts such GPUs. A run that started
+		// on an already broken GPU keeps that policy. Otherwise, changing the policy would make its GPU free.
 		if paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n) && hasStarted(old) &&
 			!brokenGPUOf(t, old).FaultySince.After(cmp.Or(old.Times.Starting, old.Times.Running)) {
 			n.Spec.OnFault = model.FaultObserve
@@ -246,7 +247,7 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 	}
 }
 
-// liveRuns returns the pending and the active runs of a workspace.
+// liveRuns returns a workspace's active runs, followed by its pending runs.
 func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 	live := slices.SortedFunc(runs.Scan(t, "live", workspace, RunsWaiting), func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
 	live = append(slices.Collect(runs.Scan(t, "live", workspace, RunsActive)), live...)
@@ -258,7 +259,8 @@ func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 	return live
 }
 
-// changeSlug checks the slug of a changed workspace, and records whether a cluster admin has chosen or confirmed the slug.
+// changeSlug checks that w's slug is available if it differs from old's, and records whether a cluster admin chose or
+// confirmed it.
 func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) error {
 	switch {
 	case unconfirmed != nil && *unconfirmed != old.SlugUnconfirmed:
@@ -276,6 +278,7 @@ func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) e
 	return t.checkSlugFree(w.Slug)
 }
 
+// merge copies the command's simple fields into w, without checking them.
 func (c *UpdateWorkspace) merge(w *model.Workspace) {
 	if c.Name != nil || c.ClearName {
 		w.Name = c.Name
@@ -293,7 +296,7 @@ func (c *UpdateWorkspace) merge(w *model.Workspace) {
 	w.KillSwitch = *cmp.Or(c.KillSwitch, &w.KillSwitch)
 }
 
-// moveDefault makes a workspace the default instead of the present one.
+// moveDefault makes w the default workspace in place of the current one. The caller must store w.
 func (t workspaceRules) moveDefault(w *model.Workspace) error {
 	if err := t.requireAdmin(); err != nil {
 		return err
@@ -307,12 +310,13 @@ func (t workspaceRules) moveDefault(w *model.Workspace) error {
 	old.UpdatedAt = t.at
 	old.ModifyIndex = t.index
 	workspaces.Put(t, &old)
+
 	w.IsDefault = true
 	return nil
 }
 
-// ArchiveWorkspace closes a workspace for good: pending runs are cancelled, active runs are
-// stopped, and nothing can start again.
+// ArchiveWorkspace closes a workspace permanently. Pending runs are canceled, active runs are stopped, and nothing can
+// start there again.
 type ArchiveWorkspace struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -327,7 +331,7 @@ func (c *ArchiveWorkspace) apply(t *entryTx) error {
 	return err
 }
 
-// archive closes a workspace and returns its new row.
+// archive closes a workspace and returns the updated row.
 func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) {
 	if old.IsArchived() {
 		return old, nil
@@ -363,13 +367,13 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	return &w, nil
 }
 
-// DeleteWorkspace archives a workspace, deletes its instances and projects, and removes it from
-// lists. Its ledger stays. The storage policy of each volume applies, up to a limit (expireWithWorkspace).
+// DeleteWorkspace archives a workspace, deletes its instances and projects, and hides it from lists. Its ledger is
+// kept. Each volume follows its storage policy, up to the limit that expireWithWorkspace sets.
 type DeleteWorkspace struct {
 	ID string `cbor:"1,keyasint"`
-	// With Idle, the deletion is refused if an instance has an active or pending run.
+	// Idle makes the command fail if any instance has an active or pending run.
 	Idle bool `cbor:"2,keyasint,omitempty"`
-	// Without LoseVolumes, the deletion is refused if it would put files out of their owners' reach.
+	// LoseVolumes allows the deletion even if owners would lose access to their files.
 	LoseVolumes bool `cbor:"3,keyasint,omitempty"`
 }
 
@@ -406,6 +410,7 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
 	workspaces.Put(t, &n)
+
 	t.workspaces.deleteObjects(n.ID)
 	t.removeTargets(func(target *model.NotificationTarget) bool { return target.Workspace == n.ID })
 	t.addEventOf("workspace.deleted", &n, "",
@@ -413,7 +418,7 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	return nil
 }
 
-// checkNoKeptVolumes refuses a workspace with files that would outlast their instances, on a disk or in a backup.
+// checkNoKeptVolumes returns an error if w has files, on disk or in a backup, that are meant to outlive their instance.
 func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 	count := 0
 	owners := map[string]bool{}
@@ -424,7 +429,6 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 			owners[v.Owner] = true
 		}
 	}
-
 	if count == 0 {
 		return nil
 	}
@@ -434,9 +438,10 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 		Advise("To keep the files, use `berth workspace archive %s`. If nobody needs them, use `berth workspace rm %[1]s --lose-volumes`", w.Slug)
 }
 
-// deleteObjects deletes the objects of a deleted workspace. The members stay, since they must be able to end external
-// runs: programs outside of the cluster that use its budgets.
+// deleteObjects deletes the contents of a deleted workspace. Its members are kept, because they must still be able to
+// finish external runs, which execute outside the cluster but use its budgets.
 func (t workspaceRules) deleteObjects(workspaceID string) {
+	// Store each detached volume again, so that expireWithWorkspace schedules its deletion.
 	for v := range volumes.Scan(t, "workspace", workspaceID) {
 		if n := *v; n.Detached && !n.Purging {
 			t.volumes.put(&n) // for expireWithWorkspace
@@ -456,18 +461,20 @@ func (t workspaceRules) deleteObjects(workspaceID string) {
 	authorizedKeys.DeleteAll(t, "id", workspaceID)
 }
 
+// Workspace returns the workspace with the given ID, even if it was deleted, or nil if there is none.
 func (v View) Workspace(id string) *model.Workspace { return workspaces.Get(v.txn, "id", id) }
 
+// WorkspaceBySlug returns the workspace with the given slug, or nil if there is none. It ignores deleted workspaces.
 func (v View) WorkspaceBySlug(slug string) *model.Workspace {
 	return workspaces.Get(v.txn, "slug", slug)
 }
 
-// DefaultWorkspace returns the default workspace; nil before the first entry.
+// DefaultWorkspace returns the default workspace. It returns nil until the first log entry has been applied.
 func (v View) DefaultWorkspace() *model.Workspace {
 	return workspaces.Get(v.txn, "default", "default")
 }
 
-// Workspaces returns the workspaces from an id on, in the order of their creation.
+// Workspaces returns the workspaces in order of creation, starting at the ID from.
 func (v View) Workspaces(from string) iter.Seq[*model.Workspace] {
 	return workspaces.ScanFrom(v.txn, "id", from)
 }

@@ -5,8 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// checkKillSwitch refuses a start while a kill switch is on. A kill switch is the emergency stop for all runs of the
-// cluster or of one workspace.
+// checkKillSwitch denies a start in w while a kill switch is on. A kill switch is an emergency stop for all runs in the
+// cluster or in one workspace.
 func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	switch {
 	case clusters.Get(in, "id", "cluster").KillSwitch:
@@ -19,8 +19,8 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	return nil
 }
 
-// checkKillSwitchChange checks a change of the kill switch. The plan of a workspace decides which features it has. Only
-// workspaces with PlanScale or higher may turn the switch on; every workspace may turn it off.
+// checkKillSwitchChange checks that w's plan allows the change to its kill switch. Turning the switch on requires
+// PlanScale or higher, but any workspace can turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
 		return deniedByPlan("kill_switch", "kill switch requires the scale plan or higher (current plan: %s)", w.Plan)
@@ -28,8 +28,8 @@ func checkKillSwitchChange(old, w *model.Workspace) error {
 	return nil
 }
 
-// stopRuns stops all active runs of a workspace. Waiting runs stay pending. Stopped
-// runs don't start again by themselves.
+// stopRuns stops all active runs in a workspace, in such a way that they don't restart on their own. Pending runs stay
+// in the queue.
 func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	for r := range runs.Scan(t, "live", workspace, RunsActive) {
 		if inst := instanceOfLatest(t, r); inst != nil && inst.Desired == model.DesiredRunning {
@@ -40,7 +40,7 @@ func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	}
 }
 
-// addKillSwitchEvent adds an event if a kill switch was switched on or off.
+// addKillSwitchEvent adds an event if a kill switch was turned on or off. owner says whose switch it is in the message.
 func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, after bool) {
 	if before == after {
 		return
@@ -52,7 +52,6 @@ func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, af
 		Workspace: workspace,
 		Message:   "kill switch turned off for " + owner + "; queued runs can start, but stopped runs won't restart",
 	}
-
 	if after {
 		e.Type = "kill_switch.on"
 		e.Message = "kill switch turned on for " + owner + "; stopping all runs and blocking new ones"

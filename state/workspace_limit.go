@@ -10,9 +10,10 @@ import (
 	"berth/model"
 )
 
-// changeLimits changes the plan (the tier, such as basic or pro), the limits and the ceilings of a workspace. A ceiling
-// is the highest value to which the owners of the workspace may set a limit. docs/internals/rules/admission.md has the required
-// plan and role for each limit. An unchanged value needs no permission, so a client can send the answer of a GET back.
+// changeLimits changes a workspace's plan (its tier, such as basic or pro), limits and ceilings. A ceiling is the
+// highest value that the workspace's owners can set a limit to. docs/internals/rules/admission.md lists the plan and
+// role that each limit requires. An unchanged value needs no permission, so a client can send back what it got from a
+// GET request.
 func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limits, ceilings *model.LimitChanges) error {
 	changesPlan := plan != nil && *plan != w.Plan
 	if changesPlan || *withoutUnchanged(ceilings, &w.Limits.Ceilings) != (model.LimitChanges{}) {
@@ -52,8 +53,8 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 	return &rest
 }
 
-// checkLimit returns why the caller can't set a limit of a workspace to n. A limit that a cluster admin sets above the
-// ceiling raises the ceiling.
+// checkLimit checks that the caller can set w's limit l to value, where nil means no limit. If a cluster admin sets a
+// limit above its ceiling, checkLimit raises the ceiling to match.
 func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, n *int64) error {
 	notAdmin := t.requireAdmin()
 	ofPlan := w.Plan.Limits()
@@ -76,9 +77,9 @@ func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, n *int64)
 	return nil
 }
 
-// checkGuarantee checks an increase of the GPUs that are guaranteed to a workspace. before is the old number, in
-// thousandths of a GPU. The cluster must have enough GPUs for all guarantees, and so must the node pools that the
-// workspace may use. The GPUs of nodes that are down count too.
+// checkGuarantee checks an increase in the GPUs guaranteed to w. oldMilli is the previous guarantee, in thousandths of
+// a GPU. The cluster must have enough GPUs to cover all guarantees, and so must the pools that w can use. GPUs on nodes
+// that are down still count.
 func (t workspaceRules) checkGuarantee(w *model.Workspace, before int64) error {
 	if w.GuaranteedMilli() <= before {
 		return nil
@@ -100,8 +101,8 @@ func checkCeiling(l *model.Limit, _ *int64) error {
 	return nil
 }
 
-// limitToPlan removes the limits that the workspace's plan doesn't have, or lowers them to the limits of the plan.
-// The caller gets a notice about the removed limits.
+// limitToPlan adjusts the limits that w's plan doesn't let it configure. Each one is lowered to the plan's fixed value,
+// or removed if the plan has none. The caller gets a notice that lists the removed limits.
 func (t workspaceRules) limitToPlan(w *model.Workspace) {
 	ofPlan := w.Plan.Limits()
 	var removed []string
@@ -121,8 +122,8 @@ func (t workspaceRules) limitToPlan(w *model.Workspace) {
 	}
 }
 
-// setDefaultLimits sets the operator's defaults for a new workspace. The owners of the workspace can't raise or remove a
-// default limit, unless the operator has set another ceiling.
+// setDefaultLimits gives a new workspace the operator's default plan and limits. Each default limit is also its own
+// ceiling, so that the owners can't raise or remove it, unless the operator has set a different ceiling.
 func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 	d := t.cluster().Defaults
 	w.Plan = cmp.Or(w.Plan, d.Plan, model.PlanScale)
@@ -132,12 +133,14 @@ func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 			*ceiling = *model.LimitIn(&d.LimitTable, l)
 		}
 	}
+
 	t.limitToPlan(w)
 	return t.changeSpendingLimit(w, nil)
 }
 
-// changeSpendingLimit checks a changed spending limit. If the workspace had no limit before, a new generation begins:
-// the limit counts spending from 0. If only the amount changes, the counting goes on.
+// changeSpendingLimit applies a change of w's spending limit from its previous value, before. If there was no limit
+// before, a new generation starts, which counts spending from zero. If only the amount changes, the count continues,
+// and the new amount must cover what is already spent or reserved.
 func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) error {
 	limit := w.Limits.SpendingLimit
 	if limit == nil || limit == before {
@@ -156,9 +159,8 @@ func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) e
 	return nil
 }
 
-// nominalLimit returns the nominal limit of a workspace after a change of its spending limit; nil: none. If the
-// workspace had a limit before, the counting goes on.
-// A nominal limit is an amount above model.MaxMoney. It blocks nothing, and is stored only so that clients can read it
+// nominalLimit returns a workspace's nominal limit after c changes its spending limit, or nil if it has none. A nominal
+// limit is an amount above model.MaxMoney. It never blocks anything, and is stored only so that clients can read it
 // back.
 func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *model.NominalLimit {
 	if c.NominalLimit <= 0 || c.Limits.SpendingLimit.Value != nil {
@@ -174,7 +176,7 @@ func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *
 	return limit
 }
 
-// deniedByPlan returns the error for a field that the plan of a workspace doesn't allow.
+// deniedByPlan returns the error for a field that the workspace's plan doesn't allow.
 func deniedByPlan(field, format string, args ...any) error {
 	err := model.Errorf(model.CodeDenied, format, args...)
 	err.Fields = map[string]string{field: err.Message}

@@ -6,17 +6,17 @@ import (
 	"berth/state/memdb"
 )
 
-// Concurrency limits bound the runs or the GPUs that a user, a workspace or the cluster holds at a time. Runs can share a
+// Concurrency limits cap how many runs or GPUs a user, a workspace or the cluster can have at once. Runs can share a
 // GPU, so all amounts are compared in thousandths ("milli").
 
-// activeLimit is a limit on the runs or GPUs that the active runs of a scope hold at a time.
+// activeLimit is a concurrency limit as it applies to the active runs in one scope.
 type activeLimit struct {
 	*model.Limit
 	scope RunScope
-	value int64
+	value int64 // in whole runs or GPUs
 }
 
-// activeLimitsOf returns the limits that apply to a user: those of the workspace, then those of the cluster.
+// activeLimitsOf returns the concurrency limits that apply to a user in w: first the workspace's, then the cluster's.
 func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []activeLimit) {
 	for _, of := range [...]struct {
 		workspace string
@@ -45,7 +45,7 @@ func hasClusterLimit(in memdb.Reader) bool {
 	return len(activeLimitsOf(in, &model.Workspace{}, "")) > 0
 }
 
-// describe returns the holder of the limit, and the command that changes the limit.
+// describe returns who the limit applies to and the command that changes it, for use in error messages.
 func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 	holder = "the cluster"
 	command = "berth admin cluster set"
@@ -59,7 +59,7 @@ func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 	return holder, command + " --" + l.Flag + " NUMBER"
 }
 
-// checkSizeLimits denies a run or a gang that exceeds a limit by itself, so that no waiting helps.
+// checkSizeLimits denies a run or gang that exceeds a limit all by itself, in which case waiting wouldn't help.
 func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 	for _, l := range activeLimitsOf(in, q.workspace, q.user) {
 		needs := q.needs.milli(l.Limit) * int64(max(1, q.gangSize))
@@ -80,7 +80,7 @@ func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 	return nil
 }
 
-// countMilli returns thousandths of a unit, such as "1 GPU" or "0.5 GPUs".
+// countMilli formats an amount that is given in thousandths of a unit, as in "1 GPU" or "0.5 GPUs".
 func countMilli(milli int64, unit string) string {
 	if milli == 1000 {
 		return words.Count(1, unit)
@@ -88,8 +88,8 @@ func countMilli(milli int64, unit string) string {
 	return words.Milli(milli) + " " + unit + "s"
 }
 
-// checkActiveLimits checks the limits on runs and GPUs at a time. needs has the totals of one more run of a user;
-// held returns the present totals of a scope.
+// checkActiveLimits checks whether a user in w can add needs without exceeding a concurrency limit. held returns what
+// a scope is already using.
 func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals) *model.Error {
 	for _, l := range activeLimitsOf(in, w, user) {
 		has := held(l.scope).milli(l.Limit)
@@ -110,8 +110,8 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 	return nil
 }
 
-// WouldExceedLimits reports whether a limit on what active runs hold would deny one more run of a user, after other runs
-// were placed.
+// WouldExceedLimits reports whether a concurrency limit would deny one more run for a user. placed holds the totals
+// of other runs that are about to be placed, which are counted as if they were already active.
 func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, placed map[RunScope]RunTotals) bool {
 	w := v.Workspace(workspace)
 	return w != nil && checkActiveLimits(v.txn, w, user, runTotalsOf(needs), func(s RunScope) RunTotals {
@@ -119,14 +119,15 @@ func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, 
 	}) != nil
 }
 
-// GPUShortfall says that the GPU limit of a workspace or of the cluster has room for small runs, but not for a larger run.
+// GPUShortfall describes a workspace or cluster GPU limit that would still admit a small run, but not a larger one.
 type GPUShortfall struct {
-	Workspace    string // empty: the limit of the cluster
+	// Workspace is the ID of the workspace that has the limit, or empty if it is the cluster's limit.
+	Workspace    string
 	MissingMilli int64
 }
 
-// FindGPUShortfall returns the shortfall that holds back a run with its whole gang. The result is nil if no limit holds
-// the run back, if the limit has no room at all, or if the end of other users' runs with GPUs wouldn't help.
+// FindGPUShortfall returns the shortfall that holds back a run and its whole gang. It returns nil if no limit holds the
+// run back, if the limit is completely used up, or if it wouldn't help for other users' GPU runs to finish.
 func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
@@ -144,10 +145,9 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	return shortfall
 }
 
-// waitsForJobs reports whether a limit denies a new run only because of jobs that would keep the limit filled. An
-// interactive run, which a limit normally refuses at once, then waits in the queue. Otherwise each new attempt would be
-// refused, because the next job takes each GPU that becomes free. These jobs are the user's own, if more of them wait
-// or if they are tasks of an array, and those of colleagues. It also waits for runs that it can preempt.
+// waitsForJobs reports whether a new run is denied by a limit only because of jobs that would keep that limit full, or
+// because of runs that it can preempt. An interactive run, which a limit normally rejects outright, then waits in the
+// queue. Otherwise every retry would be rejected too, because the next job would take each GPU as it became free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	guaranteed := HasPreemptReason(t, run, model.PreemptForGuarantee, true)
@@ -170,7 +170,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	}) == nil
 }
 
-// checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
+// checkLimitsWithout checks the concurrency limits for a run that takes the place of another run, replaced.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	if isExemptFromLimits(v, run, run.Devices, v.At()) {
 		return nil

@@ -7,14 +7,14 @@ import (
 	"berth/model"
 )
 
-// A limit gap is an active run on which a price, a budget or a max duration has no effect, against the expectation of the
-// operator. For example, the price of a run is fixed at its placement, so a later price doesn't apply.
+// A limit gap is an active run that escapes a price, budget or max duration which the operator would expect to apply.
+// For example, a run's price is fixed when it is placed, so a price that is set later has no effect on it.
 
-// LimitGaps returns warnings about the active runs of a workspace that are limit gaps.
-// Each warning names the instances with the same reason.
+// LimitGaps returns warnings about the limit gaps among a workspace's active runs. There is one warning per reason,
+// which names the affected instances.
 func (m Costs) LimitGaps(workspace string) (warnings []string) {
 	var reasons []string
-	names := map[string][]string{} // by reason
+	names := map[string][]string{} // keyed by reason
 	for r := range m.ActiveRuns(workspace) {
 		for _, gap := range []string{m.limitGap(r), maxDurationGap(m.Workspace(workspace), r)} {
 			if gap == "" {
@@ -37,13 +37,13 @@ func (m Costs) LimitGaps(workspace string) (warnings []string) {
 	return warnings
 }
 
-// maxGapNames limits the names in one warning.
+// maxGapNames is how many instances one warning names.
 const maxGapNames = 5
 
-// limitGap returns why a price or a budget has no effect on an active run, though it was set;
-// empty: there is no such reason.
+// limitGap returns why a price or budget that has been set doesn't apply to an active run. It returns the empty string
+// if there is no such gap.
 func (m Costs) limitGap(run *model.Run) string {
-	// An external run works outside of the cluster, so the prices of nodes don't apply to it.
+	// An external run executes outside the cluster, so node prices don't apply to it.
 	if !run.Phase.IsActive() || run.Kind == model.KindExternal {
 		return ""
 	}
@@ -52,9 +52,10 @@ func (m Costs) limitGap(run *model.Run) string {
 	meter := m.Meter(run.ID)
 	node := m.Node(run.Node)
 
-	// run.Rate is the hourly price from the placement. now.Rate is what the same run would cost if it were placed now.
+	// run.Rate is the hourly price from when the run was placed. now.Rate is what it would cost if it were placed now.
 	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
+
 	switch {
 	case run.Rate == 0 && now.Rate > 0 && hasBudget:
 		return "started before pricing was set up; not billed or limited by budgets until restarted"

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// month counts the runs of a workspace that were first placed in a UTC month. Rows with a user count the external runs of
-// this user: programs outside of berth that count for the workspace's limits.
+// month counts a workspace's runs that were first placed in one UTC month. A row with User set counts only that user's
+// external runs, which execute outside berth but count toward the workspace's limits.
 type month struct {
 	Workspace string `cbor:"1,keyasint"`
 	Month     int    `cbor:"2,keyasint"` // year × 100 + month
@@ -21,7 +21,8 @@ var months = memdb.NewTable("months", func(m *month) []byte { return monthKey(m.
 
 func monthKey(workspace, user string, m int) []byte { return memdb.Key(workspace, uint64(m), user) } // #nosec G115 -- after 1970
 
-// monthlyRuns returns the number of runs of a workspace, or of the external runs of a member.
+// monthlyRuns returns how many runs a workspace had in month m. If user isn't empty, it returns the number of that
+// user's external runs instead.
 func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	if row := months.Get(in, "id", monthKey(workspace, user, m)); row != nil {
 		return row.Runs
@@ -29,8 +30,8 @@ func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	return 0
 }
 
-// countMonthlyRun counts a run for the month of the first placement; the caller writes the run. An automatic restart
-// doesn't count again: its run is created with CountedForMonth set.
+// countMonthlyRun counts run n toward the current month when it is first placed. An automatic restart isn't counted
+// again, because its run is created with CountedForMonth set. The caller must store n.
 func (t *entryTx) countMonthlyRun(n *model.Run) {
 	if n.CountedForMonth {
 		return
@@ -51,7 +52,7 @@ func checkMonthlyRuns(in memdb.Reader, q admissionRequest) *model.Error {
 	return nil
 }
 
-// monthlyLimit returns the limit of the workspace or of its plan, whichever is lower; nil: no limit.
+// monthlyLimit returns the lower of w's own monthly run limit and its plan's, or nil if neither has one.
 func monthlyLimit(w *model.Workspace) *int64 {
 	if ofPlan := w.Plan.Limits().MonthlyRuns; model.IsAbove(w.Limits.MonthlyRuns, ofPlan) {
 		return ofPlan
@@ -64,7 +65,7 @@ func monthEnd(at time.Time) time.Time {
 	return time.Date(y, m+1, 1, 0, 0, 0, 0, time.UTC)
 }
 
-// MonthlyRuns returns the number of runs of a workspace that were first placed this month.
+// MonthlyRuns returns how many of a workspace's runs were first placed this month.
 func (m Costs) MonthlyRuns(workspace string) int64 {
 	return monthlyRuns(m, workspace, "", model.Month(m.at))
 }

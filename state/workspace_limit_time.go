@@ -9,11 +9,12 @@ import (
 	"berth/model"
 )
 
-// Each run gets the time limits of its workspace from model.Run.FollowWorkspace: at its creation, and after each change of
-// its instance or of the limits.
+// A run gets its workspace's time limits from model.Run.FollowWorkspace, when it is created and again whenever its
+// instance or the limits change.
 
-// propagateTimeLimits gives the runs of a workspace its changed time limits. An active run gets only the idle timeout,
-// whose stop always comes after a warning. The notice names the runs that lose time; empty: there are none.
+// propagateTimeLimits applies w's changed time limits to its runs. An active run only gets the new idle timeout, since
+// an idle stop always comes with a warning. It returns a notice that names the runs that lose time, or the empty
+// string if none do.
 func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) {
 	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
@@ -22,12 +23,12 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 			continue
 		}
 
+		// Start over from the instance's own settings, and cap them with the new limits.
 		n := *old
 		n.Spec.IdleTimeout = inst.Spec.IdleTimeout
 		if n.Phase == model.PhasePending {
 			n.Spec.MaxDuration = inst.Spec.MaxDuration
 		}
-
 		n.FollowWorkspace(w)
 		if limit := w.Limits.IdleTimeout; limit != nil {
 			n.KeptUntil = earliest(n.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
@@ -65,10 +66,10 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 	return notice
 }
 
-// isShorterTime compares two time limits in seconds, where 0 is no limit.
+// isShorterTime reports whether time limit a is shorter than b. Both are in seconds, and 0 means no limit.
 func isShorterTime(seconds, than int64) bool { return seconds != 0 && (than == 0 || seconds < than) }
 
-// noteMaxDuration tells the caller of a start that the limit of the workspace decides when the run ends.
+// noteMaxDuration tells the caller who is starting inst if the workspace's limit will shorten its max duration.
 func (t runRules) noteMaxDuration(inst *model.Instance) {
 	w := t.workspace(inst.Workspace)
 	if seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration); seconds != inst.Spec.MaxDuration {
@@ -76,12 +77,14 @@ func (t runRules) noteMaxDuration(inst *model.Instance) {
 	}
 }
 
-// heldTime returns for how long a run and the runs that it has replaced in their place have held this place at a time.
+// heldTime returns how long a run has held its resources as of the given time, including the time that they were held
+// by earlier runs which it replaced in place.
 func heldTime(run *model.Run, at time.Time) time.Duration {
 	return time.Duration(run.EarlierHoldMS)*time.Millisecond + at.Sub(run.Times.Assigned)
 }
 
-// maxDurationGap returns why the max duration of a workspace doesn't end an active run; empty: it does, or there is none.
+// maxDurationGap returns why w's max duration doesn't apply to an active run. It returns the empty string if it does
+// apply, or if w has no max duration.
 func maxDurationGap(w *model.Workspace, run *model.Run) string {
 	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) || model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
 		return ""

@@ -19,15 +19,14 @@ var projects = &memdb.Table[model.Project]{
 	},
 }
 
-// CreateProject creates a project. Each member of the workspace may do so, since a project only
-// groups instances.
+// CreateProject creates a project. Any member of the workspace can do this, since a project only groups instances.
 type CreateProject struct {
 	ID          string          `cbor:"1,keyasint"`
 	Workspace   string          `cbor:"2,keyasint"`
 	Title       string          `cbor:"3,keyasint"`
 	Description *string         `cbor:"4,keyasint,omitempty"`
 	Icon        *string         `cbor:"5,keyasint,omitempty"`
-	Status      string          `cbor:"6,keyasint,omitempty"` // empty: model.ProjectActive
+	Status      string          `cbor:"6,keyasint,omitempty"` // defaults to model.ProjectActive
 	Settings    json.RawMessage `cbor:"7,keyasint,omitempty"`
 	LeadType    *string         `cbor:"8,keyasint,omitempty"`
 	LeadID      *string         `cbor:"9,keyasint,omitempty"`
@@ -59,14 +58,14 @@ func (c *CreateProject) apply(t *entryTx) error {
 	}, "created")
 }
 
-// UpdateProject changes a project. A nil field stays as it is.
+// UpdateProject changes a project. Fields that are nil are left unchanged.
 type UpdateProject struct {
 	ID          string          `cbor:"1,keyasint"`
 	Title       *string         `cbor:"2,keyasint,omitempty"`
 	Description *string         `cbor:"3,keyasint,omitempty"`
 	Icon        *string         `cbor:"4,keyasint,omitempty"`
 	Status      *string         `cbor:"5,keyasint,omitempty"`
-	Settings    json.RawMessage `cbor:"6,keyasint,omitempty"` // replaced whole
+	Settings    json.RawMessage `cbor:"6,keyasint,omitempty"` // replaces all existing settings
 	LeadType    *string         `cbor:"8,keyasint,omitempty"`
 	LeadID      *string         `cbor:"9,keyasint,omitempty"`
 }
@@ -90,8 +89,7 @@ func (c *UpdateProject) apply(t *entryTx) error {
 	return t.workspaces.putProject(&p, "updated")
 }
 
-// DeleteProject deletes a project without instances. Usage stays stored under the id of the
-// project.
+// DeleteProject deletes a project that has no instances. Its usage records are kept under the project's ID.
 type DeleteProject struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -117,8 +115,8 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	return nil
 }
 
-// requireProject returns a project that the caller may change. Callers without access get the
-// same error as for an unknown id.
+// requireProject returns a project that the caller is allowed to change. Callers without access get the same error as
+// for an unknown ID.
 func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 	if p := projects.Get(t, "id", id); p != nil && t.isMemberOf(p.Workspace) {
 		return p, nil
@@ -126,10 +124,12 @@ func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 	return nil, model.Errorf(model.CodeNotFound, "project %.40q not found", id).Advise("To list projects: `berth project ls`")
 }
 
+// putProject validates and stores p, and adds an event. what is "created" or "updated".
 func (t workspaceRules) putProject(p *model.Project, what string) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
+
 	p.UpdatedAt = t.at
 	p.ModifyIndex = t.index
 	projects.Put(t, p)
@@ -142,14 +142,15 @@ func (t workspaceRules) addProjectEvent(p *model.Project, what string) {
 	t.addEventOf("project."+what, p, "", fmt.Sprintf("project %s %s by %s", p.Title, what, t.env.Principal))
 }
 
+// Project returns the project with the given ID, or nil if there is none.
 func (v View) Project(id string) *model.Project { return projects.Get(v.txn, "id", id) }
 
-// Projects returns the projects of a workspace in the order of their creation.
+// Projects returns a workspace's projects in order of creation.
 func (v View) Projects(workspaceID string) iter.Seq[*model.Project] {
 	return projects.Scan(v.txn, "workspace", workspaceID)
 }
 
-// ProjectStats counts the runs of a project by phase.
+// ProjectStats counts a project's runs by phase.
 func (v View) ProjectStats(p *model.Project) *model.ProjectStats {
 	s := &model.ProjectStats{ByStatus: map[string]int{}}
 	for r := range runs.Scan(v, "project", p.ID) {

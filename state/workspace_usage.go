@@ -7,7 +7,7 @@ import (
 	"berth/state/billing"
 )
 
-// WorkspaceUsage returns what a workspace has used of each limit, nil for an unknown workspace.
+// WorkspaceUsage returns how much of each limit a workspace has used, or nil if the workspace doesn't exist.
 func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	w := m.Workspace(id)
 	if w == nil {
@@ -49,6 +49,7 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	return u
 }
 
+// concurrencyUsage returns w's limit on concurrent runs, along with the runs that count against it.
 func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 	u := model.ConcurrencyUsage{
 		Limit:   w.Limits.MaxConcurrentRuns,
@@ -67,7 +68,6 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 			Since:    r.Times.Assigned,
 			Rate:     r.Rate,
 		}
-
 		if inst := m.Instance(r.Instance); inst != nil {
 			h.Name = inst.Name
 		}
