@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -29,8 +28,11 @@ const maxEarlierRuns = 8
 // gang, it includes the places of all ranks. The run doesn't have to be stored yet, but its instance does.
 func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	inst := v.Instance(run.Instance)
-	// The first run of an instance has no earlier runs.
-	if inst == nil || inst.Attempts == 0 || inst.Attempts == 1 && inst.Run == run.ID {
+	if inst == nil {
+		return nil
+	}
+	firstRun := inst.Attempts == 0 || (inst.Attempts == 1 && inst.Run == run.ID)
+	if firstRun {
 		return nil
 	}
 
@@ -47,7 +49,8 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		return nil
 	}
 
-	if run.Restarts > 0 && inst.Group == "" && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
+	singleRestart := run.Restarts > 0 && inst.Group == ""
+	if singleRestart && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
 		failed.WaitUntil = map[string]time.Time{}
 		for _, p := range placesOf(v.txn, failed.Latest) {
 			failed.WaitUntil[p.id()] = waitUntil(v.txn, p.failures(), failed.Latest)
@@ -59,14 +62,23 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 // isArrayIdle reports whether run belongs to an array that has no active tasks. In such an array, a retry that waits
 // for a better place could hold up every task.
 func isArrayIdle(in memdb.Reader, run *model.Run) bool {
-	isSibling := func(r *model.Run) bool { return r.Array == run.Array }
-	return run.Array != "" && memdb.First(memdb.Filter(runs.Scan(in, "live", run.Workspace, RunsActive), isSibling)) == nil
+	if run.Array == "" {
+		return false
+	}
+	for active := range runs.Scan(in, "live", run.Workspace, RunsActive) {
+		if active.Array == run.Array {
+			return false
+		}
+	}
+	return true
 }
 
 // neutralStopReasons are the stop reasons that say nothing about whether the workload works. A run that was stopped
 // for one of them doesn't break a series of failures.
-var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonGPUsReclaimed, model.ReasonNodeDrained,
-	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded}
+var neutralStopReasons = []string{
+	model.ReasonPreempted, model.ReasonGPUsReclaimed, model.ReasonNodeDrained,
+	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded,
+}
 
 // addSeries walks back from run through the runs that it replaced, and adds their places for as long as they failed.
 func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
@@ -75,11 +87,10 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 			return
 		}
 
-		switch {
-		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) ||
-			run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed:
+		volumeFailed := run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed
+		if mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) || volumeFailed {
 			f.add(in, run)
-		case !slices.Contains(neutralStopReasons, run.StopReason):
+		} else if !slices.Contains(neutralStopReasons, run.StopReason) {
 			return
 		}
 		run = runs.Get(in, "id", run.Replaces)
@@ -87,7 +98,9 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 }
 
 func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
-	f.Latest = cmp.Or(f.Latest, run)
+	if f.Latest == nil {
+		f.Latest = run
+	}
 	f.Nodes = append(f.Nodes, run.Node)
 	for _, a := range run.Devices {
 		f.Devices = append(f.Devices, a.UUID)
@@ -104,11 +117,14 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 // The place is only suspect if another job or task failed there too, either at about the same time as own or as part
 // of a longer series. Otherwise waitUntil returns the zero time.
 func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.Time {
-	if !slices.ContainsFunc(failures, func(f gpu.RunFailure) bool {
+	implicatesPlace := func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)
-		return other != nil && other.Instance != own.Instance &&
-			(failures.AreSuspicious() || own.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay)
-	}) {
+		if other == nil || other.Instance == own.Instance {
+			return false
+		}
+		return failures.AreSuspicious() || own.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay
+	}
+	if !slices.ContainsFunc(failures, implicatesPlace) {
 		return time.Time{}
 	}
 

@@ -24,8 +24,8 @@ import (
 
 // MayMakeRoom reports whether preempting active runs might unblock a pending run that is held back by a limit.
 func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
-	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
-		if HasPreemptReason(in, waiting, g, true) {
+	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
+		if HasPreemptReason(in, waiting, reason, true) {
 			return true
 		}
 	}
@@ -35,12 +35,13 @@ func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 // HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. Set limited if
 // the waiting run is held back by a limit. To test a new claim on a guarantee when no limit is in the way, use
 // GuaranteeLeft instead.
-func HasPreemptReason(in memdb.Reader, waiting *model.Run, g model.PreemptReason, limited bool) bool {
+func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptReason, limited bool) bool {
 	hasVictimIn := func(index string) bool {
-		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
+		isVictim := func(r *model.Run) bool { return reason.Against(r, waiting) == reason }
+		return memdb.First(memdb.Filter(runs.Scan(in, index), isVictim)) != nil
 	}
 
-	switch g {
+	switch reason {
 	case waiting.ActivePreemptReason():
 		return true
 	case model.PreemptForGuarantee:
@@ -48,7 +49,10 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, g model.PreemptReason
 		return limited && needs > 0 && hasClusterLimit(in) && needs <= GuaranteeLeft(in, waiting.Workspace)
 	case model.PreemptForPriority:
 		lowest := memdb.First(runs.Scan(in, "preemptible"))
-		return lowest != nil && lowest.HoldingPriority() < waiting.Priority && (!limited || arePreemptibleUnderLimits(in, waiting))
+		if lowest == nil || lowest.HoldingPriority() >= waiting.Priority {
+			return false
+		}
+		return !limited || arePreemptibleUnderLimits(in, waiting)
 	case model.PreemptOvertakers:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.PreemptOwnArray:
@@ -63,55 +67,72 @@ func preemptibleKey(r *model.Run) []byte {
 	if !r.Preemptible || !r.Phase.IsActive() {
 		return nil
 	}
-	return memdb.Key(uint64(max(0, r.HoldingPriority()+1-model.MinPriority)), r.ID) // #nosec G115 -- not negative
+
+	// Keys are unsigned, so count up from the lowest possible value. An idle service can be one below MinPriority.
+	const lowest = model.MinPriority - 1
+	return memdb.Key(uint64(max(0, r.HoldingPriority()-lowest)), r.ID) // #nosec G115 -- not negative
 }
 
 // arePreemptibleUnderLimits reports whether every limit that holds back the waiting run has at least one preemptible
 // run counting against it.
 func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
 	needs := runTotalsOf(&waiting.Resources)
-	return !slices.ContainsFunc(activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User), func(l activeLimit) bool {
-		held := CountRuns(in, l.scope, RunsActive)
-		return held.Preemptible == 0 && needs.milli(l.Limit) > 0 && held.plus(needs).milli(l.Limit) > l.value*1000
-	})
+	workspace := workspaces.Get(in, "id", waiting.Workspace)
+	for _, limit := range activeLimitsOf(in, workspace, waiting.User) {
+		held := CountRuns(in, limit.scope, RunsActive)
+		exceeded := needs.milli(limit.Limit) > 0 && held.plus(needs).milli(limit.Limit) > limit.value*1000
+		if exceeded && held.Preemptible == 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // preempt warns or stops the victims of one pending run, or of all the ranks of a gang. It is all or nothing: if any
 // victim can't be preempted, none of them is warned or stopped.
 func (t placer) preempt(ranks []Placement) {
-	t.runs.applyGuarantees() // earlier placements of the entry count
-	victims, reason, why := t.checkPreemption(ranks)
+	t.runs.applyGuarantees() // account for the placements earlier in this entry
+	victims, refusal, refusalMessage := t.checkPreemption(ranks)
 	waiting := runs.Get(t, "id", ranks[0].Run)
-	ground := ranks[0].Suggestion.PreemptReason
+	reason := ranks[0].Suggestion.PreemptReason
+
+	// Record on each rank why it is waiting.
 	for i := range ranks {
 		t.setBlockers(ranks[i].Run, nil)
 		run := runs.Get(t, "id", ranks[i].Run)
-		if reason != "" {
-			t.runs.setWaiting(run, reason, why)
+		if refusal != "" {
+			t.runs.setWaiting(run, refusal, refusalMessage)
 			continue
 		}
 
-		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, message.Plain(ranks[i].Suggestion.Message), true)
-		if n := *runs.Get(t, "id", run.ID); n.PreemptReason != ground || n.Guaranteed != (ground == model.PreemptForGuarantee) {
-			n.PreemptReason = ground
-			n.Guaranteed = ground == model.PreemptForGuarantee
+		why := message.Plain(ranks[i].Suggestion.Message)
+		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, why, true)
+
+		n := *runs.Get(t, "id", run.ID)
+		guaranteed := reason == model.PreemptForGuarantee
+		if n.PreemptReason != reason || n.Guaranteed != guaranteed {
+			n.PreemptReason = reason
+			n.Guaranteed = guaranteed
 			t.runs.put(&n)
 		}
 	}
 
-	end, areWarned := PreemptionEnd(ground, victims, t.at)
-	for _, v := range victims {
-		rule := ground.Rule()
-		inst := instances.Get(t, "id", v.Instance)
-		why := t.runs.explainPreemption(v, waiting, ground)
-		switch w := v.Warnings.Of(rule.StopReason); {
-		case !areWarned && (w == nil || !w.EndsAt.Equal(end)):
-			t.runs.warn(v, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
+	// Warn the victims, or stop them if their warning has run out.
+	end, allWarned := PreemptionEnd(reason, victims, t.at)
+	rule := reason.Rule()
+	for _, victim := range victims {
+		inst := instances.Get(t, "id", victim.Instance)
+		why := t.runs.explainPreemption(victim, waiting, reason)
+		warning := victim.Warnings.Of(rule.StopReason)
+		switch {
+		case !allWarned && (warning == nil || !warning.EndsAt.Equal(end)):
+			t.runs.warn(victim, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
 		case end.After(t.at):
-		case ground == model.PreemptForPriority && v.IsIdleService():
-			t.runs.stop(v, model.ReasonIdle, "preempted by another run while idle")
-		case rule.Requeues(inst) || v.Spec.IsService():
-			t.runs.stop(v, rule.StopReason, why)
+			// The warning hasn't run out yet.
+		case reason == model.PreemptForPriority && victim.IsIdleService():
+			t.runs.stop(victim, model.ReasonIdle, "preempted by another run while idle")
+		case rule.Requeues(inst) || victim.Spec.IsService():
+			t.runs.stop(victim, rule.StopReason, why)
 		default:
 			t.instances.stop(inst, rule.StopReason, why)
 		}
@@ -124,27 +145,36 @@ func (t placer) preempt(ranks []Placement) {
 
 // leadingPreemptionSize returns how many placements at the start of the list make up one preemption: one for a single
 // pending run, or one per rank for a gang. It returns 0 if the list doesn't start with a preemption.
-func (t placer) leadingPreemptionSize(placements []Placement) (n int) {
-	for group := ""; n < len(placements) && placements[n].Suggestion.Kind == SuggestMakeRoom; n++ {
-		run := t.pendingRun(&placements[n])
-		if run == nil || n > 0 && (group == "" || run.Group != group) {
-			break
+func (t placer) leadingPreemptionSize(placements []Placement) int {
+	group := ""
+	for i := range placements {
+		if placements[i].Suggestion.Kind != SuggestMakeRoom {
+			return i
+		}
+		run := t.pendingRun(&placements[i])
+		if run == nil {
+			return i
+		}
+		sameGang := group != "" && run.Group == group
+		if i > 0 && !sameGang {
+			return i
 		}
 		group = run.Group
 	}
-	return n
+	return len(placements)
 }
 
 // PreemptionEnd returns when the victims will be stopped, and whether all of them have had the warning they're due.
 // The victims are stopped together, so that none is stopped for nothing.
-func PreemptionEnd(g model.PreemptReason, victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
-	for _, v := range victims {
-		w := v.Warnings.Of(g.Rule().StopReason)
-		if w == nil {
-			return now.Add(g.Rule().WarningTime), g.Rule().WarningTime == 0
+func PreemptionEnd(reason model.PreemptReason, victims []*model.Run, now time.Time) (end time.Time, allWarned bool) {
+	rule := reason.Rule()
+	for _, victim := range victims {
+		warning := victim.Warnings.Of(rule.StopReason)
+		if warning == nil {
+			return now.Add(rule.WarningTime), rule.WarningTime == 0
 		}
-		if w.EndsAt.After(end) {
-			end = w.EndsAt
+		if warning.EndsAt.After(end) {
+			end = warning.EndsAt
 		}
 	}
 	return end, true
@@ -159,17 +189,21 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 	for i := range ranks {
 		run := runs.Get(t, "id", ranks[i].Run)
 		s := &ranks[i].Suggestion
-		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(ranks[:i], func(p Placement) bool { return p.Run == run.ID }) {
+
+		duplicate := slices.ContainsFunc(ranks[:i], func(p Placement) bool { return p.Run == run.ID })
+		if len(ranks) != max(1, run.Size) || duplicate {
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
 		if !s.PreemptReason.IsValid() || s.PreemptReason != ranks[0].Suggestion.PreemptReason {
-			return nil, reasonPreemptionRefused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
+			return nil, reasonPreemptionRefused,
+				"can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
 
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
-		if s.PreemptReason == model.PreemptForGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
+		forGuarantee := s.PreemptReason == model.PreemptForGuarantee
+		if forGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
 			return nil, reasonPreemptionRefused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
 
@@ -184,7 +218,8 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 		}
 	}
 
-	if reason, message = t.checkStartWithout(ranks, t.leavingRuns(victims)); reason != "" {
+	reason, message = t.checkStartWithout(ranks, t.leavingRuns(victims))
+	if reason != "" {
 		return nil, reason, message
 	}
 	return victims, "", ""
@@ -209,11 +244,14 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 			return string(denial.Code), denial.Message
 		}
 
-		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
+		run.Node = s.Node
+		run.Devices = s.Devices
+		run.Resources = GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, leaving, planned) {
 			return reasonPreemptionRefused, "preempting other runs wouldn't free enough resources"
 		}
-		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
+		reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...)
+		if reason != "" {
 			return reason, message
 		}
 		planned = append(planned, &run)
@@ -225,56 +263,79 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 // stopped. It also reports whether run is allowed to preempt them.
 func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, allowed bool) {
 	for _, id := range s.Victims {
-		switch v := runs.Get(t, "id", id); {
-		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
-		case s.PreemptReason.Against(v, run) == 0:
-			return nil, false
-		default:
-			victims = append(victims, v)
+		v := runs.Get(t, "id", id)
+		if v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped {
+			continue
 		}
+		if s.PreemptReason.Against(v, run) == 0 {
+			return nil, false
+		}
+		victims = append(victims, v)
 	}
 
 	if s.PreemptReason != model.PreemptForGuarantee {
 		return victims, true
 	}
 
-	// A victim that isn't filling a cluster limit must be holding GPUs on the run's node.
-	full := t.fullClusterLimits(run)
-	local := slices.DeleteFunc(slices.Clone(victims), func(v *model.Run) bool {
-		return slices.ContainsFunc(full, func(l activeLimit) bool { return l.scope.includes(v) && runTotalsOf(&v.Resources).milli(l.Limit) > 0 })
-	})
-
-	if slices.ContainsFunc(local, func(v *model.Run) bool { return v.Node != s.Node || v.Resources.GPUCount == 0 }) {
-		return nil, false
+	// To be preempted for a guarantee, a victim must either count against a cluster limit that is full, or hold GPUs
+	// on the node where the run will go.
+	fullLimits := t.fullClusterLimits(run)
+	var local []*model.Run
+	for _, v := range victims {
+		fillsLimit := slices.ContainsFunc(fullLimits, func(limit activeLimit) bool {
+			return limit.scope.includes(v) && runTotalsOf(&v.Resources).milli(limit.Limit) > 0
+		})
+		if fillsLimit {
+			continue
+		}
+		if v.Node != s.Node || v.Resources.GPUCount == 0 {
+			return nil, false
+		}
+		local = append(local, v)
 	}
-	return victims, len(local) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).CanPreemptFrom(&run.Resources, local)
+	if len(local) == 0 {
+		return victims, true
+	}
+
+	node := nodes.Get(t, "id", s.Node)
+	return victims, gpuPartOf(t, node).CanPreemptFrom(&run.Resources, local)
 }
 
 // fullClusterLimits returns the cluster-wide limits that run and its gang would exceed, counting both the active runs
 // and the pending runs that have a reserved place.
 func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
-	return slices.DeleteFunc(activeLimitsOf(t, t.workspace(run.Workspace), run.User), func(l activeLimit) bool {
-		if l.scope.Workspace != "" {
+	limits := activeLimitsOf(t, t.workspace(run.Workspace), run.User)
+	return slices.DeleteFunc(limits, func(limit activeLimit) bool {
+		if limit.scope.Workspace != "" {
 			return true
 		}
 
-		held := CountRuns(t, l.scope, RunsActive).RunTotals
+		held := CountRuns(t, limit.scope, RunsActive).RunTotals
 		held.Add(&run.Resources, int64(max(1, run.Size)))
-		for r := range t.view().PendingRuns() {
-			if r.PlaceReserved && l.scope.includes(r) && cmp.Or(r.Group, r.ID) != cmp.Or(run.Group, run.ID) {
-				held.Add(&r.Resources, 1)
+		for pending := range t.view().PendingRuns() {
+			alreadyCounted := cmp.Or(pending.Group, pending.ID) == cmp.Or(run.Group, run.ID)
+			if pending.PlaceReserved && limit.scope.includes(pending) && !alreadyCounted {
+				held.Add(&pending.Resources, 1)
 			}
 		}
-		return held.milli(l.Limit) <= l.value*1000
+		return held.milli(limit.Limit) <= limit.value*1000
 	})
 }
 
 // leavingRuns returns the active runs that will be gone before a preempting run starts: its own victims, the runs
 // that are already being stopped, and the warned victims of other runs.
 func (t placer) leavingRuns(victims []*model.Run) []*model.Run {
-	return slices.Collect(memdb.Filter(runs.Scan(t, "node"), func(r *model.Run) bool {
-		return r.Phase.IsActive() && (r.Desired == model.RunDesiredStopped || r.Warnings.Of(model.ReasonGPUsReclaimed) != nil || slices.Contains(victims, r))
-	}))
+	var leaving []*model.Run
+	for run := range runs.Scan(t, "node") {
+		if !run.Phase.IsActive() {
+			continue
+		}
+		warned := run.Warnings.Of(model.ReasonGPUsReclaimed) != nil
+		if run.Desired == model.RunDesiredStopped || warned || slices.Contains(victims, run) {
+			leaving = append(leaving, run)
+		}
+	}
+	return leaving
 }
 
 // fitsWithout reports whether run will fit on its node and devices, alongside the planned runs, once the leaving runs
@@ -285,38 +346,58 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 		return false
 	}
 
-	cpu := node.Facts.CPUMilli
-	memory := node.Facts.MemoryMiB
-	held := map[string]int{}
-	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
+	// Add up what would be on the node, including run itself.
+	freeCPU := node.Facts.CPUMilli
+	freeMemory := node.Facts.MemoryMiB
+	heldMilli := map[string]int{} // keyed by device UUID
+	current := slices.Collect(runs.Scan(t, "node", node.ID))
+	for _, r := range slices.Concat(current, planned, []*model.Run{run}) {
 		if r.Node != node.ID || r.Phase.IsTerminal() || slices.Contains(leaving, r) {
 			continue
 		}
-		cpu = cpu - r.Resources.CPUMilli
-		memory = memory - r.Resources.MemoryMiB
+		freeCPU -= r.Resources.CPUMilli
+		freeMemory -= r.Resources.MemoryMiB
 		for _, a := range r.Devices {
-			held[a.UUID] += a.Milli
+			heldMilli[a.UUID] += a.Milli
 		}
 	}
+	if freeCPU < 0 || freeMemory < 0 {
+		return false
+	}
 
-	return cpu >= 0 && memory >= 0 && !slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
+	for _, a := range run.Devices {
 		d := devices.Get(t, "id", a.UUID)
-		return d == nil || d.Node != node.ID || held[a.UUID] > gpu.MilliPerDevice || fit.IsKeptOff(d, run, node.Facts.OnFault) ||
-			(fit.DeviceStatus(d)|fit.CheckHardware(&d.Info, &run.Resources))&^(fit.DeviceReleasing|fit.DeviceFaulty) != 0
-	})
+		if d == nil || d.Node != node.ID {
+			return false
+		}
+		if heldMilli[a.UUID] > gpu.MilliPerDevice || fit.IsKeptOff(d, run, node.Facts.OnFault) {
+			return false
+		}
+
+		// A device that is being released will be free soon, and IsKeptOff has already dealt with faults.
+		const tolerated = fit.DeviceReleasing | fit.DeviceFaulty
+		problems := fit.DeviceStatus(d) | fit.CheckHardware(&d.Info, &run.Resources)
+		if problems&^tolerated != 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // explainPreemption returns the message that tells a victim's owner why the run is being stopped and what happens next.
-func (t runRules) explainPreemption(victim, waiting *model.Run, g model.PreemptReason) string {
-	why := strings.ReplaceAll(cmp.Or(g.Against(victim, waiting), g).Rule().StopMessage, "{run}", instanceName(t, waiting))
-	if g == model.PreemptForGuarantee && victim.Resources.GPUCount == 0 {
+func (t runRules) explainPreemption(victim, waiting *model.Run, reason model.PreemptReason) string {
+	// The victim may fall under another reason that this one includes.
+	victimReason := cmp.Or(reason.Against(victim, waiting), reason)
+	why := strings.ReplaceAll(victimReason.Rule().StopMessage, "{run}", instanceName(t, waiting))
+	if reason == model.PreemptForGuarantee && victim.Resources.GPUCount == 0 {
 		why = "preempted for another workspace's GPU guarantee (cluster run limit reached)"
 	}
 
-	switch inst := instances.Get(t, "id", victim.Instance); {
+	inst := instances.Get(t, "id", victim.Instance)
+	switch {
 	case victim.Spec.IsService():
 		return why
-	case g.Rule().Requeues(inst):
+	case reason.Rule().Requeues(inst):
 		return why + "; will be requeued"
 	case inst.Volume != "":
 		return why + "; files are kept. To restart: berth start " + inst.Name
@@ -331,10 +412,11 @@ const preemptionSlack = 30 * time.Second
 // preemptionExpiresAt returns when Tick withdraws the warning of a victim that was never stopped, or the zero time if
 // there is no warning to withdraw.
 func preemptionExpiresAt(r *model.Run) time.Time {
-	if r.Warnings.Of(model.ReasonGPUsReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
+	warning := r.Warnings.Of(model.ReasonGPUsReclaimed)
+	if warning == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
 	}
-	return r.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt.Add(preemptionSlack)
+	return warning.EndsAt.Add(preemptionSlack)
 }
 
 func (t runRules) tickPreemption(r *model.Run) {

@@ -9,19 +9,26 @@ import (
 
 // isStuck reports whether a pending run can't start until someone intervenes.
 func (t runRules) isStuck(run *model.Run) bool {
-	switch code := model.Code(run.Reason); code {
-	case model.CodeKillSwitch, model.CodeUserBlocked, model.CodeWorkspaceArchived, model.CodeMissingPrice, model.CodeCostTooHigh,
-		model.ReasonVolumeLost, model.ReasonWaitingForAcceptance:
+	code := model.Code(run.Reason)
+	switch code {
+	case model.CodeKillSwitch, model.CodeUserBlocked, model.CodeWorkspaceArchived, model.CodeMissingPrice,
+		model.CodeCostTooHigh, model.ReasonVolumeLost, model.ReasonWaitingForAcceptance:
 		return true
 	case model.CodeConcurrency:
-		q := admissionRequest{
+		request := admissionRequest{
 			workspace: t.workspace(run.Workspace),
 			user:      run.User,
 			needs:     runTotalsOf(&run.Resources),
 			gangSize:  run.Size,
 		}
-		denial := checkSizeLimits(t, q)
-		return denial != nil && withLaterReservation(t, denial, run, t.at) == denial && !fitsInReservations(t, run, t.at)
+		denial := checkSizeLimits(t, request)
+		if denial == nil {
+			return false
+		}
+
+		// The run exceeds a limit all by itself, so it can only start in a reservation, now or later.
+		fitsLater := withLaterReservation(t, denial, run, t.at) != denial
+		return !fitsLater && !fitsInReservations(t, run, t.at)
 	default:
 		return code.IsImpossible()
 	}

@@ -63,10 +63,20 @@ func (c *CreateReservation) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("reserving GPUs requires cluster admin rights")).
 			Advise("Ask a cluster admin to run `%s`", c.commandLine(t, r, w))
 	}
-	if err := cmp.Or(r.Validate(t.at, nil), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)),
-		t.calendar.checkHolder(r, w), t.calendar.checkNew(r)); err != nil {
+
+	if err := r.Validate(t.at, nil); err != nil {
 		return err
 	}
+	if err := checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)); err != nil {
+		return err
+	}
+	if err := t.calendar.checkHolder(r, w); err != nil {
+		return err
+	}
+	if err := t.calendar.checkNew(r); err != nil {
+		return err
+	}
+
 	if err := t.calendar.chooseGPUs(r, c.Preferred); err != nil {
 		return err
 	}
@@ -106,7 +116,9 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 		from = t.at
 	}
 	if until.IsZero() {
-		until = from.Add(time.Duration(min(max(seconds, 0), 1<<32)) * time.Second) // the bounds prevent an overflow
+		const maxSeconds = 1 << 32 // keeps the Duration from overflowing
+		seconds = min(max(seconds, 0), maxSeconds)
+		until = from.Add(time.Duration(seconds) * time.Second)
 	}
 
 	r.From = from.UTC().Truncate(time.Second)
@@ -116,9 +128,14 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 
 // commandLine returns the berth command that a cluster admin can run to create the reservation.
 func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *model.Workspace) string {
-	line := fmt.Sprintf("berth admin reservation create %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
+	size := model.ShellWord(r.Size())
+	var line string
 	if c.From.IsZero() {
-		line = fmt.Sprintf("berth admin reservation create %s --from now --for %s", model.ShellWord(r.Size()), words.Seconds(int64(r.Until.Sub(r.From)/time.Second)))
+		seconds := int64(r.Until.Sub(r.From) / time.Second)
+		line = fmt.Sprintf("berth admin reservation create %s --from now --for %s", size, words.Seconds(seconds))
+	} else {
+		line = fmt.Sprintf("berth admin reservation create %s --from %s --until %s",
+			size, r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
 	}
 
 	if c.Node != "" {
@@ -144,10 +161,15 @@ func (v View) TryReservation(c Command, by Caller, now time.Time) (View, error) 
 
 // checkHolder checks that r can be given to its user in workspace w.
 func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) error {
-	switch m := members.Get(t, "id", w.ID, r.User); {
-	case w.IsArchived():
+	if w.IsArchived() {
 		return checkArchived(w)
-	case r.User != "" && r.User != t.env.Principal && (m == nil || m.Role == ""): // cluster admins need no membership
+	}
+
+	// The caller is a cluster admin, and so doesn't need to be a member.
+	if r.User == "" || r.User == t.env.Principal {
+		return nil
+	}
+	if m := members.Get(t, "id", w.ID, r.User); m == nil || m.Role == "" {
 		return notMemberError(w, r.User)
 	}
 	return nil
@@ -175,8 +197,14 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	// Find the competing reservations that hold GPUs which r could have used.
 	var others []string
 	for other := range Reservations(t) {
-		if n := len(slices.DeleteFunc(reservedGPUs(other), func(uuid string) bool { return !isWanted(devices.Get(t, "id", uuid)) })); n > 0 && competes(r, other) {
-			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, n, other.Period()))
+		held := 0
+		for _, uuid := range reservedGPUs(other) {
+			if isWanted(devices.Get(t, "id", uuid)) {
+				held++
+			}
+		}
+		if held > 0 && competes(r, other) {
+			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, held, other.Period()))
 		}
 	}
 
@@ -191,7 +219,8 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 			Advise("Request fewer GPUs or a different time. To list reservations: `berth admin reservation ls`")
 	}
 
-	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
+	existing := memdb.Count(devices.Scan(t, "id"), isWanted)
+	switch {
 	case existing == 0 && r.Node == "":
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
 	case existing > free && existing < r.GPUCount && r.Node == "":
@@ -230,18 +259,23 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 
 	r := c.merge(t, old)
 	w, err := t.requireMember(r.Workspace)
-	hasNewHolder := r.Workspace != old.Workspace || r.User != old.User
-	if err == nil && hasNewHolder {
-		err = t.calendar.checkHolder(r, w)
-	}
-	if err := cmp.Or(err, r.Validate(t.at, old)); err != nil {
+	if err != nil {
 		return err
 	}
-	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
+	holderChanged := r.Workspace != old.Workspace || r.User != old.User
+	if holderChanged {
+		if err := t.calendar.checkHolder(r, w); err != nil {
+			return err
+		}
+	}
+	if err := r.Validate(t.at, old); err != nil {
 		return err
 	}
 
-	if hasNewHolder {
+	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
+		return err
+	}
+	if holderChanged {
 		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
 	t.calendar.put(r, "changed", "updated by")
@@ -251,21 +285,28 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 // merge returns a copy of old with the command's changes applied.
 func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Reservation {
 	r := *old
-	from := cmp.Or(c.From, old.From)
 	r.Workspace = cmp.Or(c.Workspace, old.Workspace)
-	r.User = *cmp.Or(c.User, &old.User)
-	r.GPUCount = *cmp.Or(c.GPUCount, &old.GPUCount)
+	if c.User != nil {
+		r.User = *c.User
+	}
+	if c.GPUCount != nil {
+		r.GPUCount = *c.GPUCount
+	}
+
+	from := cmp.Or(c.From, old.From)
 	if c.StartsNow {
 		from = t.at
 	}
-	t.calendar.setPeriod(&r, from, c.Until, cmp.Or(c.Seconds, int64(old.Until.Sub(old.From)/time.Second)))
+	oldSeconds := int64(old.Until.Sub(old.From) / time.Second)
+	t.calendar.setPeriod(&r, from, c.Until, cmp.Or(c.Seconds, oldSeconds))
 	return &r
 }
 
 func (t calendarRules) require(id string) (*model.Reservation, error) {
 	r := reservations.Get(t, "id", id)
 	if r == nil {
-		return nil, model.Errorf(model.CodeNotFound, "reservation %.40q not found", id).Advise("To list reservations: `berth admin reservation ls`")
+		return nil, model.Errorf(model.CodeNotFound, "reservation %.40q not found", id).
+			Advise("To list reservations: `berth admin reservation ls`")
 	}
 	return r, nil
 }
@@ -277,10 +318,10 @@ type DeleteReservation struct {
 
 func (c *DeleteReservation) apply(t *entryTx) error {
 	r, err := t.calendar.require(c.ID)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case checkOwner(t, t.env.Caller, r) != nil:
+	}
+	if checkOwner(t, t.env.Caller, r) != nil {
 		return model.Errorf(model.CodeDenied,
 			"only its holder, a workspace owner or admin, or a cluster admin can delete reservation %s (you are %s)",
 			r.Name, t.env.Principal)
@@ -361,14 +402,20 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 // tick starts, ends and moves reservations, and warns or stops the runs in their way. It reports whether it changed
 // anything. Because tick compares the current state with what the reservations need, commands that change nodes and
 // devices don't have to update reservations themselves.
-func (t calendarRules) tick() (hasChanged bool) {
+func (t calendarRules) tick() (changed bool) {
 	for r := range Reservations(t) {
-		hasChanged = t.update(r) || hasChanged
+		if t.update(r) {
+			changed = true
+		}
 	}
-	return t.updateRuns() || hasChanged
+	if t.updateRuns() {
+		changed = true
+	}
+	return changed
 }
 
-func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
+// update starts, ends or moves one reservation as needed, and reports whether it changed.
+func (t calendarRules) update(old *model.Reservation) (changed bool) {
 	if !old.Until.After(t.at) {
 		t.delete(old, "ended", "ended; active runs will continue")
 		return true
@@ -376,7 +423,8 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 
 	r := new(*old)
 	r.IsActive = r.Covers(t.at)
-	if usable := t.setGPUs(r, reservedGPUs(old)); usable < r.GPUCount {
+	usable := t.setGPUs(r, reservedGPUs(old))
+	if usable < r.GPUCount {
 		if moved := t.withBetterGPUs(r, usable); moved != nil {
 			r = moved
 			t.announce("moved", r, "moved to "+t.describeGPUs(r)+" because some of its GPUs became unavailable")
@@ -416,7 +464,11 @@ func (v View) calendarDueAt() time.Time {
 		for _, h := range r.Hosts {
 			times = append(times, absenceEnd(v.Node(h.Node)))
 		}
-		due = earliestKnown(append(slices.DeleteFunc(times, func(at time.Time) bool { return !at.After(v.At()) }), due)...)
+		for _, at := range times {
+			if at.After(v.At()) {
+				due = earliestKnown(at, due)
+			}
+		}
 	}
 	return due
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -95,7 +94,11 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 
 // check returns why a reservation prevents placing run on node with the devices in want. The reason is empty if no
 // reservation does. The runs in leaving are ignored, because they will be gone before run starts.
-func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run) (reason, message string) {
+func (t calendarRules) check(
+	run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run,
+) (reason, message string) {
+	// A run only has an Epoch before it is placed if it adopts an existing container. That container is already using
+	// the node, so the run is allowed here, and is then warned like any other run that is in the way.
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {
 		return "", ""
@@ -105,14 +108,17 @@ func (t calendarRules) check(run *model.Run, node *model.Node, want []model.Devi
 		return slices.ContainsFunc(leaving, func(r *model.Run) bool { return r.ID == o.Run })
 	})
 
-	o := occupantOf(t, run, t.at)
-	r := c.CheckCapacity(&o, t.at)
+	occupant := occupantOf(t, run, t.at)
+	conflict := c.CheckCapacity(&occupant, t.at)
 	for _, a := range want {
-		r = cmp.Or(c.CheckGPU(&o, a.UUID, t.at), r)
+		if r := c.CheckGPU(&occupant, a.UUID, t.at); r != nil {
+			conflict = r
+		}
 	}
-
-	if r == nil {
+	if conflict == nil {
 		return "", ""
 	}
-	return model.ReasonWaitingForReservation, fmt.Sprintf("would overlap reservation %s on node %s (%s)", r.Name, node.Name, r.Period())
+
+	message = fmt.Sprintf("would overlap reservation %s on node %s (%s)", conflict.Name, node.Name, conflict.Period())
+	return model.ReasonWaitingForReservation, message
 }

@@ -41,41 +41,75 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
 	}
-	n := nodes.Get(t, "id", d.Node)
-	return problems == 0 && n.FencedAt.IsZero() && (absenceEnd(n).IsZero() || absenceEnd(n).After(t.at))
+
+	node := nodes.Get(t, "id", d.Node)
+	if problems != 0 || !node.FencedAt.IsZero() {
+		return false
+	}
+	moveAt := absenceEnd(node)
+	return moveAt.IsZero() || moveAt.After(t.at)
 }
 
 // isReservable reports whether device d can be part of reservation r.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
-	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
+	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) {
 		return false
 	}
-	if end := d.DrainEnd(); d.IsDrained() && (end.IsZero() || end.After(r.From)) {
+
+	// Another run could take a reserved GPU by way of one of its MIG slices.
+	if memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
 	}
+
+	// A drain has to be over by the time the reservation starts.
+	drainEnd := d.DrainEnd()
+	if d.IsDrained() && (drainEnd.IsZero() || drainEnd.After(r.From)) {
+		return false
+	}
+
+	// Another run could take a reserved slice by way of its parent GPU, unless that GPU is unusable.
 	if parent := devices.Get(t, "id", d.Parent); parent != nil && parent.Unusable == "" {
 		return false
 	}
-	return fit.NodeStatus(nodes.Get(t, "id", d.Node))&(fit.NodeCordoned|fit.NodeDraining) == 0 && t.mayUseNodeOf(r, d)
+
+	status := fit.NodeStatus(nodes.Get(t, "id", d.Node))
+	return status&(fit.NodeCordoned|fit.NodeDraining) == 0 && t.canUseNodeOf(r, d)
 }
 
-// mayUseNodeOf reports whether the workspace of a reservation may use the node of a device.
-func (t calendarRules) mayUseNodeOf(r *model.Reservation, d *gpu.Device) bool {
+// canUseNodeOf reports whether r's workspace is allowed to use the node that d is on.
+func (t calendarRules) canUseNodeOf(r *model.Reservation, d *gpu.Device) bool {
 	return NodeRuleOf(t, r.Workspace, &model.Resources{}).Allows(nodes.Get(t, "id", d.Node))
 }
 
-// isInUse reports whether a run of the holder uses a GPU of an active reservation, and all GPUs of the run work. Such a
-// GPU stays in the reservation, since the run would not follow a move.
-func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
-	return r.IsActive && d != nil && slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool {
-		run := runs.Get(t, "id", h.Run)
-		return run != nil && isActiveAndNotStopping(run) && r.IsHeldBy(run.Workspace, run.User) &&
-			!slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool { return !t.works(devices.Get(t, "id", a.UUID)) })
-	})
+// canKeepGPU reports whether d can stay in r. It can't if it no longer exists (d is nil), or if r's workspace has lost
+// access to its node and the holder isn't using it.
+func (t calendarRules) canKeepGPU(r *model.Reservation, d *gpu.Device) bool {
+	return d != nil && (t.canUseNodeOf(r, d) || t.isInUse(r, d))
 }
 
-// portionOf returns the cores and the memory that go with a device: what the device brings to a run. On a host whose GPUs
-// bring nothing, each GPU has an equal part of the whole host, and each slice an equal part of its GPU.
+// isInUse reports whether r is active and its holder has a run on d whose GPUs all work. Such a GPU stays in the
+// reservation, because the run couldn't follow the reservation if it moved.
+func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
+	if !r.IsActive || d == nil {
+		return false
+	}
+
+	isBroken := func(a model.DeviceAllocation) bool { return !t.works(devices.Get(t, "id", a.UUID)) }
+	for _, h := range d.Holders {
+		run := runs.Get(t, "id", h.Run)
+		if run == nil || !isActiveAndNotStopping(run) || !r.IsHeldBy(run.Workspace, run.User) {
+			continue
+		}
+		if !slices.ContainsFunc(run.Devices, isBroken) {
+			return true
+		}
+	}
+	return false
+}
+
+// portionOf returns the cores and memory that are reserved along with a device. Normally that is what a run gets with
+// the device. If the node's GPUs don't come with cores and memory, the whole node is split evenly among its GPUs, and
+// each GPU's share is split evenly among its MIG slices.
 func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 	if d.LeftHost {
 		return fit.Capacity{}
@@ -86,7 +120,9 @@ func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 		return part.Of(&model.Resources{GPUCount: 1, GPUType: d.Type})
 	}
 
-	parts := max(1, int64(memdb.Count(devices.Scan(t, "node", d.Node), func(o *gpu.Device) bool { return o.Parent == "" && !o.LeftHost && !o.Unaccepted })))
+	isWholeGPU := func(other *gpu.Device) bool { return other.Parent == "" && !other.LeftHost && !other.Unaccepted }
+	gpuCount := memdb.Count(devices.Scan(t, "node", d.Node), isWholeGPU)
+	parts := max(1, int64(gpuCount))
 	if d.Parent != "" {
 		parts *= int64(countRows(devices.Scan(t, "parent", d.Parent)))
 	}
@@ -111,28 +147,33 @@ func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 // rest from the first of these sets that is large enough: the preferred GPUs, the GPUs on the reservation's current
 // nodes, or all GPUs.
 func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) error {
-	node, taken, onOwnHosts := r.Node, t.findTakenGPUs(r), []string(nil)
+	taken := t.findTakenGPUs(r)
+
+	node := r.Node
+	var onCurrentNodes []string
 	for _, h := range r.Hosts {
 		// If a failure has already moved the reservation off the requested node, any node will do.
 		if h.Node != r.Node {
 			node = ""
 		}
 		for d := range devices.Scan(t, "node", h.Node) {
-			onOwnHosts = append(onOwnHosts, d.UUID)
+			onCurrentNodes = append(onCurrentNodes, d.UUID)
 		}
 	}
 
-	own := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
-		d := devices.Get(t, "id", uuid)
-		return d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) || slices.Contains(taken, uuid)
+	current := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
+		return !t.canKeepGPU(r, devices.Get(t, "id", uuid)) || slices.Contains(taken, uuid)
 	})
+	uuids := fillUp(nil, t.filterInUse(r, current), r.GPUCount)
 
-	uuids := fillUp(nil, t.filterInUse(r, own), r.GPUCount)
 	missing := r.GPUCount - len(uuids)
-	hosts := fit.PreferGPUs(fit.PreferGPUs(t.findFreeHosts(r, node, uuids), preferred, missing), onOwnHosts, missing)
+	candidates := t.findFreeNodes(r, node, uuids)
+	candidates = fit.PreferGPUs(candidates, preferred, missing)
+	candidates = fit.PreferGPUs(candidates, onCurrentNodes, missing)
+	uuids = append(uuids, fit.ChooseGPUs(r, candidates, missing, t.at)...)
 
-	// Own GPUs that are broken and have no replacement don't prevent a change.
-	uuids = fillUp(append(uuids, fit.ChooseGPUs(r, hosts, missing, t.at)...), own, r.GPUCount)
+	// Fall back on the current GPUs, so that a broken GPU with no replacement doesn't block a change.
+	uuids = fillUp(uuids, current, r.GPUCount)
 	if len(uuids) < r.GPUCount {
 		return t.explainShortfall(r, len(uuids))
 	}
@@ -143,12 +184,14 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 
 // filterInUse returns the GPUs in uuids that r's holder is using.
 func (t calendarRules) filterInUse(r *model.Reservation, uuids []string) []string {
-	return slices.DeleteFunc(slices.Clone(uuids), func(uuid string) bool { return !t.isInUse(r, devices.Get(t, "id", uuid)) })
+	return slices.DeleteFunc(slices.Clone(uuids), func(uuid string) bool {
+		return !t.isInUse(r, devices.Get(t, "id", uuid))
+	})
 }
 
 // fillUp appends GPUs from extra to uuids, skipping duplicates, until uuids has count elements.
-func fillUp(uuids, further []string, count int) []string {
-	for _, uuid := range further {
+func fillUp(uuids, extra []string, count int) []string {
+	for _, uuid := range extra {
 		if len(uuids) < count && !slices.Contains(uuids, uuid) {
 			uuids = append(uuids, uuid)
 		}
@@ -156,42 +199,46 @@ func fillUp(uuids, further []string, count int) []string {
 	return uuids
 }
 
-// findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.
-func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeNode) {
+// findFreeNodes returns the GPUs that r could get, grouped by node and leaving out those in except. It searches only
+// the given node, or all nodes if node is empty.
+func (t calendarRules) findFreeNodes(r *model.Reservation, node string, except []string) (found []fit.FreeNode) {
 	except = slices.Concat(except, t.findTakenGPUs(r))
 	for n := range nodes.Scan(t, "id") {
 		if node != "" && n.ID != node {
 			continue
 		}
 
-		h := fit.FreeNode{IsAway: !absenceEnd(n).IsZero()}
+		free := fit.FreeNode{IsAway: !absenceEnd(n).IsZero()}
 		others := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
 
 		all := slices.Collect(devices.Scan(t, "node", n.ID))
 		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
 		for _, d := range all {
 			if !slices.Contains(except, d.UUID) && t.isReservable(r, d) {
-				h.GPUs = append(h.GPUs, fit.FreeGPU{UUID: d.UUID, Portion: t.portionOf(d)})
+				free.GPUs = append(free.GPUs, fit.FreeGPU{UUID: d.UUID, Portion: t.portionOf(d)})
 			}
 		}
 
-		if len(h.GPUs) > 0 {
-			h.Calendar = newCalendar(t, n, others)
-			t.addStops(r, &h)
-			hosts = append(hosts, h)
+		if len(free.GPUs) > 0 {
+			free.Calendar = newCalendar(t, n, others)
+			t.addStops(r, &free)
+			found = append(found, free)
 		}
 	}
-	return hosts
+	return found
 }
 
 // addStops records how much work each run on the node would lose if it were stopped when r starts.
-func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeNode) {
-	h.Stops = map[string]fit.Stop{}
-	for i := range h.Runs {
-		run := runs.Get(t, "id", h.Runs[i].Run)
-		h.Stops[run.ID] = fit.Stop{ID: cmp.Or(run.Group, run.ID), LostWork: run.LostWork(latestOf(r.From, t.at))}
-		if run.InTheWayOf == r.ID { // other GPUs would spare the run
-			h.Runs[i].StopsAt = time.Time{}
+func (t calendarRules) addStops(r *model.Reservation, node *fit.FreeNode) {
+	start := latestOf(r.From, t.at)
+	node.Stops = map[string]fit.Stop{}
+	for i := range node.Runs {
+		run := runs.Get(t, "id", node.Runs[i].Run)
+		node.Stops[run.ID] = fit.Stop{ID: cmp.Or(run.Group, run.ID), LostWork: run.LostWork(start)}
+
+		// A stop that r itself causes isn't certain, because choosing other GPUs would spare the run.
+		if run.InTheWayOf == r.ID {
+			node.Runs[i].StopsAt = time.Time{}
 		}
 	}
 }
@@ -204,7 +251,7 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	r.Problem = ""
 	for _, uuid := range slices.Sorted(slices.Values(uuids)) {
 		d := devices.Get(t, "id", uuid)
-		if d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) {
+		if !t.canKeepGPU(r, d) {
 			continue
 		}
 
@@ -217,8 +264,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 		h := &r.Hosts[i]
 		portion := t.portionOf(d)
 		h.GPUs = append(h.GPUs, uuid)
-		h.CPUMilli = h.CPUMilli + portion.CPUMilli
-		h.MemoryMiB = h.MemoryMiB + portion.MemoryMiB
+		h.CPUMilli += portion.CPUMilli
+		h.MemoryMiB += portion.MemoryMiB
 		if t.isReservable(r, d) || t.isInUse(r, d) {
 			usable++
 		} else {
@@ -237,18 +284,29 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 // withBetterGPUs returns a copy of old in which unusable GPUs are replaced. usable is how many usable GPUs old has. It
 // returns nil if the reservation should stay where it is, for example because no other choice has more usable GPUs.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
-	node := old.Node
+	// A move is urgent from an hour before the start (endWarning), or if the reservation has too few GPUs left.
+	// An urgent move can go to any node.
 	urgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
+	node := old.Node
 	if urgent {
 		node = ""
 	}
 
 	uuids := t.filterInUse(old, reservedGPUs(old))
-	uuids = append(uuids, fit.ChooseGPUs(old, t.findFreeHosts(old, node, uuids), old.GPUCount-len(uuids), t.at)...)
+	candidates := t.findFreeNodes(old, node, uuids)
+	uuids = append(uuids, fit.ChooseGPUs(old, candidates, old.GPUCount-len(uuids), t.at)...)
+	uuids = fillUp(uuids, reservedGPUs(old), old.GPUCount)
+
 	r := *old
-	newUsable := t.setGPUs(&r, fillUp(uuids, reservedGPUs(old), old.GPUCount))
-	isFullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
-	if newUsable <= usable || !urgent && !isFullReplacement {
+	newUsable := t.setGPUs(&r, uuids)
+	if newUsable <= usable {
+		return nil
+	}
+
+	// Until the move is urgent, the old GPUs may still recover in time. So only accept a replacement that is complete
+	// and doesn't need more nodes.
+	fullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
+	if !urgent && !fullReplacement {
 		return nil
 	}
 	return &r

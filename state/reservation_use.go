@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -35,14 +34,18 @@ func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.
 // fitsInReservations reports whether the GPUs reserved for run's user at the given time would be enough for the run
 // and its gang, assuming that no other run is using them.
 func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
-	needs, ranks, freeMilli := run.Resources.GPUMilli(), int64(0), map[string]int64{} // by node
-	if needs == 0 {
+	milliPerRank := run.Resources.GPUMilli()
+	if milliPerRank == 0 {
 		return false
 	}
+
+	// Count how many ranks fit. A rank can't span nodes, so track what is left over on each node separately.
+	var ranks int64
+	leftoverMilli := map[string]int64{} // keyed by node ID
 	for _, d := range ownReservedGPUs(in, run, at) {
-		free := freeMilli[d.Node] + gpu.MilliPerDevice
-		ranks = ranks + free/needs
-		freeMilli[d.Node] = free % needs
+		free := leftoverMilli[d.Node] + gpu.MilliPerDevice
+		ranks += free / milliPerRank
+		leftoverMilli[d.Node] = free % milliPerRank
 	}
 	return ranks >= int64(max(1, run.Size))
 }
@@ -55,33 +58,43 @@ func isExemptFromLimits(in memdb.Reader, run *model.Run, place []model.DeviceAll
 	}
 
 	own := ownReservedGPUs(in, run, at)
-	return !slices.ContainsFunc(place, func(a model.DeviceAllocation) bool {
-		return !slices.ContainsFunc(own, func(d *gpu.Device) bool { return d.UUID == a.UUID })
-	})
+	for _, a := range place {
+		if !slices.ContainsFunc(own, func(d *gpu.Device) bool { return d.UUID == a.UUID }) {
+			return false
+		}
+	}
+	return true
 }
 
 // hasRoomInReservations reports whether a new run fits on the GPUs reserved for its user, after subtracting the runs
 // already on them and the user's queued interactive runs. Without this check, the user could queue any number of runs.
 func (t runRules) hasRoomInReservations(run *model.Run) bool {
-	free := -CountRuns(t, RunScope{run.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
+	var freeMilli int64
 	for _, d := range ownReservedGPUs(t, run, t.at) {
-		free += gpu.MilliPerDevice
+		freeMilli += gpu.MilliPerDevice
 		for _, h := range d.Holders {
 			if other := runs.Get(t, "id", h.Run); other != nil && isActiveAndNotStopping(other) {
-				free -= int64(h.Milli)
+				freeMilli -= int64(h.Milli)
 			}
 		}
 	}
-	return free >= run.Resources.GPUMilli()
+
+	queued := CountRuns(t, RunScope{Workspace: run.Workspace, User: run.User}, RunsWaiting)
+	freeMilli -= queued.Resources.GPUMilli
+	return freeMilli >= run.Resources.GPUMilli()
 }
 
 // NeedsReservation reports whether a concurrency limit keeps a pending run and its gang from starting anywhere but on
 // the GPUs currently reserved for its user.
 func (v View) NeedsReservation(run *model.Run, now time.Time) bool {
+	if run.Phase != model.PhasePending || !fitsInReservations(v, run, v.effectiveTime(now)) {
+		return false
+	}
+
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
-	return run.Phase == model.PhasePending && fitsInReservations(v, run, v.effectiveTime(now)) &&
-		checkActiveLimits(v, v.Workspace(run.Workspace), run.User, needs, func(s RunScope) RunTotals { return CountRuns(v, s, RunsActive).RunTotals }) != nil
+	held := func(scope RunScope) RunTotals { return CountRuns(v, scope, RunsActive).RunTotals }
+	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, needs, held) != nil
 }
 
 // withLaterReservation takes the denial of a run that is too large for a limit. If the run could start in an upcoming
@@ -93,8 +106,8 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 
 	var first *model.Reservation
 	for r := range Reservations(in) {
-		isEarlier := r.From.After(at) && (first == nil || r.From.Before(first.From))
-		if isEarlier && r.IsHeldBy(run.Workspace, run.User) && fitsInReservations(in, run, r.From) {
+		startsNext := r.From.After(at) && (first == nil || r.From.Before(first.From))
+		if startsNext && r.IsHeldBy(run.Workspace, run.User) && fitsInReservations(in, run, r.From) {
 			first = r
 		}
 	}
@@ -123,8 +136,14 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 		quote.AddHost(m, h.Node, &model.Resources{CPUMilli: h.CPUMilli, MemoryMiB: h.MemoryMiB})
 	}
 
-	if denial := cmp.Or(checkBlocked(m, w, r.User), checkMonthlyRuns(m, admissionRequest{workspace: w, at: from}),
-		m.CheckPeriod(w.ID, r.User, quote, from, r.Until)); denial != nil {
+	denial := checkBlocked(m, w, r.User)
+	if denial == nil {
+		denial = checkMonthlyRuns(m, admissionRequest{workspace: w, at: from})
+	}
+	if denial == nil {
+		denial = m.CheckPeriod(w.ID, r.User, quote, from, r.Until)
+	}
+	if denial != nil {
 		return "the reservation can't be fully used: " + denial.Message
 	}
 	return ""

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -60,13 +59,21 @@ var runs = &memdb.Table[model.Run]{
 
 		// Runs that were warned of a preemption, ordered by when Tick withdraws the warning.
 		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(preemptionExpiresAt(r), r.ID) }},
-		// overdue: by user, the runs that are or were overdue
-		{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
-		// bound: the waiting runs that others pass only on borrowed GPUs
+
+		// Each user's runs that are or once were overdue.
+		{Name: "overdue", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID)
+		}},
+
+		// Pending runs that others can overtake only on borrowed GPUs.
 		{Name: "bound", Key: boundKey},
-		// passing: the active runs that have passed such a run
-		{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
-		// preemptible: the active runs that a higher priority can stop, lowest priority first
+
+		// Active runs that have overtaken a run in the "bound" index.
+		{Name: "overtaking", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID)
+		}},
+
+		// Active runs that a higher-priority run can preempt, lowest priority first.
 		{Name: "preemptible", Key: preemptibleKey},
 
 		// Each job's finished runs whose logs are kept until the job is deleted.
@@ -79,7 +86,8 @@ var runs = &memdb.Table[model.Run]{
 
 		// Runs that FoldHistory can delete, ordered by when they finished.
 		{Name: "ended", Key: func(r *model.Run) []byte {
-			return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
+			endedMicros := uint64(max(0, r.Times.Ended.UnixMicro())) // #nosec G115 -- not negative
+			return memdb.KeyIf(isFoldable(r), endedMicros, r.ID)
 		}},
 
 		// Pending runs whose owners were told that they can't start, by job and reason.
@@ -87,16 +95,25 @@ var runs = &memdb.Table[model.Run]{
 
 		// Runs that outlived their paid time or failed to start, ordered by when they finished.
 		{Name: "troubled", Key: func(r *model.Run) []byte {
-			if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
+			unpaid := r.Phase.IsTerminal() && r.UnpaidMS > 0
+			failedToStart := r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason)
+			if unpaid || failedToStart {
 				return dueKey(r.Times.Ended, r.ID)
 			}
 			return nil
 		}},
-		{Name: "external", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID) }},
+
+		{Name: "external", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID)
+		}},
 		{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
-		// volume: the runs on each volume except the first, whose id is that of the volume
-		{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
-		// connected: by node, the ranks of gangs that have a network
+
+		// The runs on each volume. The first run is left out, because it has the same ID as the volume.
+		{Name: "volume", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID)
+		}},
+
+		// The gang ranks on each node that have a gang network.
 		{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Ranks) > 0, r.Node, r.ID) }},
 
 		// The runs that each node's agent must know about: those that are active or have unreleased devices.
@@ -139,7 +156,14 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if denial != nil && !t.waitsAfterDenial(run, request, denial.Code) {
 		return denial
 	}
-	if err := cmp.Or(t.instances.checkStartable(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
+
+	if err := t.instances.checkStartable(inst); err != nil {
+		return err
+	}
+	if err := t.checkNewID(id); err != nil {
+		return err
+	}
+	if err := t.dependencies.checkStart(inst); err != nil {
 		return err
 	}
 
@@ -154,25 +178,33 @@ func (t runRules) start(inst *model.Instance, id string) error {
 // describeFirstWait returns the message for a new run that is queued despite a denial. If preempting other runs could
 // let it start, the message says so and leaves out the denial's advice, since the user doesn't have to do anything.
 func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message.Text {
-	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptOwnArray, true) {
+	if denial.Code != model.CodeConcurrency {
+		return denial.Text
+	}
+
+	switch {
+	case HasPreemptReason(t, run, model.PreemptOwnArray, true):
 		return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
-	}
-	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptForPriority, true) {
+	case HasPreemptReason(t, run, model.PreemptForPriority, true):
 		return message.Plain("concurrency limit reached; checking whether lower-priority runs can be preempted")
-	}
-	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptForGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0 {
+	case HasPreemptReason(t, run, model.PreemptForGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0:
 		return message.Plain("cluster limit reached; checking whether other runs can be preempted for the workspace's GPU guarantee")
+	default:
+		return denial.Text
 	}
-	return denial.Text
 }
 
 // waitsAfterDenial reports whether a new run that was denied admission is queued anyway, instead of being rejected.
 // Jobs nearly always wait. Other runs wait only if the obstacle is temporary: jobs are filling a limit, or the budget
 // is committed to active jobs.
 func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, code model.Code) bool {
-	return run.Kind == model.KindJob && code != model.CodeWorkspaceArchived ||
-		code == model.CodeConcurrency && t.waitsForJobs(run) ||
-		code.IsOfBudget() && t.waitsForCommittedMoney(request)
+	if run.Kind == model.KindJob && code != model.CodeWorkspaceArchived {
+		return true
+	}
+	if code == model.CodeConcurrency && t.waitsForJobs(run) {
+		return true
+	}
+	return code.IsOfBudget() && t.waitsForCommittedMoney(request)
 }
 
 // checkNewID checks that id is available for a new run. It must not belong to a volume either, because a volume takes
@@ -216,8 +248,10 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
-		// A restart with the same limits gives no further time above them.
-		if was := prev.RequestedResources(); was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
+
+		// Restarting with the same limits doesn't reset how long the run has been over them.
+		was := prev.RequestedResources()
+		if was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
 			run.Overuse = prev.Overuse
 		}
 	}
@@ -272,26 +306,34 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 // updateStartTimeout sets or clears the time at which run n fails because a limit keeps it from starting. Only
 // interactive runs time out, counting from their first denial, and not while they are just waiting for a GPU.
 // It also counts the denial if n's reason differs from oldReason. The caller must store n.
-func (t runRules) updateStartTimeout(n *model.Run, before string) {
+func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 	code := model.Code(n.Reason)
-	if code.IsAdmission() && code != model.Code(before) {
+	if code.IsAdmission() && code != model.Code(oldReason) {
 		t.countDenial(n.Workspace, code)
 	}
 
 	switch {
-	case !code.IsAdmission() || n.Kind != model.KindInteractive || t.hasMadeRoom(n):
+	case !code.IsAdmission() || n.Kind != model.KindInteractive || t.replacesPreemptedRun(n):
 		n.ExpiresAt = time.Time{}
 	case n.ExpiresAt.IsZero():
 		n.ExpiresAt = t.at.Add(model.StartTimeout)
 	}
 }
 
-// hasMadeRoom reports whether a pending run is in the queue because the run before it was stopped for other work. It was
-// promised to go on, so it has no start timeout.
-func (t runRules) hasMadeRoom(run *model.Run) bool {
-	before := runs.Get(t, "id", run.Replaces)
-	return run.CountedForMonth && before != nil &&
-		slices.Contains([]string{model.ReasonReserved, model.ReasonGPUsReclaimed, model.ReasonPreempted}, before.StopReason)
+// replacesPreemptedRun reports whether a pending run is queued because the previous run was stopped to make way for
+// other work. The owner was promised that it would resume, so it has no start timeout.
+func (t runRules) replacesPreemptedRun(run *model.Run) bool {
+	previous := runs.Get(t, "id", run.Replaces)
+	if !run.CountedForMonth || previous == nil {
+		return false
+	}
+
+	switch previous.StopReason {
+	case model.ReasonReserved, model.ReasonGPUsReclaimed, model.ReasonPreempted:
+		return true
+	default:
+		return false
+	}
 }
 
 // stop tells a run's node to stop it. A pending run has no container, so it finishes immediately.
@@ -330,7 +372,8 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	lived := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
 		lived = m.ChargedMS
-		if node := nodes.Get(t, "id", run.Node); node != nil && !node.Reachable && !hasNeverStarted(t, run) {
+		node := nodes.Get(t, "id", run.Node)
+		if node != nil && !node.Reachable && !hasNeverStarted(t, run) {
 			run = new(*run)
 			t.books().CloseUnsettled(run)
 		}
@@ -344,11 +387,14 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 
 // endAt finishes a run that lived for livedMS milliseconds. Its devices stay allocated until the node confirms that
 // they are free.
-func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, message string) {
+func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason, message string) {
 	n := *run
 	n.Desired = model.RunDesiredStopped
 	n.ExpiresAt = time.Time{}
-	if m := billing.Meters.Get(t, run.ID); m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
+
+	// If the run's prepaid time ran out, report why it wasn't extended.
+	m := billing.Meters.Get(t, run.ID)
+	if m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		switch {
 		case m.DenialCode != "":
 			reason = string(m.DenialCode)
@@ -367,7 +413,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	}
 
 	n.Blockers = nil
-	t.closeMeter(&n, lived, t.at)
+	t.closeMeter(&n, livedMS, t.at)
 	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
 		// The denial was worded while the job was still running, so its amounts and advice are out of date.
 		if job := instances.Get(t, "id", run.JobID()); job != nil {
@@ -380,7 +426,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	t.keepLog(&n)
 	t.setPhase(&n, phase, reason, message)
 	t.askGangForIdleReports(&n)
-	t.noteEndOnPlaces(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
+	t.noteEndOnPlaces(&n, time.Duration(livedMS-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)
 }
 
@@ -394,8 +440,9 @@ func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message stri
 	n.Times.SetPhaseTime(phase, t.at)
 	t.put(n)
 	t.addEventOf("run."+string(phase), n, reason, message)
-	hasStarted := phase == model.PhaseRunning || n.ExitCode != nil
-	if hasStarted && n.Volume != "" && n.Spec.Upload != nil {
+
+	started := phase == model.PhaseRunning || n.ExitCode != nil
+	if started && n.Volume != "" && n.Spec.Upload != nil {
 		t.instances.forgetUpload(n.Instance)
 	}
 }
@@ -404,13 +451,18 @@ func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message stri
 func (t runRules) put(run *model.Run) {
 	run.Devices = slices.Clip(run.Devices)
 	run.ModifyIndex = t.index
-	if old := runs.Get(t, "id", run.ID); old != nil && old.Phase.IsActive() && old.Spec.MaxDuration > 0 {
-		run.IsEndPostponed = run.IsEndPostponed || run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
+
+	old := runs.Get(t, "id", run.ID)
+	if old != nil && old.Phase.IsActive() && old.Spec.MaxDuration > 0 {
+		extended := run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
+		if extended {
+			run.IsEndPostponed = true
+		}
 	}
-	if run.Phase.IsTerminal() && !run.Unreleased {
+	if isRunOver(run) {
 		run.Ranks = nil
 	}
-	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(runs.Get(t, "id", run.ID)) {
+	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(old) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 
@@ -437,7 +489,10 @@ func hasStarted(run *model.Run) bool {
 // because the restore may have rolled the phase back.
 func hasNeverStarted(in memdb.Reader, run *model.Run) bool {
 	c := clusters.Get(in, "id", "cluster")
-	return !hasStarted(run) && run.ExitCode == nil && run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
+	if hasStarted(run) || run.ExitCode != nil {
+		return false
+	}
+	return run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
 }
 
 // notePostponedEnd sets IsEndPostponed on an active run if its instance's scheduled deletion was postponed or canceled.
@@ -449,7 +504,9 @@ func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
 
 	// Store the run even if the deletion was moved earlier, so that the scheduler wakes up.
 	n := *run
-	n.IsEndPostponed = n.IsEndPostponed || isLaterEnd(next.ToBeDeletedAt, old.ToBeDeletedAt)
+	if isLaterEnd(next.ToBeDeletedAt, old.ToBeDeletedAt) {
+		n.IsEndPostponed = true
+	}
 	n.ModifyIndex = t.index
 	runs.Put(t, &n)
 }

@@ -39,19 +39,27 @@ func (t runRules) abandonActive(inst *model.Instance) error {
 }
 
 func (t runRules) abandon(run *model.Run) {
-	t.end(run, model.PhaseLost, model.ReasonAbandoned,
-		"abandoned because node "+nodeName(t, run.Node)+" is unreachable; the container will be stopped when the node is back")
+	why := "abandoned because node " + nodeName(t, run.Node) +
+		" is unreachable; the container will be stopped when the node is back"
+	t.end(run, model.PhaseLost, model.ReasonAbandoned, why)
 }
 
 // OfflineRuns returns the runs that may still have a process on an unreachable node, including abandoned ones.
 func (v View) OfflineRuns(now time.Time) (all []*model.Run) {
 	for node := range memdb.Filter(nodes.Scan(v, "unreachable"), isOffline) {
-		all = slices.AppendSeq(all, memdb.Filter(v.NodeRuns(node.ID), func(r *model.Run) bool { return r.Phase.IsActive() }))
+		for run := range v.NodeRuns(node.ID) {
+			if run.Phase.IsActive() {
+				all = append(all, run)
+			}
+		}
 		for m := range billing.Unsettled.Scan(v, "id", node.ID) {
 			all = append(all, v.Run(m.Run))
 		}
 	}
-	return slices.DeleteFunc(all, func(r *model.Run) bool { return hasNeverStarted(v, r) || v.isPastOfflineDeadline(r, now) })
+
+	return slices.DeleteFunc(all, func(run *model.Run) bool {
+		return hasNeverStarted(v, run) || v.isPastOfflineDeadline(run, now)
+	})
 }
 
 func (v View) isPastOfflineDeadline(run *model.Run, now time.Time) bool {
@@ -79,10 +87,13 @@ func canReschedule(in memdb.Reader, run *model.Run) bool {
 func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 	for node := range nodes.Scan(in, "unreachable") {
 		for run := range runs.Scan(in, "node", node.ID) {
-			due := node.Since.Add(abandonAfter)
-			if canReschedule(in, run) {
+			var due time.Time
+			switch {
+			case canReschedule(in, run):
 				due = node.Since.Add(rescheduleAfter)
-			} else if !isStoppingOnRequest(run) {
+			case isStoppingOnRequest(run):
+				due = node.Since.Add(abandonAfter)
+			default:
 				continue
 			}
 
@@ -113,12 +124,17 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	inst.Volume = ""
 	n.Detached = true
 	n.Job = ""
-	byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
-	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Policy != "retain" && byPolicy.Before(byDefault) {
+
+	// Keep the volume at least as long as the default policy would, so that its owner can recover the files.
+	purgeByDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
+	purgeByPolicy, _ := model.PurgeTime(n.Policy, t.at)
+	if n.Policy != "retain" && purgeByPolicy.Before(purgeByDefault) {
 		n.Policy = model.DefaultStoragePolicy
 	}
 
-	if n.AwaitsNode = node != nil && !node.Reachable; n.AwaitsNode {
+	// The owner can't get at the files while the node is unreachable, so the retention period doesn't start yet.
+	n.AwaitsNode = node != nil && !node.Reachable
+	if n.AwaitsNode {
 		t.put(&n)
 		fate = "will be kept at least until node " + node.Name + " is back"
 	} else {
@@ -133,12 +149,15 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 // retention period of those volumes.
 func (t volumeRules) offerReturned(node *model.Node) {
 	for v := range volumes.Scan(t, "lasting") {
-		if v.Node == node.ID && v.AwaitsNode && !v.Purging {
-			n := *v
-			n.AwaitsNode = false
-			fate := t.setPurgeTime(&n)
-			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back; the old volume of %s may have newer files. It %s. "+
-				"To open it: berth up NAME --volume %s", node.Name, n.Name, fate, n.ID))
+		if v.Node != node.ID || !v.AwaitsNode || v.Purging {
+			continue
 		}
+
+		n := *v
+		n.AwaitsNode = false
+		fate := t.setPurgeTime(&n)
+		text := fmt.Sprintf("node %s is back; the old volume of %s may have newer files. It %s. "+
+			"To open it: berth up NAME --volume %s", node.Name, n.Name, fate, n.ID)
+		t.addEventOf("volume.returned", &n, "", text)
 	}
 }

@@ -25,7 +25,12 @@ func (s RunScope) includes(r *model.Run) bool {
 
 // ScopesOf returns the scopes that a user's run in a workspace counts toward.
 func ScopesOf(workspace, user string) []RunScope {
-	scopes := []RunScope{{Workspace: workspace}, {}, {workspace, user}, {User: user}}
+	scopes := []RunScope{
+		{Workspace: workspace},
+		{}, // the whole cluster
+		{Workspace: workspace, User: user},
+		{User: user},
+	}
 	if user == "" {
 		return scopes[:2] // only the scopes that cover all users
 	}
@@ -38,7 +43,10 @@ type RunTotals struct {
 	Resources ResourceTotals
 }
 
-func runTotalsOf(r *model.Resources) RunTotals { return RunTotals{1, ResourceTotalsOf(r)} }
+// runTotalsOf returns the totals for a single run with resources r.
+func runTotalsOf(r *model.Resources) RunTotals {
+	return RunTotals{Runs: 1, Resources: ResourceTotalsOf(r)}
+}
 
 // Add adds the given number of runs, each with resources r. A negative number subtracts them.
 func (n *RunTotals) Add(r *model.Resources, runs int64) {
@@ -99,7 +107,12 @@ func runGroupOf(r *model.Run) string {
 func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 	from := runGroupOf(before)
 	to := runGroupOf(after)
-	if from == to && (from == "" || before.User == after.User && before.Resources == after.Resources && before.Preemptible == after.Preemptible) {
+	if from == "" && to == "" {
+		return
+	}
+	unchanged := from == to && before.User == after.User && before.Resources == after.Resources &&
+		before.Preemptible == after.Preemptible
+	if unchanged {
 		return
 	}
 

@@ -36,16 +36,21 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
+	ranLong := resetsCounts(inst, ended)
+	completed := ended.Phase == model.PhaseSucceeded && !inst.RestartPolicy.ShouldRestart(ended.Phase)
+
 	n := *holder
-	hasWorked := resetsCounts(inst, ended) || ended.Phase == model.PhaseSucceeded && !inst.RestartPolicy.ShouldRestart(ended.Phase)
-	if resetsCounts(inst, ended) || isStartedByUser(ended) {
+	switch {
+	case ranLong || isStartedByUser(ended):
 		n.CrashLoop = model.CrashLoop{}
-	} else if hasWorked {
+	case completed:
 		n.CrashLoop.Count = 0
 		n.CrashLoop.LastAt = time.Time{}
 	}
 
-	if !hasWorked && ended.Reason != model.ReasonGPUFailed && (ended.Phase == model.PhaseFailed || ended.Phase == model.PhaseSucceeded) {
+	// A quick exit counts as a crash even if it was successful, as long as the run will be restarted.
+	exited := ended.Phase == model.PhaseFailed || ended.Phase == model.PhaseSucceeded
+	if exited && !ranLong && !completed && ended.Reason != model.ReasonGPUFailed {
 		n.CrashLoop.Count = min(n.CrashLoop.Count+1, maxCountedCrashes)
 		n.CrashLoop.LastAt = t.at
 	}
@@ -69,11 +74,11 @@ func (t restarter) notePreemption(waiting *model.Run) {
 // the zero time if the run can preempt them now.
 func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now time.Time) (until time.Time) {
 	if len(victims) == 0 || isStartedByUser(waiting) {
-		return until
+		return time.Time{}
 	}
 	holder := crashLoopHolder(in, waiting)
 	if holder == nil {
-		return until
+		return time.Time{}
 	}
 
 	for _, v := range victims {
@@ -85,24 +90,37 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 	return until
 }
 
-func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) (until time.Time) {
-	// One crash, or the crashes of other tasks, only protect work that has already had to start over.
-	if loop.Count > 0 && victim.Attempt > 1 || loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1 {
-		return earliest(victim.Times.Assigned, loop.LastAt).Add(minSpareTime << (loop.Count - 1))
+// sparedFromCrashes returns the time until which victim is protected from a job that keeps crashing, or the zero time
+// if it isn't protected.
+func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Time {
+	// A single crash, or crashes of other tasks, only protect a victim that has already had to start over.
+	victimRestarted := loop.Count > 0 && victim.Attempt > 1
+	crashedRepeatedly := loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1
+	if !victimRestarted && !crashedRepeatedly {
+		return time.Time{}
 	}
-	return until
+
+	spareTime := minSpareTime << (loop.Count - 1)
+	return earliest(victim.Times.Assigned, loop.LastAt).Add(spareTime)
 }
 
 // sparedFromShortTasks returns the time until which victim is protected from an array of short tasks, or the zero time
 // if it isn't protected. Only a victim that has restarted since the array first preempted a run is protected.
-func sparedFromShortTasks(job *model.Instance, victim *model.Run) (until time.Time) {
+func sparedFromShortTasks(job *model.Instance, victim *model.Run) time.Time {
 	since := job.CrashLoop.PreemptingSince
 	if since.IsZero() || victim.Attempt < 2 || victim.Times.Created.Before(since) {
-		return until
+		return time.Time{}
 	}
-	if ms := job.JobArray.ShortestMS; ms == 0 || ms >= model.RestartCountResetAfter.Milliseconds() {
-		return until
+	shortestMS := job.JobArray.ShortestMS
+	if shortestMS == 0 || shortestMS >= model.RestartCountResetAfter.Milliseconds() {
+		return time.Time{}
 	}
-	doubled := minSpareTime << (min(victim.Attempt-1, maxCountedCrashes) - 1)
-	return victim.Times.Assigned.Add(min(doubled, minSpareTime+victim.Times.Created.Sub(since))) // ignores earlier restarts
+
+	// Short tasks are common, so the time doubles with each restart of the victim rather than with each task.
+	restarts := min(victim.Attempt-1, maxCountedCrashes)
+	spareTime := minSpareTime << (restarts - 1)
+
+	// Cap the time, so that restarts from before the array started preempting don't count.
+	spareTime = min(spareTime, minSpareTime+victim.Times.Created.Sub(since))
+	return victim.Times.Assigned.Add(spareTime)
 }

@@ -44,36 +44,46 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if timeout > 0 {
 		outlook = "the job will be stopped after " + words.Seconds(run.Spec.IdleTimeout) + " without any activity"
 	}
-	t.addEventOf("run.idle", &n, "", fmt.Sprintf("GPUs have been idle for %s in total, and %s. If the job is hung: berth stop %s",
-		words.RoughDuration(time.Duration(idleMS)*time.Millisecond), outlook, instances.Get(t, "id", run.Instance).TaskName()))
+	idleTime := words.RoughDuration(time.Duration(idleMS) * time.Millisecond)
+	name := instances.Get(t, "id", run.Instance).TaskName()
+	text := fmt.Sprintf("GPUs have been idle for %s in total, and %s. If the job is hung: berth stop %s",
+		idleTime, outlook, name)
+	t.addEventOf("run.idle", &n, "", text)
 }
 
 // applyIdle handles a node's report that a run has become idle or is in use again. It warns the owner of an idle run,
 // or withdraws the warning. If the warning runs out, the Tick command stops the run.
-func (t runRules) applyIdle(node string, r *model.RunIdle) {
-	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || !run.Spec.WatchesIdleness() {
+func (t runRules) applyIdle(node string, report *model.RunIdle) {
+	run := runs.Get(t, "id", report.Run)
+	if run == nil || run.Node != node || run.Epoch != report.Epoch {
 		return
 	}
-	if run.IsIdle() == r.IsIdle || run.Desired == model.RunDesiredStopped {
+	if run.Phase != model.PhaseRunning || !run.Spec.WatchesIdleness() {
+		return
+	}
+	if run.IsIdle() == report.IsIdle || run.Desired == model.RunDesiredStopped {
 		return
 	}
 	if run.Spec.IsService() {
-		t.applyServiceIdle(run, r.IsIdle)
+		t.applyServiceIdle(run, report.IsIdle)
 		return
 	}
 
 	// Stopping one rank stops the whole gang, so a gang is only idle while all of its ranks are.
 	gang := WithGangs(t, []*model.Run{run})
-	isIdle := func(rank *model.Run) bool {
-		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
+	isBusy := func(rank *model.Run) bool {
+		if rank.ID == run.ID {
+			return !report.IsIdle
+		}
+		return !rank.IsIdle()
 	}
+	inUse := slices.ContainsFunc(gang, isBusy) || t.view().hasBusyChildren(run)
 
-	inUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) }) || t.view().hasBusyChildren(run)
 	for _, rank := range gang {
 		n := *rank
-		n.IsIdleInBusyGang = inUse && isIdle(rank)
-		switch warned := n.Warnings.Of(model.ReasonIdle) != nil; {
+		n.IsIdleInBusyGang = inUse && !isBusy(rank)
+		warned := n.Warnings.Of(model.ReasonIdle) != nil
+		switch {
 		case inUse && warned:
 			t.withdrawWarning(&n, model.ReasonIdle, "idle stop canceled: activity resumed")
 		case !inUse && !warned:
@@ -127,10 +137,12 @@ func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
 	if limit == nil {
 		return time.Time{}
 	}
+
+	from := now
 	if run.Warnings.Of(model.ReasonIdle) != nil {
-		now = run.IdleWarnedAt
+		from = run.IdleWarnedAt
 	}
-	return now.Add(time.Duration(*limit) * time.Second)
+	return from.Add(time.Duration(*limit) * time.Second)
 }
 
 // KeepCommand returns a `berth keep` command for an idle run, which will be accepted at any time up to the announced
@@ -143,17 +155,22 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	if span <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).TaskName(), words.Seconds(int64(span/time.Second)))
+
+	name := v.Instance(run.Instance).TaskName()
+	return fmt.Sprintf("berth keep %s --for %s", name, words.Seconds(int64(span/time.Second)))
 }
 
 // idleStopAt returns when Tick will stop an idle run, or the zero time if it won't.
 func idleStopAt(r *model.Run) time.Time {
-	switch w := r.Warnings.Of(model.ReasonIdle); {
-	case r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped:
-	case w != nil:
+	if r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
+		return time.Time{}
+	}
+	if w := r.Warnings.Of(model.ReasonIdle); w != nil {
 		return w.EndsAt
-	case r.IsIdleService() && r.Spec.IdleTimeout > 0:
-		return latestOf(r.UnusedSince.Add(time.Duration(r.Spec.IdleTimeout)*time.Second), r.KeptUntil)
+	}
+	if r.IsIdleService() && r.Spec.IdleTimeout > 0 {
+		timeout := time.Duration(r.Spec.IdleTimeout) * time.Second
+		return latestOf(r.UnusedSince.Add(timeout), r.KeptUntil)
 	}
 	return time.Time{}
 }
@@ -169,7 +186,8 @@ func (t runRules) stopIdle(run *model.Run) {
 	// will report the run again when it comes back, if it is still idle.
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
-		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")
+		t.withdrawWarning(run, model.ReasonIdle,
+			"idle stop canceled: can't check GPU usage while the node is unreachable")
 		return
 	}
 	if t.view().hasBusyChildren(run) {

@@ -11,8 +11,8 @@ import (
 // A finished run's log stays on its node. A job holds the logs of its attempts, which means that they're kept until
 // the job is deleted. Every other log expires on its own, at Run.LogExpiresAt.
 
-// maxLogOrders limits the logs in one message to a node, since thousands of logs can expire with an array.
-const maxLogOrders = 500
+// maxLogDeletions caps the log deletions in one message to a node, since an array can expire thousands of logs at once.
+const maxLogDeletions = 500
 
 // isLogHeld reports whether a run's log is kept for as long as its job exists.
 func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpiresAt.IsZero() }
@@ -20,7 +20,8 @@ func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpire
 // heldKey is a run's key in the "held" index. memdb.ScanByID requires a string just before the ID, hence the empty one.
 func heldKey(r *model.Run) []byte {
 	job := cmp.Or(r.Array, r.Instance)
-	return memdb.KeyIf(isLogHeld(r), job, taskOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
+	attempt := uint64(max(0, r.Attempt)) // #nosec G115 -- not negative
+	return memdb.KeyIf(isLogHeld(r), job, taskOrEmpty(job, r.Instance), attempt, "", r.ID)
 }
 
 // taskOrEmpty returns instance if it is a task of the array job, or the empty string if it is the job itself. That
@@ -44,7 +45,12 @@ func (t runRules) keepLog(n *model.Run) {
 	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
 		n.LogExpiresAt = t.limitLogTime(n, until)
-	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-capacityOf(t).HeldLogs {
+		return
+	}
+
+	// A job can restart forever, so it only holds the logs of its latest attempts. Let the oldest one expire.
+	oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance)))
+	if oldest != nil && oldest.Attempt <= n.Attempt-capacityOf(t).HeldLogs {
 		t.releaseLog(oldest, until)
 	}
 }
@@ -60,7 +66,8 @@ func (t runRules) releaseLog(run *model.Run, at time.Time) {
 // user has nearly used up their quota for finished jobs and runs. Users have no command to delete such a log, so they
 // would otherwise have to wait out the whole retention period.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
-	if sum, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User}); isNearlyFull(sum, limit) {
+	used, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User})
+	if isNearlyFull(used, limit) {
 		return earliest(at, t.at.Add(minHistory))
 	}
 	return at
@@ -90,7 +97,7 @@ func (t runRules) markLogDeleted(node, id string) {
 func logOrders(in memdb.Reader, node string) (ids []string) {
 	for r := range runs.Scan(in, "expiring", node) {
 		ids = append(ids, r.ID)
-		if len(ids) == maxLogOrders {
+		if len(ids) == maxLogDeletions {
 			break
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
-	"berth/state/memdb"
 )
 
 // A run's max duration is its time limit, and the scheduler relies on it: a short run can overtake a queued one
@@ -20,32 +19,44 @@ import (
 // or the empty string if the change is allowed. An extension is checked like a new start, and must not delay a run
 // that this one has overtaken.
 func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
+	old := run.Spec.MaxDuration
+	if seconds == old {
+		return ""
+	}
 	n := *run
 	n.Spec.MaxDuration = seconds
-	switch old, end := run.Spec.MaxDuration, n.LatestEnd(); {
-	case seconds == old:
-		return ""
-	case seconds != 0 && (old == 0 || seconds < old):
+
+	if isShorterTime(seconds, old) {
+		end := n.LatestEnd()
 		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
 			return "the shorter limit would stop the run without a grace period"
 		}
 		return ""
-	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
+	}
+
+	if run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager() {
 		return "the run was started by and is billed to " + run.User
 	}
 
-	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), v.checkLimitsWithout(run, run)); denial != nil {
+	denial := checkBlocked(v, v.Workspace(run.Workspace), run.User)
+	if denial == nil {
+		denial = v.checkLimitsWithout(run, run)
+	}
+	if denial != nil {
 		return "the run wouldn't be allowed to start now (" + words.Reason(string(denial.Code)) + ")"
 	}
 	if r := v.findCrossedReservation(&n, now); r != nil {
-		return fmt.Sprintf("the run would overlap reservation %s, %s. Choose a max duration that ends before then", r.Name, r.Period())
+		return fmt.Sprintf("the run would overlap reservation %s, %s. Choose a max duration that ends before then",
+			r.Name, r.Period())
 	}
 
 	const later = ". Try again once that run has started"
-	switch {
-	case run.IsBackfill && v.hasOvertaken(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
+	reservedOrLarger := func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }
+	if run.IsBackfill && v.hasOvertaken(run, reservedOrLarger) {
 		return "it was backfilled ahead of a queued run" + later
-	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, func(*model.Run) bool { return true }):
+	}
+	anyRun := func(*model.Run) bool { return true }
+	if run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, anyRun) {
 		return "it started ahead of a queued run because of its priority, so only a cluster admin can extend it" + later
 	}
 	return ""
@@ -77,46 +88,85 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 // ExtensionCommand returns the command that doubles an active run's max duration, as far as limits allow. It returns
 // the empty string if the caller can't extend the run right now.
 func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string {
-	seconds := model.CapTime(min(2*run.Spec.MaxDuration, model.LongestMaxDuration), v.Workspace(run.Workspace).Limits.MaxDuration)
-	if seconds <= run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
+	doubled := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
+	seconds := model.CapTime(doubled, v.Workspace(run.Workspace).Limits.MaxDuration)
+	if seconds <= run.Spec.MaxDuration {
 		return ""
 	}
-	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.JobID(), run.Instance)).Name, words.Seconds(seconds))
+	if run.Priority > 0 && !by.isClusterAdmin() {
+		return ""
+	}
+	if v.MaxDurationBlocker(run, seconds, by, now) != "" {
+		return ""
+	}
+
+	inst := v.Instance(cmp.Or(run.JobID(), run.Instance))
+	return fmt.Sprintf("berth set %s --max-duration %s", inst.Name, words.Seconds(seconds))
 }
 
 // hasOvertaken reports whether the active run was placed ahead of a run that satisfies matches and is still pending.
 // A pending run only counts if it is waiting for hardware, or for a GPU limit that the active run also counts against.
 func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) bool) bool {
-	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
-		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
-			(!model.Code(waiting.Reason).IsAdmission() || v.waitsForGPUsOf(waiting, active))
-	})) != nil
+	for waiting := range v.PendingRuns() {
+		if waiting.Times.Created.After(active.Times.Assigned) || !matches(waiting) {
+			continue
+		}
+		waitsForHardware := !model.Code(waiting.Reason).IsAdmission()
+		if waitsForHardware || v.waitsForGPUsOf(waiting, active) {
+			return true
+		}
+	}
+	return false
 }
 
 // waitsForGPUsOf reports whether the waiting run is held back by a workspace or cluster GPU limit that the active run
 // counts against.
 func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
+	if active.Resources.GPUCount <= 0 {
+		return false
+	}
+
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
-	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
-		shared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)
-		return shared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
-	})
+	for _, limit := range activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User) {
+		coversActive := limit.scope.Workspace == "" || limit.scope.Workspace == active.Workspace
+		if limit.Holds != "gpus" || limit.IsPerUser() || !coversActive {
+			continue
+		}
+
+		// A run that exceeds the limit all by itself isn't waiting for other runs.
+		allowed := limit.value * 1000
+		if needs <= allowed && needs+CountRuns(v, limit.scope, RunsActive).milli(limit.Limit) > allowed {
+			return true
+		}
+	}
+	return false
 }
 
 // isLarger reports whether a belongs to a gang, or needs more of some resource than b.
 func isLarger(a, b *model.Run) bool {
-	return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())
+	if a.Size > 0 {
+		return true
+	}
+	return !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())
 }
 
 // runWarningDueAt returns when to warn a run that it is about to reach its max duration, or the zero time if no warning
 // is needed.
 func runWarningDueAt(r *model.Run) time.Time {
 	end := r.LatestEnd()
-	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||
-		r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
+	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
 	}
-	return end.Add(-r.Spec.MaxDurationGrace() - min(endWarning, maxDuration(r)/10))
+
+	// Don't warn twice, or if a budget will stop the run sooner.
+	if r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
+		return time.Time{}
+	}
+
+	// Cap the notice at a tenth of the max duration. Otherwise short runs that will finish in time would be listed
+	// as ending soon.
+	notice := min(endWarning, maxDuration(r)/10)
+	return end.Add(-r.Spec.MaxDurationGrace() - notice)
 }
 
 func maxDuration(r *model.Run) time.Duration {

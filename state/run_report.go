@@ -10,62 +10,94 @@ import (
 // applyReport applies a node's report of a run's phase. late is true if a newer report has already been applied.
 func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
-	isOfThisPlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
-	if !isOfThisPlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
+	samePlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
+	if !samePlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
 	}
 
 	run = t.followOveruseStop(run, r)
-	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
-	t.books().Charge(run.ID, lived, unused)
+	livedMS, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
+	t.books().Charge(run.ID, livedMS, unused)
 	run = t.noteLocalRestarts(run, r.LocalRestarts)
-	n := *run
+
+	if requeued := t.requeueForInputs(run, r); requeued {
+		return
+	}
+
 	switch {
-	case t.requeueForInputs(run, r):
-	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
 	case run.Phase == r.Phase:
-		if inst := instanceOfLatest(t, run); !late && inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access) {
-			t.publishAccess(&n, r) // the address of the host has changed
-		}
-		if run.Reason != r.Reason || run.Message != r.Message {
-			n.Reason = r.Reason
-			n.Message = r.Message
-			t.put(&n)
-			t.addPressureEvent(run, &n)
-		}
-	case !run.Phase.CanBecome(r.Phase): // a phase never goes back
+		t.applySamePhaseReport(run, r, late)
+	case !run.Phase.CanBecome(r.Phase):
+		// A run never goes back to an earlier phase.
 	case r.Phase.IsTerminal():
-		n.ExitCode = r.ExitCode
-		n.OOM = r.OOM
-		if n.Group != "" && n.StopReason == "" && (r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded) {
-			n.StopReason, n.StopMessage = r.Reason, r.Message // the node stopped this rank while it was offline
-		}
-		if r.HasNoVolume {
-			t.volumes.discardUncreated(run.Volume)
-		}
-
-		t.noteFailedPaths(run, r)
-		reason, message := t.findFailureCause(run, r)
-		phase := r.Phase
-		if reason == model.ReasonExitUnknown { // the node lost the container, as in a reboot; the program didn't fail
-			phase = model.PhaseLost
-		}
-
-		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
-		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
-		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
-			phase = model.PhaseFailed
-			reason = model.ReasonEndedBeforeLauncher
-			message = "container exited before rank 0 finished"
-		}
-		t.endAt(&n, lived, phase, reason, message)
+		t.applyFinalReport(run, r, livedMS)
 	default:
+		n := *run
 		t.publishAccess(&n, r)
 		t.setPhase(&n, r.Phase, r.Reason, r.Message)
 	}
 }
 
-// addPressureEvent reports that the container of a running run lacks a resource, or lacks none any more.
+// applySamePhaseReport applies a report that leaves the run in its current phase, but may change its reason, its
+// message or how users reach it.
+func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late bool) {
+	// An outdated reason would make the gang wait for a rank that is actually ready.
+	if late && awaitsGang(run) {
+		return
+	}
+
+	n := *run
+	inst := instanceOfLatest(t, run)
+	addressChanged := inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access)
+	if addressChanged && !late {
+		t.publishAccess(&n, r)
+	}
+
+	if run.Reason != r.Reason || run.Message != r.Message {
+		n.Reason = r.Reason
+		n.Message = r.Message
+		t.put(&n)
+		t.addPressureEvent(run, &n)
+	}
+}
+
+// applyFinalReport finishes a run that its node has reported in a terminal phase.
+func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS int64) {
+	n := *run
+	n.ExitCode = r.ExitCode
+	n.OOM = r.OOM
+
+	// A node that is offline stops a rank on its own when the gang ends, so the stop isn't recorded yet.
+	stoppedWithGang := r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded
+	if n.Group != "" && n.StopReason == "" && stoppedWithGang {
+		n.StopReason = r.Reason
+		n.StopMessage = r.Message
+	}
+
+	// The node never created the volume, so there are no files to lose.
+	if r.HasNoVolume {
+		t.volumes.discardUncreated(run.Volume)
+	}
+
+	t.noteFailedPaths(run, r)
+	reason, message := t.findFailureCause(run, r)
+	phase := r.Phase
+	if reason == model.ReasonExitUnknown {
+		// The node lost the container, for example in a reboot. The process didn't fail.
+		phase = model.PhaseLost
+	}
+
+	// In a gang with a launcher, rank 0 runs the command and the other ranks only serve SSH. If one of those exits
+	// early, it must count as a failure. A success wouldn't stop the gang, so rank 0 would wait forever.
+	if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
+		phase = model.PhaseFailed
+		reason = model.ReasonEndedBeforeLauncher
+		message = "container exited before rank 0 finished"
+	}
+	t.endAt(&n, livedMS, phase, reason, message)
+}
+
+// addPressureEvent adds an event if a running container is low on a resource, or has just recovered.
 func (t runRules) addPressureEvent(before, after *model.Run) {
 	switch {
 	case after.ResourcePressure() != "":
@@ -100,8 +132,8 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
 	}
-	if message = blameNeighbour(run, r, t.at); message != "" {
-		return model.ReasonGPUMemoryTaken, message
+	if blame := blameNeighbour(run, r, t.at); blame != "" {
+		return model.ReasonGPUMemoryTaken, blame
 	}
 
 	// Mention earlier resource pressure. It may be gone by the time of the exit, if the process deleted its files.

@@ -21,7 +21,8 @@ import (
 // All other failures count the same, whether the process or the node failed, because there's no telling which ones a
 // restart will fix. The delay between restarts limits the waste.
 func (t restarter) restart(inst *model.Instance, ended *model.Run) {
-	if ended = t.instances.gangEndCause(inst, ended); ended == nil {
+	ended = t.instances.gangEndCause(inst, ended)
+	if ended == nil {
 		return
 	}
 
@@ -32,20 +33,29 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return
 	}
-	if t.restartAfterGPUFailure(inst, ended) || t.restartAfterLoss(inst, ended) || t.restartNeighbour(inst, ended) {
+	if t.restartAfterGPUFailure(inst, ended) {
+		return
+	}
+	if t.restartAfterLoss(inst, ended) {
+		return
+	}
+	if t.restartNeighbour(inst, ended) {
 		return
 	}
 
 	// Requeue a run that never got the chance to start.
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
-	if isRefusedByNode(ended) || ended.Reason == model.ReasonMoveFailed && !hasStarted(ended) ||
-		policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended) {
+	moveFailed := ended.Reason == model.ReasonMoveFailed && !hasStarted(ended)
+	lostEarly := policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended)
+	if isRefusedByNode(ended) || moveFailed || lostEarly {
 		t.requeue(inst, ended, "before it started: "+ended.Message)
 		return
 	}
 
-	// A rank can fail from the loss of its peers before the stop reaches its own node.
-	if ended.Phase == model.PhaseStopped || ended.Phase == model.PhaseFailed && ended.Group != "" {
+	// Requeue a run that the cluster stopped. That includes a failed rank, because a rank can fail from losing its
+	// peers before the stop reaches its own node.
+	failedRank := ended.Phase == model.PhaseFailed && ended.Group != ""
+	if ended.Phase == model.PhaseStopped || failedRank {
 		switch ended.StopReason {
 		case model.ReasonReserved:
 			t.requeue(inst, ended, "for a reservation")
@@ -67,8 +77,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	}
 
 	// Local restarts share one max duration, so after any of them the last process hasn't had the full time.
-	hasUsedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
-	if ended.Node == "" || hasUsedMaxDuration || !policy.ShouldRestart(ended.Phase) {
+	usedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
+	if ended.Node == "" || usedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
 	}
 	t.restartCounted(inst, ended, policy)
@@ -82,19 +92,26 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 		return false
 	}
 
-	// A rank can crash, and report it first, because its peer exited at the time limit.
-	if !slices.ContainsFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return t.latestRun(rank).Reason == model.ReasonMaxDuration }) {
+	// Check every rank, because one can crash, and report that first, when a peer exits at the time limit.
+	timedOut := func(rank *model.Instance) bool { return t.latestRun(rank).Reason == model.ReasonMaxDuration }
+	if !slices.ContainsFunc(gangRanks(t, inst), timedOut) {
 		return false
 	}
 
 	n := *ended
-	switch n.Timeouts++; {
-	case n.Timeouts > inst.TimeoutRestarts:
+	n.Timeouts++
+	if n.Timeouts > inst.TimeoutRestarts {
 		t.giveUp(ended, fmt.Sprintf("requeue limit reached (%d)", inst.TimeoutRestarts))
-	case !t.giveUpWithoutSpace(inst, ended, n.Timeouts):
-		t.addNextRuns(inst, &n, failureCounts{n.Restarts, gpuFailuresUntil(ended, n.Times.Ended)}, time.Time{},
-			fmt.Sprintf("requeued (%d of %d) after run %d reached its max duration", n.Timeouts, inst.TimeoutRestarts, n.Attempt))
+		return true
 	}
+	if t.giveUpWithoutSpace(inst, ended, n.Timeouts) {
+		return true
+	}
+
+	counts := failureCounts{restarts: n.Restarts, gpuFailures: gpuFailuresUntil(ended, n.Times.Ended)}
+	message := fmt.Sprintf("requeued (%d of %d) after run %d reached its max duration",
+		n.Timeouts, inst.TimeoutRestarts, n.Attempt)
+	t.addNextRuns(inst, &n, counts, time.Time{}, message)
 	return true
 }
 
@@ -131,8 +148,10 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		when = "at " + words.ExactTime(notBefore)
 	}
 
-	t.addNextRuns(inst, ended, failureCounts{count, gpuFailuresUntil(ended, ended.Times.Ended)}, notBefore,
-		fmt.Sprintf("restarting %s (%s) after run %d %s: %s", when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message))
+	counts := failureCounts{restarts: count, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
+	message := fmt.Sprintf("restarting %s (%s) after run %d %s: %s",
+		when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message)
+	t.addNextRuns(inst, ended, counts, notBefore, message)
 }
 
 // failureCounts holds the values of Run.Restarts and Run.GPUFailures for the next run.
@@ -140,8 +159,11 @@ type failureCounts struct{ restarts, gpuFailures int }
 
 // addNextRuns queues the run that replaces ended, or one run per rank for a gang. If notBefore isn't zero, the new
 // runs won't start until then.
-func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts failureCounts, notBefore time.Time, message string) {
-	// No process has started, and the unused volumes would tie the next runs to the same nodes.
+func (t restarter) addNextRuns(
+	inst *model.Instance, ended *model.Run, counts failureCounts, notBefore time.Time, message string,
+) {
+	// In these cases no process has started. Discard the volumes that were never used, which would otherwise tie the
+	// next runs to the same nodes.
 	if ended.GangWait != "" || ended.Reason == model.ReasonNodeUnreachable {
 		for _, rank := range gangRanks(t, inst) {
 			t.volumes.discardUnused(t.latestRun(rank))
@@ -152,17 +174,24 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 	user := t.userOfRestart(inst, ended)
 	for _, rank := range gangRanks(t, inst) {
 		n := t.runs.next(rank, t.derivedID())
-		n.Restarts, n.CountedForMonth, n.User = counts.restarts, true, user // a restart isn't another run of the month
+		n.Restarts = counts.restarts
+		n.GPUFailures = counts.gpuFailures
+		n.Losses = countLosses(inst, ended)
+		n.Timeouts = ended.Timeouts
+		n.CountedForMonth = true // a restart doesn't count toward the monthly run limit again
+		n.NotBefore = notBefore
+		n.Message = message
+
+		// Run.User pays for the run. The previous user only asked for the old settings, so if the owner has changed
+		// them, the owner pays.
+		n.User = user
 		changed := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
 		if changed && rank.IsChangedByOwner {
 			n.User = rank.Owner
 		}
 
-		n.GPUFailures, n.Losses = counts.gpuFailures, countLosses(inst, ended)
-		n.Timeouts = ended.Timeouts
-		n.NotBefore = notBefore
-		n.Message = message
-		if ended.Phase == model.PhaseStopped { // the cluster has stopped the run, so it keeps its age in the queue
+		// A run that the cluster stopped keeps its position in the queue.
+		if ended.Phase == model.PhaseStopped {
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
 		switch ended.StopReason {
@@ -201,8 +230,9 @@ func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy
 // toward max_restarts.
 func (t restarter) requeue(inst *model.Instance, ended *model.Run, why string) {
 	notBefore, when := t.delayAfterUnusableGPUs(ended)
-	t.addNextRuns(inst, ended, failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)},
-		notBefore, fmt.Sprintf("restarting%s after run %d was stopped %s", when, ended.Attempt, why))
+	counts := failureCounts{restarts: ended.Restarts, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
+	message := fmt.Sprintf("restarting%s after run %d was stopped %s", when, ended.Attempt, why)
+	t.addNextRuns(inst, ended, counts, notBefore, message)
 }
 
 // hasRunLong reports whether, by the given time, a run has been running long enough to reset the counts of consecutive
@@ -241,9 +271,14 @@ func (t restarter) startNow(run *model.Run) {
 // would appear to have worked until the leader declared it lost, and would go on to crash one node after another.
 // After local restarts, only the last process counts.
 func resetsCounts(inst *model.Instance, ended *model.Run) bool {
-	reportedMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
-	needsReport := inst.IsLostJobRun(ended) || ended.LocalRestarts.Total > 0
-	return hasRunLong(ended, ended.Times.Ended) && (!needsReport || reportedMS >= model.RestartCountResetAfter.Milliseconds())
+	if !hasRunLong(ended, ended.Times.Ended) {
+		return false
+	}
+	if inst.IsLostJobRun(ended) || ended.LocalRestarts.Total > 0 {
+		reportedMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
+		return reportedMS >= model.RestartCountResetAfter.Milliseconds()
+	}
+	return true
 }
 
 // noteLocalRestarts records the restarts that a run's node made on its own, and returns the updated run.
@@ -277,11 +312,16 @@ func countLosses(inst *model.Instance, ended *model.Run) (count int) {
 // cluster. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss returns false, the
 // caller applies the normal restart policy.
 func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool {
-	if !inst.IsLostJobRun(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) || countLosses(inst, ended) > model.MaxUncountedLosses {
+	if !inst.IsLostJobRun(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) {
 		return false
 	}
-	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
-	t.addNextRuns(inst, ended, counts, time.Time{}, fmt.Sprintf("restarting now after run %d was lost: %s", ended.Attempt, ended.Message))
+	if countLosses(inst, ended) > model.MaxUncountedLosses {
+		return false
+	}
+
+	counts := failureCounts{restarts: ended.Restarts, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
+	message := fmt.Sprintf("restarting now after run %d was lost: %s", ended.Attempt, ended.Message)
+	t.addNextRuns(inst, ended, counts, time.Time{}, message)
 	return true
 }
 
@@ -312,11 +352,12 @@ const restartsWithoutSpace = 3
 
 // giveUpWithoutSpace cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did.
 func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, count int) bool {
-	if count > restartsWithoutSpace && !resetsCounts(inst, ended) && lacksSpaceForRestarts(t, ended) {
-		t.giveUp(ended, "not restarting because "+ended.User+"'s run history quota is nearly exhausted. Fix what's causing the repeated restarts")
-		return true
+	if count <= restartsWithoutSpace || resetsCounts(inst, ended) || !lacksSpaceForRestarts(t, ended) {
+		return false
 	}
-	return false
+	t.giveUp(ended, "not restarting because "+ended.User+
+		"'s run history quota is nearly exhausted. Fix what's causing the repeated restarts")
+	return true
 }
 
 // lacksSpaceForRestarts reports whether a run's user has used more than three quarters of their quota for history,

@@ -15,8 +15,8 @@ func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }
 
 // Runs returns a workspace's runs in ID order, starting at the ID from.
 func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
-	return takeWhile(runs.ScanFrom(v.txn, "workspace", workspaceID, from),
-		func(r *model.Run) bool { return r.Workspace == workspaceID })
+	inWorkspace := func(r *model.Run) bool { return r.Workspace == workspaceID }
+	return takeWhile(runs.ScanFrom(v.txn, "workspace", workspaceID, from), inWorkspace)
 }
 
 // InstanceRuns returns all runs of an instance, oldest first. For a gang or an array, it returns the runs of all its
@@ -29,9 +29,12 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 				all = slices.AppendSeq(all, v.InstanceRuns(model.RankRef(id, rank)))
 			}
 		} else {
-			all = slices.Collect(takeWhile(runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0)), func(r *model.Run) bool { return r.Array == id }))
+			fromFirstTask := runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0))
+			inArray := func(r *model.Run) bool { return r.Array == id }
+			all = slices.Collect(takeWhile(fromFirstTask, inArray))
 		}
-		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))
+		slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
+		return slices.Values(all)
 	}
 
 	if _, _, isTask := model.SplitTaskRef(id); isTask {

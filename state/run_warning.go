@@ -21,9 +21,11 @@ const endWarning = time.Hour
 
 // warn adds or replaces a warning on a run, stores the run and notifies its owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
-	n := *run
+	// The advice on how to prevent the stop depends on who is reading, so it isn't stored.
 	stored := w
-	stored.Fix = model.Fix{} // not stored: the advice on how to prevent the stop depends on who reads the warning
+	stored.Fix = model.Fix{}
+
+	n := *run
 	n.Warnings = n.Warnings.With(stored)
 	t.putWarned(&n, &w)
 }
@@ -74,8 +76,9 @@ func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	end := nodeDueAt(node)
 	for d := range devices.Scan(in, "repair", node.ID) {
-		if o := d.RepairOrder; o.IsActive() && o.DrainsHost { // the drain of an operator may have a later deadline
-			end = earliestKnown(end, o.Deadline)
+		// A repair can drain the node sooner than the operator's deadline.
+		if repair := d.RepairOrder; repair.IsActive() && repair.DrainsHost {
+			end = earliestKnown(end, repair.Deadline)
 		}
 	}
 	return model.Warning{EndsAt: end, Text: message.Plain("node " + node.Name + " is draining")}
@@ -98,30 +101,40 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	m := billing.Meters.Get(in, run.ID)
-	if node.Reachable || !m.Lease.IsDeadline || m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS {
+	if node.Reachable || !m.Lease.IsDeadline {
 		return model.Warning{}
 	}
+	paidToMaxDuration := m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS
+	if paidToMaxDuration {
+		return model.Warning{}
+	}
+
+	grace := describeGrace(run, stopGrace(run))
 	return model.Warning{
 		EndsAt: m.Lease.PaidUntil,
-		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, describeGrace(run, stopGrace(run))).
+		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, grace).
 			Advise("The run will continue if the node comes back in time"),
 	}
 }
 
 // noteWarningChange is called when a row changes from before to after, either of which may be nil. It remembers the
 // nodes whose runs may need their placeWarnings updated as a result.
-func (t *entryTx) noteWarningChange(was, row any) {
-	switch now := row.(type) {
+func (t *entryTx) noteWarningChange(before, after any) {
+	switch now := after.(type) {
 	case *model.Node:
-		if old, _ := was.(*model.Node); old != nil && (old.Reachable != now.Reachable || !nodeDueAt(old).Equal(nodeDueAt(now))) {
+		old, _ := before.(*model.Node)
+		if old != nil && (old.Reachable != now.Reachable || !nodeDueAt(old).Equal(nodeDueAt(now))) {
 			t.staleWarnings = append(t.staleWarnings, now.ID)
 		}
 	case *gpu.Device:
-		if old, _ := was.(*gpu.Device); old != nil && (old.RepairOrder != now.RepairOrder || !old.DrainDeadline().Equal(now.DrainDeadline())) {
+		old, _ := before.(*gpu.Device)
+		if old != nil && (old.RepairOrder != now.RepairOrder || !old.DrainDeadline().Equal(now.DrainDeadline())) {
 			t.staleWarnings = append(t.staleWarnings, now.Node)
 		}
-	case *model.Run: // a rank of a gang that has succeeded can't end the other ranks any more
-		if old, _ := was.(*model.Run); old != nil && len(old.Warnings) > 0 && now.Phase == model.PhaseSucceeded {
+	case *model.Run:
+		// Once a rank has succeeded, stopping it can no longer take down the rest of its gang.
+		old, _ := before.(*model.Run)
+		if old != nil && len(old.Warnings) > 0 && now.Phase == model.PhaseSucceeded {
 			for i := range old.Ranks {
 				t.staleWarnings = append(t.staleWarnings, old.Ranks[i].Node)
 			}
@@ -150,11 +163,12 @@ func (t runRules) warnOfPlaces(gang []*model.Run) {
 				first = w
 			}
 		}
-
 		first.Reason = kind.reason
+
 		for _, rank := range gang {
 			run := runs.Get(t, "id", rank.ID)
-			switch old := run.Warnings.Of(kind.reason); {
+			old := run.Warnings.Of(kind.reason)
+			switch {
 			case first.EndsAt.IsZero() && old != nil:
 				t.withdrawWarning(run, kind.reason, kind.withdrawn)
 			case !first.EndsAt.IsZero() && (old == nil || !old.EndsAt.Equal(first.EndsAt)):

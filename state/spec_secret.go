@@ -51,7 +51,8 @@ func (c *SetSecret) apply(t *entryTx) error {
 		// Remember a user's last few values. They may still be valid and still be in files, so berth keeps
 		// searching for them.
 		if owner != "" {
-			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:min(len(old.Earlier), model.MaxEarlierValues-1)]...)
+			kept := min(len(old.Earlier), model.MaxEarlierValues-1)
+			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:kept]...)
 		}
 	}
 
@@ -75,7 +76,8 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 
 	old := secrets.Get(t, "id", w.ID, owner, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "secret %.40q not found for %s", c.Name, cmp.Or(owner, "workspace "+w.Slug)).
+		holder := cmp.Or(owner, "workspace "+w.Slug)
+		return model.Errorf(model.CodeNotFound, "secret %.40q not found for %s", c.Name, holder).
 			Advise("To list secrets: `berth secret ls`")
 	}
 
@@ -122,17 +124,23 @@ func (t instanceRules) checkSecrets(inst *model.Instance) error {
 // Secret returns the named secret for inst: its owner's if there is one, and otherwise the workspace's shared one.
 // An instance never gets another user's secret, no matter who created or started it.
 func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, error) {
-	if s := cmp.Or(secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name), secrets.Get(v.txn, "id", inst.Workspace, "", name)); s != nil {
-		return s, nil
+	if own := secrets.Get(v.txn, "id", inst.Workspace, inst.Owner, name); own != nil {
+		return own, nil
 	}
+	if shared := secrets.Get(v.txn, "id", inst.Workspace, "", name); shared != nil {
+		return shared, nil
+	}
+
+	owner := cmp.Or(inst.Owner, "its owner")
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s needs secret %s, which isn't set for %s or the workspace", inst.Name, name, cmp.Or(inst.Owner, "its owner")).
+		"instance %s needs secret %s, which isn't set for %s or the workspace", inst.Name, name, owner).
 		Advise("To create it: `berth secret set %s`", name)
 }
 
 // Secrets returns a workspace's shared secrets followed by the user's own, each sorted by name.
 func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
-	return memdb.Filter(secrets.Scan(v.txn, "id", workspaceID), func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user })
+	visible := func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user }
+	return memdb.Filter(secrets.Scan(v.txn, "id", workspaceID), visible)
 }
 
 // SecretsOfRun returns the secrets that a run was given, each under a unique key, so that they can be redacted from
@@ -143,8 +151,9 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 	maps.Copy(all, inst.Secrets)
 	for _, r := range run.Spec.Secrets {
 		s, err := v.Secret(inst, r.Name)
-		if err != nil || s.Owner != "" && s.ModifyIndex > run.Epoch.Index {
-			return nil, model.Errorf(model.CodeDenied, "can't redact this log: a secret was changed or deleted after the run started").
+		if err != nil || (s.Owner != "" && s.ModifyIndex > run.Epoch.Index) {
+			return nil, model.Errorf(model.CodeDenied,
+				"can't redact this log: a secret was changed or deleted after the run started").
 				Advise("Only %s and workspace owners and admins can read it", inst.Owner)
 		}
 		all[r.Key()] = s.Value

@@ -22,7 +22,8 @@ func (c *PutTemplate) apply(t *entryTx) error {
 		return err
 	}
 	if old := templates.Get(t, "id", c.Template.Name); old != nil && old.BuiltIn {
-		return model.Errorf(model.CodeConflict, "can't replace built-in template %q", old.Name).Advise("Choose a different name")
+		return model.Errorf(model.CodeConflict, "can't replace built-in template %q", old.Name).
+			Advise("Choose a different name")
 	}
 
 	t.putTemplate(&c.Template, false)

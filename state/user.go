@@ -25,9 +25,12 @@ func userExists(in memdb.Reader, name string) bool { return knownUsers.Get(in, "
 // registerUser adds a user to knownUsers, unless it is a service account. A cluster admin who registers themselves is
 // marked as an operator.
 func (t *entryTx) registerUser(name string) {
-	isOperator := name == t.env.Principal && t.env.isClusterAdmin()
-	if (isOperator || !userExists(t, name)) && keyOfProgram(t, name) == nil {
-		knownUsers.Put(t, &knownUser{Name: name, IsOperator: isOperator})
+	operator := name == t.env.Principal && t.env.isClusterAdmin()
+	if !operator && userExists(t, name) {
+		return
+	}
+	if keyOfProgram(t, name) == nil {
+		knownUsers.Put(t, &knownUser{Name: name, IsOperator: operator})
 	}
 }
 

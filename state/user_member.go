@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -38,21 +37,21 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 
 	m := t.workspaces.copyMember(w, c.User)
-	was := m.Role
+	oldRole := m.Role
 	m.Role = c.Role
 	if err := m.Validate(); err != nil {
 		return err
 	}
 
 	switch {
-	case c.New && was != "":
-		return model.Errorf(model.CodeExists, "%s is already in workspace %s (role: %s)", c.User, w.Slug, was).
+	case c.New && oldRole != "":
+		return model.Errorf(model.CodeExists, "%s is already in workspace %s (role: %s)", c.User, w.Slug, oldRole).
 			Advise("To change the role: `berth member set %s --role ROLE`", model.ShellWord(c.User))
-	case !c.New && was == "":
+	case !c.New && oldRole == "":
 		return notMemberError(w, c.User)
 	}
 
-	if err := t.workspaces.checkRoleChange(w, c.User, was, c.Role); err != nil {
+	if err := t.workspaces.checkRoleChange(w, c.User, oldRole, c.Role); err != nil {
 		return err
 	}
 	if c.New {
@@ -68,7 +67,7 @@ func (c *SetMember) apply(t *entryTx) error {
 		t.workspaces.putMember(new(m))
 	}
 
-	if was == c.Role {
+	if oldRole == c.Role {
 		return nil
 	}
 
@@ -76,7 +75,8 @@ func (c *SetMember) apply(t *entryTx) error {
 		Type:      "member.changed",
 		Object:    c.User,
 		Workspace: w.ID,
-		Message:   c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role),
+		Message: c.User + "'s role in workspace " + w.Slug +
+			" changed from " + string(oldRole) + " to " + string(c.Role),
 	}
 	if c.New {
 		m.CreatedAt = t.at
@@ -104,7 +104,8 @@ func (t workspaceRules) acceptMembership(w *model.Workspace) {
 // HomeWorkspaces returns the unarchived workspaces that a user created, accepted, or was added to by a cluster admin.
 func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
 	for m := range members.Scan(v, "user", user) {
-		if w := v.Workspace(m.Workspace); m.Role != "" && !m.IsUnsolicited && !w.IsArchived() {
+		w := v.Workspace(m.Workspace)
+		if m.Role != "" && !m.IsUnsolicited && !w.IsArchived() {
 			all = append(all, w)
 		}
 	}
@@ -114,7 +115,10 @@ func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
 // copyMember returns a copy of a user's row in w, or a new row if there is none. A row without a role means that the
 // user isn't a member, though they may be blocked.
 func (t workspaceRules) copyMember(w *model.Workspace, user string) model.Member {
-	return *cmp.Or(members.Get(t, "id", w.ID, user), &model.Member{Workspace: w.ID, User: user, CreatedAt: t.at})
+	if m := members.Get(t, "id", w.ID, user); m != nil {
+		return *m
+	}
+	return model.Member{Workspace: w.ID, User: user, CreatedAt: t.at}
 }
 
 // putMember stores m, or deletes it if the user is neither a member nor blocked.
@@ -126,7 +130,7 @@ func (t workspaceRules) putMember(m *model.Member) {
 	}
 
 	if m.Colour == 0 {
-		m.Colour = colourFor(t, m.User)
+		m.Colour = chartColorFor(t, m.User)
 	}
 	if m.Role != "" {
 		t.registerUser(m.User)
@@ -134,8 +138,8 @@ func (t workspaceRules) putMember(m *model.Member) {
 	members.Put(t, m)
 }
 
-// colourFor returns the colour that a user has in another workspace, or else the colour that the fewest users have.
-func colourFor(in memdb.Reader, user string) int {
+// chartColorFor returns the color that a user already has in another workspace, or else the least used color.
+func chartColorFor(in memdb.Reader, user string) int {
 	for m := range members.Scan(in, "user", user) {
 		if m.Colour != 0 {
 			return m.Colour
@@ -147,19 +151,21 @@ func colourFor(in memdb.Reader, user string) int {
 	const maxCounted = 500
 	var uses [1 + model.Colours]int // colors start at 1
 	counted := 0
-	last := ""
+	lastUser := ""
 	for m := range members.Scan(in, "user") {
-		if m.User == last {
+		if m.User == lastUser {
 			continue
 		}
 		counted++
 		if counted > maxCounted {
 			break
 		}
-		last = m.User
+		lastUser = m.User
 		uses[m.Colour]++
 	}
-	return 1 + slices.Index(uses[1:], slices.Min(uses[1:]))
+
+	fewest := slices.Min(uses[1:])
+	return 1 + slices.Index(uses[1:], fewest)
 }
 
 func notMemberError(w *model.Workspace, user string) error {
@@ -169,27 +175,33 @@ func notMemberError(w *model.Workspace, user string) error {
 
 // checkRoleChange checks that the caller can change a user's role from oldRole to newRole. An empty role means that
 // the user isn't a member.
-func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, role model.Role) error {
-	if user == t.env.Principal && was != "" {
+func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, oldRole, newRole model.Role) error {
+	if user == t.env.Principal && oldRole != "" {
 		return t.deniedError("only another owner or a cluster admin can change your membership")
 	}
 
-	own := roleOf(t, t.env.Caller, w.ID)
-	if (was.IsManager() || role.IsManager()) && own != model.RoleClusterAdmin && own != model.RoleOwner {
+	callerRole := roleOf(t, t.env.Caller, w.ID)
+	canChangeManagers := callerRole == model.RoleClusterAdmin || callerRole == model.RoleOwner
+	if (oldRole.IsManager() || newRole.IsManager()) && !canChangeManagers {
 		return t.deniedError("only workspace owners can grant or revoke the owner and admin roles")
 	}
-	if role.IsManager() && isServiceUser(t, user) {
+	if newRole.IsManager() && isServiceUser(t, user) {
 		return model.InvalidField("role", "must be \"member\" because %s is a service account", user)
 	}
-	if role != model.RoleOwner && t.isLastOwner(w, was) {
-		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s", user, w.Slug).Advise("Add another owner first")
+	if newRole != model.RoleOwner && t.isLastOwner(w, oldRole) {
+		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s", user, w.Slug).
+			Advise("Add another owner first")
 	}
 	return nil
 }
 
 // isLastOwner reports whether a member with the given role is the only owner of w.
 func (t workspaceRules) isLastOwner(w *model.Workspace, role model.Role) bool {
-	return role == model.RoleOwner && memdb.Count(members.Scan(t, "id", w.ID), func(m *model.Member) bool { return m.Role == role }) == 1
+	if role != model.RoleOwner {
+		return false
+	}
+	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
+	return memdb.Count(members.Scan(t, "id", w.ID), isOwner) == 1
 }
 
 // Members returns a workspace's members, sorted by name. It also returns rows without a role, which record that a
@@ -261,7 +273,8 @@ func (t workspaceRules) checkBlock(m *model.Member) (err error) {
 // workspacesOf returns the slugs of the workspaces in which a user has a role.
 func (t *entryTx) workspacesOf(user string) (slugs []string) {
 	for m := range members.Scan(t, "user", user) {
-		if w := t.workspace(m.Workspace); m.Role != "" && w.DeletedAt.IsZero() {
+		w := t.workspace(m.Workspace)
+		if m.Role != "" && w.DeletedAt.IsZero() {
 			slugs = append(slugs, w.Slug)
 		}
 	}
@@ -271,10 +284,15 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 // checkNewMember checks that the caller can add user to w. Only cluster admins can introduce a new name to the cluster.
 // A new login is refused for an existing user, because someone who needs a login probably isn't the person who
 // already has that name.
-func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
-	switch exists, name := userExists(t, user), model.ShellWord(user); {
-	case isServiceUser(t, user):
-	case t.env.isClusterAdmin() && exists && isNewLogin:
+func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin bool) error {
+	if isServiceUser(t, user) {
+		return nil
+	}
+
+	exists := userExists(t, user)
+	name := model.ShellWord(user)
+	switch {
+	case t.env.isClusterAdmin() && exists && newLogin:
 		return model.Errorf(model.CodeConflict, "user %s already exists", user).
 			Advise("If this is the same person, add them without a new key. Otherwise, choose another name or "+
 				"remove the old user first: `berth admin user rm %s`", name)

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,8 +72,10 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	r.endIssuedBy(removed)
 
 	if t.env.isClusterAdmin() {
+		workspacesLeft := words.Count(len(t.workspacesOf(c.User)), "workspace")
+		keysLeft := words.Count(t.keys.countValid(c.User), "API key")
 		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s. To revoke all access: berth admin user rm %s",
-			c.User, words.Count(len(t.workspacesOf(c.User)), "workspace"), words.Count(t.keys.countValid(c.User), "API key"), model.ShellWord(c.User)))
+			c.User, workspacesLeft, keysLeft, model.ShellWord(c.User)))
 	}
 
 	r.finish(c.User)
@@ -118,7 +119,10 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	if !c.KeepIssued {
 		r.endIssuedBy(removed)
 	}
-	if len(r.kinds)+r.keptVolumes == 0 && !userExists(t, c.User) { // no error: the state doesn't know a cluster admin of the identity provider
+
+	// An unknown name isn't an error. The state has no record of cluster admins who come from the identity provider.
+	foundNothing := len(r.kinds) == 0 && r.keptVolumes == 0
+	if foundNothing && !userExists(t, c.User) {
 		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
 	}
 
@@ -155,13 +159,19 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
+	former := model.FormerUserPrefix + user
 
 	// Scan all public instances too, because an array task can have a public web app without mentioning the user
 	// who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
-		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
+		// Read the instance again, because stopping an earlier one may have changed it.
+		inst := instances.Get(r, "id", old.ID)
+		if inst == nil {
+			continue
+		}
+		if inst.Owner == user {
 			r.retireInstance(inst, why)
-		} else if inst != nil {
+		} else {
 			r.closeWebApp(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
@@ -183,18 +193,25 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	}
 
 	for old := range imageNames.Scan(r, "workspace", w.ID) {
-		if n := *old; n.Owner == user {
-			n.Owner = model.FormerUserPrefix + user
+		n := *old
+		switch user {
+		case n.Owner:
+			n.Owner = former
 			imageNames.Put(r, &n)
-		} else if n.User == user { // the workspace keeps a given image, and a later user with this name can't replace it
-			n.User = model.FormerUserPrefix + user
+		case n.User:
+			// The workspace keeps an image that the user gave it. A later user with the same name must not be able
+			// to replace it.
+			n.User = former
 			imageNames.Put(r, &n)
 		}
 	}
 
-	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") { // a later user with this name gets a quota of their own
-		if n, s := *old, FindSource(r, old.Subject, r.at); n.Owner == user && (s == nil || s.Workspace == w.ID) {
-			n.Owner = model.FormerUserPrefix + user
+	// Rename the owner of the backups, so that they don't count against a later user with the same name.
+	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") {
+		source := FindSource(r, old.Subject, r.at)
+		if old.Owner == user && (source == nil || source.Workspace == w.ID) {
+			n := *old
+			n.Owner = former
 			backups.Put(r, &n)
 		}
 	}
@@ -203,11 +220,12 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 // reapOrphans tells nodes to stop the quarantined containers (those with no run in the state) that use one of the
 // user's volumes in w. That includes volumes owned by "former:NAME", since a restore may have lost the membership.
 func (r *removal) reapOrphans(w *model.Workspace, user string) {
-	for n := range nodes.Scan(r, "id") {
-		for _, o := range n.Orphans {
-			if v := volumeOfFile(r, o.Volume); v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
-				reapOrders.Put(r, &ReapOrphan{Node: n.ID, Container: o.Container})
-				r.add("quarantined container", o.Container)
+	for node := range nodes.Scan(r, "id") {
+		for _, orphan := range node.Orphans {
+			v := volumeOfFile(r, orphan.Volume)
+			if v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
+				reapOrders.Put(r, &ReapOrphan{Node: node.ID, Container: orphan.Container})
+				r.add("quarantined container", orphan.Container)
 			}
 		}
 	}
@@ -221,33 +239,39 @@ const reasonUserRemoved = "user_removed"
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 
-	// A deleted job is a cold row, although it can have a run of the user that is still stopping.
-	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
-		if n := *old; n.NextUser == user {
-			n.NextUser = former
-			r.instances.put(&n)
-		} else if n.JobArray != nil && n.JobArray.User == user {
-			n.JobArray = n.JobArray.Clone()
-			n.JobArray.User = former
-			r.instances.put(&n)
+	// Scan deleted jobs too. They are cold rows, but one of the user's runs may still be stopping.
+	mentions := []string{user, string(model.StatusDeleted)}
+	for old := range memdb.ScanMentioning(instances, r, mentions, "workspace", w.ID) {
+		inst := *old
+		if inst.NextUser == user {
+			inst.NextUser = former
+			r.instances.put(&inst)
+		} else if inst.JobArray != nil && inst.JobArray.User == user {
+			inst.JobArray = inst.JobArray.Clone()
+			inst.JobArray.User = former
+			r.instances.put(&inst)
 		}
 
-		if run := r.latestRun(old); run != nil && run.User == user && !run.Phase.IsTerminal() {
-			n := *run
-			n.IsUserRemoved = n.Phase.IsActive()
-			if !n.IsUserRemoved {
-				n.User = former
-			}
-			r.runs.put(&n)
+		run := r.latestRun(old)
+		if run == nil || run.User != user || run.Phase.IsTerminal() {
+			continue
 		}
+
+		// An active run is only marked, because its budget is reserved under the old name.
+		n := *run
+		n.IsUserRemoved = n.Phase.IsActive()
+		if !n.IsUserRemoved {
+			n.User = former
+		}
+		r.runs.put(&n)
 	}
 }
 
 // userOfRestart returns the user for the runs that replace ended. It checks every rank of a gang, because a rank that
 // finished before its user was removed isn't marked with IsUserRemoved.
 func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
-	for _, member := range gangRanks(t, inst) {
-		if run := t.latestRun(member); run.IsUserRemoved {
+	for _, rank := range gangRanks(t, inst) {
+		if run := t.latestRun(rank); run.IsUserRemoved {
 			return model.FormerUserPrefix + run.User
 		}
 	}
@@ -297,14 +321,20 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	n.Warning = nil
 	n.Spec.WebAccess = model.WebOwner
 	n.WebUsers = nil
-	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyRestrictions.HasExpired(r.at) {
+
+	publicKeys, _ := n.Spec.SplitSSHKeys()
+	if len(publicKeys) > 0 && !n.SSHKeyRestrictions.HasExpired(r.at) {
 		n.SSHKeyRestrictions.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))
 	}
 
 	run := r.latestRun(old)
-	live := n.NextRun != "" || n.IsSleeping() || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
-	if !live || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
+	unfinishedRun := run != nil && !run.Phase.IsTerminal()
+	unfinishedArray := n.JobArray != nil && !n.JobArray.HasEnded()
+	live := n.NextRun != "" || n.IsSleeping() || unfinishedRun || unfinishedArray
+
+	// Tasks and ranks are stopped by their job.
+	if !live || n.Desired != model.DesiredRunning || n.IsPart() {
 		r.instances.put(&n)
 		return
 	}
@@ -328,9 +358,10 @@ func (r *removal) keepVolume(v model.Volume) {
 	r.volumes.put(&v)
 }
 
-func (r *removal) revokeKeysOf(user string, isEnded func(*model.Key) bool) {
+// revokeKeysOf revokes the user's API keys that satisfy matches.
+func (r *removal) revokeKeysOf(user string, matches func(*model.Key) bool) {
 	for k := range keys.Scan(r, "id") {
-		if k.User == user && isEnded(k) {
+		if k.User == user && matches(k) {
 			r.revokeKey(k.ID)
 		}
 	}
@@ -343,9 +374,10 @@ func (r *removal) revokeKey(id string) {
 	}
 }
 
-func (r *removal) removeTargetsOf(user string, isEnded func(*model.NotificationTarget) bool) {
-	for n := range memdb.Filter(targets.Scan(r, "user", user), isEnded) {
-		r.removeTarget(n)
+// removeTargetsOf removes the user's notification targets that satisfy matches.
+func (r *removal) removeTargetsOf(user string, matches func(*model.NotificationTarget) bool) {
+	for target := range memdb.Filter(targets.Scan(r, "user", user), matches) {
+		r.removeTarget(target)
 		r.count("notification target", 1)
 	}
 }
@@ -380,14 +412,22 @@ func (r *removal) finish(user string) {
 		sentences = append(sentences, fmt.Sprintf("Kept %s owned by %s (to transfer: berth transfer NAME --to USER)",
 			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
 	}
+	sentences = append(sentences, r.notes...)
 
-	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
-	r.grown = nil // skip the limit on the state's size, which must not prevent a removal
+	r.result.Object = user
+	r.result.Notice = strings.Join(sentences, ". ")
+	r.grown = nil // skip the state size quota, which must never block a removal
 }
 
 // checkStartable returns an error if inst's owner was removed, or if it needs a missing secret or a withdrawn image.
 func (t instanceRules) checkStartable(inst *model.Instance) error {
-	return cmp.Or(checkOwnerIsPresent(inst), t.checkSecrets(inst), t.view().checkImage(inst))
+	if err := checkOwnerIsPresent(inst); err != nil {
+		return err
+	}
+	if err := t.checkSecrets(inst); err != nil {
+		return err
+	}
+	return t.view().checkImage(inst)
 }
 
 // checkOwnerIsPresent returns an error if inst's owner was removed, since that user may still know its tokens.
@@ -403,13 +443,13 @@ func checkOwnerIsPresent(inst *model.Instance) error {
 // repeatRemovals removes users from the restored state again if they were removed after the snapshot was taken.
 // current is the state from before the restore. Credentials don't have to be revoked again, because a restore takes
 // them from current.
-func (t restorer) repeatRemovals(present View) {
-	if present.Cluster().ID != t.cluster().ID {
+func (t restorer) repeatRemovals(current View) {
+	if current.Cluster().ID != t.cluster().ID {
 		return
 	}
 
 	r := newRemoval(t.entryTx)
-	for row := range removedUsers.Scan(present.txn, "id") {
+	for row := range removedUsers.Scan(current.txn, "id") {
 		if saved := removedUsers.Get(t, "id", row.User, row.Scope); saved != nil && saved.Index >= row.Index {
 			continue
 		}

@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-func takeWhile[T any](seq iter.Seq[T], in func(T) bool) iter.Seq[T] {
+// takeWhile yields the elements of seq up to, but not including, the first one for which keep returns false.
+func takeWhile[T any](seq iter.Seq[T], keep func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for x := range seq {
-			if !in(x) || !yield(x) {
+			if !keep(x) || !yield(x) {
 				return
 			}
 		}
@@ -34,11 +35,11 @@ const shortListLength = 3
 func shortList(names []string) string { return shortListOf(names, len(names)) }
 
 // shortListOf is like shortList for a list of total elements, of which names only has to hold the first three.
-func shortListOf(names []string, length int) string {
-	if length <= shortListLength {
+func shortListOf(names []string, total int) string {
+	if total <= shortListLength {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), length-shortListLength)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), total-shortListLength)
 }
 
 // idQueue is a FIFO queue that holds each ID at most once. The zero value is an empty queue.

@@ -33,4 +33,9 @@ func longerLimit(a, b int64) int64 {
 }
 
 // isLaterEnd reports whether end time a is later than b, where the zero time means never.
-func isLaterEnd(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }
+func isLaterEnd(a, b time.Time) bool {
+	if b.IsZero() {
+		return false
+	}
+	return a.IsZero() || a.After(b)
+}

@@ -22,7 +22,9 @@ var volumes = &memdb.Table[model.Volume]{
 
 		// The volumes that each node has to send, delete or trim.
 		{Name: "orders", Key: func(v *model.Volume) []byte {
-			return memdb.KeyIf(v.IsMoving() || v.Purging && (!v.KeepsBackups() || !v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
+			onlyBackupsLeft := v.KeepsBackups() && v.IsLost()
+			mustDelete := v.Purging && !onlyBackupsLeft
+			return memdb.KeyIf(v.IsMoving() || mustDelete || v.TrimIndex != 0, v.Node, v.ID)
 		}},
 
 		// The volumes on each node that are backed up regularly.
@@ -37,7 +39,9 @@ var volumes = &memdb.Table[model.Volume]{
 		{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
 
 		{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
-		{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
+		{Name: "retained", Key: func(v *model.Volume) []byte {
+			return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID)
+		}},
 		{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 
 		// The volumes that are being moved or restored, by receiving node.
@@ -97,7 +101,11 @@ func volumeOfFile(in memdb.Reader, file string) *model.Volume {
 // orphanUsingVolume returns the container that is using v but belongs to no known run, or nil if there is none. The
 // node quarantines such a container, which means that it is left running.
 func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
-	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
+	node := nodes.Get(in, "id", v.Node)
+	if node == nil {
+		return nil
+	}
+	for _, o := range node.Orphans {
 		if o.Volume == v.FileID() {
 			return &o
 		}
@@ -111,7 +119,12 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	if v.Incoming != nil {
 		return runs.Get(in, "id", v.Incoming.Run)
 	}
-	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
+	for run := range runs.Scan(in, "node", v.Node) {
+		if run.Volume == v.ID {
+			return run
+		}
+	}
+	return nil
 }
 
 // VolumeBlocker returns why a run can't use its volume or its inputs right now, no matter which node it goes to. The
@@ -129,8 +142,8 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 
 	// A job that is leaving its node still waits for its volume if it can take it along. If not, it gets a new one.
 	v := instanceVolume(in, run)
-	// A job that leaves its node still waits for a volume that it can take along.
-	if v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
+	leavingNode := v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != ""
+	if leavingNode && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
 		v = nil
 	}
 	return whyVolumeIsUnusable(in, v, run)
@@ -143,16 +156,22 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 		return whyBackupIsUnusable(in, instances.Get(in, "id", run.Instance))
 	}
 
-	switch node, user, orphan := nodeName(in, v.Node), runUsingVolume(in, v), orphanUsingVolume(in, v); {
+	node := nodeName(in, v.Node)
+	holder := runUsingVolume(in, v)
+	orphan := orphanUsingVolume(in, v)
+	switch {
 	case v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil:
-		return model.ReasonVolumeLost, fmt.Sprintf("volume was lost when node %s was removed. To continue, %s", node, AdviseRestore(in, v))
+		return model.ReasonVolumeLost,
+			fmt.Sprintf("volume was lost when node %s was removed. To continue, %s", node, AdviseRestore(in, v))
 	case v.IsLost():
-		return model.ReasonVolumeLost, fmt.Sprintf("volume is missing from node %s. Reattach the disk, or %s", node, AdviseRestore(in, v))
+		return model.ReasonVolumeLost,
+			fmt.Sprintf("volume is missing from node %s. Reattach the disk, or %s", node, AdviseRestore(in, v))
 	case v.Incoming != nil:
 		return reasonVolume, "waiting for the volume to move to node " + nodeName(in, v.Incoming.Node)
-	case user != nil && IsOutOfReach(in, v):
-		return reasonVolume, fmt.Sprintf("volume is on unreachable node %s. Wait for the node, or %s", node, AdviseRestore(in, v))
-	case user != nil:
+	case holder != nil && IsOutOfReach(in, v):
+		return reasonVolume,
+			fmt.Sprintf("volume is on unreachable node %s. Wait for the node, or %s", node, AdviseRestore(in, v))
+	case holder != nil:
 		return reasonVolume, "waiting for the previous run to release the volume on node " + node
 	case orphan != nil:
 		return reasonVolume, fmt.Sprintf("volume is in use by a quarantined container. "+
@@ -174,27 +193,31 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reasonVolume, aboutToResume
 	}
 
-	// An adopted run has a container, and so a volume, already.
-	mayBeIncoming := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
+	// A run that adopts an existing container already has its volume on the node, so there's nothing to transfer.
+	canTransfer := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
 	if old == nil {
-		return t.planNew(inst, node, run, mayBeIncoming)
+		return t.planNew(inst, node, run, canTransfer)
 	}
 
 	n := *old
 	n.SizeMiB = max(n.SizeMiB, run.Resources.StorageMiB)
+	elsewhere := old.Node != node.ID
 	switch {
-	case old.Incoming != nil: // the run waits for the outcome
-	case old.Node != node.ID && mayBeIncoming && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
+	case old.Incoming != nil:
+		// The run has to wait for the move that is in progress.
+	case elsewhere && canTransfer && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
 		n.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
-	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)): // failover to a new volume
-		return t.planNew(inst, node, run, mayBeIncoming)
-	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
+	case (elsewhere || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)):
+		// The job fails over to a new volume.
+		return t.planNew(inst, node, run, canTransfer)
+	case elsewhere && removedNodes.Get(t, "id", old.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, old.Node))
 	default:
 		n.IdleMiB = 0
 	}
 
-	if reason, message = whyVolumeIsUnusable(t, old, run); reason != "" {
+	reason, message = whyVolumeIsUnusable(t, old, run)
+	if reason != "" {
 		return nil, reason, message
 	}
 	return &n, "", ""
@@ -208,13 +231,15 @@ func awaitsVolume(in memdb.Reader, run *model.Run) bool {
 
 // isHeldByStuckRun reports whether v is held by a finished run whose node can't release its GPUs.
 func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
-	user := runUsingVolume(in, v)
-	return user != nil && user.Phase.IsTerminal() && !isReleasing(in, user)
+	holder := runUsingVolume(in, v)
+	return holder != nil && holder.Phase.IsTerminal() && !isReleasing(in, holder)
 }
 
 // planNew returns a new volume for a run. The volume is empty, unless the instance starts from a backup. canTransfer
 // says whether that backup can be sent to node.
-func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayBeIncoming bool) (v *model.Volume, reason, message string) {
+func (t volumeRules) planNew(
+	inst *model.Instance, node *model.Node, run *model.Run, canTransfer bool,
+) (v *model.Volume, reason, message string) {
 	v = &model.Volume{
 		ID:        cmp.Or(run.Volume, run.ID),
 		Workspace: run.Workspace,
@@ -229,15 +254,18 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		Array:     inst.Array,
 	}
 	if inst.Kind == model.KindJob {
-		v.Job, v.Scope = cmp.Or(inst.Array, inst.ID), inst.JobScope()
+		v.Job = cmp.Or(inst.Array, inst.ID)
+		v.Scope = inst.JobScope()
 	}
 	if inst.FromBackup == "" || v.OnDisk {
 		return v, "", ""
 	}
-	if reason, message = whyBackupIsUnusable(t, inst); reason != "" {
+
+	reason, message = whyBackupIsUnusable(t, inst)
+	if reason != "" {
 		return nil, reason, message
 	}
-	if !mayBeIncoming {
+	if !canTransfer {
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 
@@ -246,9 +274,9 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		v.ID = t.derivedID()
 	}
 
-	c := backups.Get(t, "id", inst.FromBackup)
-	v.SizeMiB = max(v.SizeMiB, c.SizeMiB)
-	v.Incoming = &model.Move{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
+	backup := backups.Get(t, "id", inst.FromBackup)
+	v.SizeMiB = max(v.SizeMiB, backup.SizeMiB)
+	v.Incoming = &model.Move{Node: node.ID, Backup: backup.ID, Run: run.ID, DataMiB: backup.DataMiB}
 	return v, "", ""
 }
 
@@ -267,23 +295,28 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 
 	run.Volume = v.ID
 	t.outdateResults(v.ID)
-	if old := volumes.Get(t, "id", v.ID); v.Incoming != nil {
+	stored := volumes.Get(t, "id", v.ID)
+	if v.Incoming != nil {
 		t.beginMove(v)
-	} else if old == nil || *old != *v {
+	} else if stored == nil || *stored != *v {
 		t.put(v)
 	}
 
-	if inst := instances.Get(t, "id", run.Instance); inst.Volume != v.ID {
-		n := *inst
-		n.Volume = v.ID
-		if v.OnDisk { // of an adopted container
-			n.FromBackup = ""
-		}
-		if code := jobUploadOf(inst); code != nil && !v.OnDisk && v.Incoming == nil {
-			n.Spec.Upload, run.Spec.Upload = code, code
-		}
-		t.instances.put(&n)
+	inst := instances.Get(t, "id", run.Instance)
+	if inst.Volume == v.ID {
+		return
 	}
+	n := *inst
+	n.Volume = v.ID
+	if v.OnDisk {
+		// The volume came with an adopted container, so there's no backup left to restore.
+		n.FromBackup = ""
+	}
+	if upload := jobUploadOf(inst); upload != nil && !v.OnDisk && v.Incoming == nil {
+		n.Spec.Upload = upload
+		run.Spec.Upload = upload
+	}
+	t.instances.put(&n)
 }
 
 // replace detaches the volume that a job leaves behind when run is placed on another node, and adds an event that
@@ -291,17 +324,20 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
 	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for this rank of the gang")
-	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
+	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ",
+		inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
 		message += "Uploaded files will be copied to the new volume. "
 	}
+	message += fmt.Sprintf("Files that earlier runs wrote to %s aren't on the new volume. The old volume (%s) ",
+		run.Spec.VolumePath, old.ID)
 
-	message += fmt.Sprintf("Files that earlier runs wrote to %s aren't on the new volume. The old volume (%s) ", run.Spec.VolumePath, old.ID)
 	t.keepWithJob(old)
 	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
 	} else {
-		message += "will be kept until the job is deleted. Once the node is available, berth job results " + inst.Name + " will include the results on this volume"
+		message += "will be kept until the job is deleted. Once the node is available, berth job results " +
+			inst.Name + " will include the results on this volume"
 		if old.Array == "" {
 			message += ", and you can open it with berth up NAME --volume " + old.ID
 		}
@@ -350,9 +386,11 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "%s", withKeptBackup(t, v, "volume "+v.ID+" is being deleted"))
 	case v.Incoming != nil && !v.IsMoving():
-		return model.Errorf(model.CodeConflict, "volume %s is being restored", v.ID).Advise("Try again when the restore finishes")
+		return model.Errorf(model.CodeConflict, "volume %s is being restored", v.ID).
+			Advise("Try again when the restore finishes")
 	case v.IsLost():
-		return model.Errorf(model.CodeConflict, "volume %s is missing from node %s: %s", v.ID, nodeName(t, v.Node), v.Message)
+		return model.Errorf(model.CodeConflict, "volume %s is missing from node %s: %s",
+			v.ID, nodeName(t, v.Node), v.Message)
 	case inst.Spec.VolumePath == "":
 		return noDataDirError(inst)
 	case inst.Resources.StorageMiB < v.SizeMiB:
@@ -360,7 +398,13 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 
 	n := *v
-	n.Instance, n.Name, n.Owner, n.Policy, n.Scope = inst.ID, inst.Name, inst.Owner, storagePolicy(inst), inst.JobScope()
+	n.Instance = inst.ID
+	n.Name = inst.Name
+	n.Owner = inst.Owner
+	n.Policy = storagePolicy(inst)
+	n.Scope = inst.JobScope()
+
+	// The volume is in use again, so it must no longer expire on its own or with its old job.
 	n.Detached = false
 	n.PurgeAnnounced = false
 	n.PurgeAt = time.Time{}
@@ -376,11 +420,16 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 
 // followInstance copies an instance's name and storage policy to its volume.
 func (t volumeRules) followInstance(inst *model.Instance) {
-	if v := volumes.Get(t, "id", inst.Volume); v != nil && (v.Name != inst.Name || v.Policy != storagePolicy(inst)) {
-		n := *v
-		n.Name, n.Policy = inst.Name, storagePolicy(inst)
-		t.put(&n)
+	v := volumes.Get(t, "id", inst.Volume)
+	policy := storagePolicy(inst)
+	if v == nil || (v.Name == inst.Name && v.Policy == policy) {
+		return
 	}
+
+	n := *v
+	n.Name = inst.Name
+	n.Policy = policy
+	t.put(&n)
 }
 
 // put stores a volume, after applying the rules that hold for every write.
@@ -431,11 +480,12 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 }
 
 // shrinkError returns the error for a request to make a volume smaller than it is.
-func shrinkError(sizeMiB, askedMiB int64) error {
-	asked, has := words.Sizes(askedMiB, sizeMiB)
-	return model.InvalidField("resources.storage_mib", "can't shrink the volume from %s to %s", has, asked)
+func shrinkError(sizeMiB, requestedMiB int64) error {
+	requested, current := words.Sizes(requestedMiB, sizeMiB)
+	return model.InvalidField("resources.storage_mib", "can't shrink the volume from %s to %s", current, requested)
 }
 
 func noDataDirError(inst *model.Instance) error {
-	return model.InvalidField("volume", "template %s has no data directory, so it can't have a volume", inst.Template.Name)
+	return model.InvalidField("volume", "template %s has no data directory, so it can't have a volume",
+		inst.Template.Name)
 }

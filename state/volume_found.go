@@ -15,8 +15,9 @@ import (
 // as it was before the restore (the parameter current). If that state was lost, they are rebuilt from the label that
 // a node stores with each volume.
 
-func (t restorer) restoreNewVolumes(present View) {
-	for v := range volumes.Scan(present.txn, "id") {
+// restoreNewVolumes adds the volumes that exist in current but not in the snapshot.
+func (t restorer) restoreNewVolumes(current View) {
+	for v := range volumes.Scan(current.txn, "id") {
 		found := model.Volume{
 			ID:               v.ID,
 			Workspace:        v.Workspace,
@@ -46,11 +47,14 @@ func (t restorer) restoreNewVolumes(present View) {
 // attachNewVolumes handles instances that had no volume in the snapshot but have gotten one since, by attaching that
 // volume. It skips the volumes of active runs. Their containers are quarantined, so they keep running until an operator
 // decides what to do. If the operator adopts such a container as a run, its volume is attached then.
-func (t restorer) attachNewVolumes(present View) {
-	for v := range volumes.Scan(present.txn, "id") {
+func (t restorer) attachNewVolumes(current View) {
+	for v := range volumes.Scan(current.txn, "id") {
 		inst := instances.Get(t, "id", v.Instance)
-		user := runUsingVolume(present, v)
-		usable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
+		holder := runUsingVolume(current, v)
+
+		inUse := holder != nil && holder.Phase.IsActive()
+		belongsToInstance := !v.Detached || v.AwaitsMember
+		usable := v.OnDisk && !v.Purging && belongsToInstance && !inUse
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if usable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
 			t.attachNewVolume(inst, v)
@@ -74,24 +78,29 @@ const maxFoundVolumes = 2000
 
 // applyFound adds a found volume, using the label that its node reported.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
-	c := t.cluster()
-	l := r.Found
-	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
-	known := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
-		memdb.Count(volumes.Scan(t, "incoming"), func(v *model.Volume) bool { return v.Incoming.File == r.ID }) > 0
-
-	if r.ID == "" || known || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
+	// A node that joined after the restore can't have a volume from before it.
+	joinedAfterRestore := nodes.Get(t, "id", node).CreatedAt.After(t.cluster().IncarnationSince)
+	if r.ID == "" || joinedAfterRestore {
 		return
 	}
 
+	isMoveTarget := func(v *model.Volume) bool { return v.Incoming.File == r.ID }
+	known := volumeOfFile(t, r.ID) != nil ||
+		obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
+		memdb.Count(volumes.Scan(t, "incoming"), isMoveTarget) > 0
+	if known || volumes.Count(t, "retained", node) >= maxFoundVolumes {
+		return
+	}
+
+	label := r.Found
 	t.addFound(model.Volume{
 		ID:        r.ID,
-		Workspace: l.Workspace,
-		Instance:  l.Instance,
-		Name:      l.Name,
-		Owner:     l.Owner,
+		Workspace: label.Workspace,
+		Instance:  label.Instance,
+		Name:      label.Name,
+		Owner:     label.Owner,
 		Node:      node,
-		SizeMiB:   l.SizeMiB,
+		SizeMiB:   label.SizeMiB,
 		IdleMiB:   r.IdleMiB,
 		OnDisk:    true,
 		CreatedAt: t.at,
@@ -100,7 +109,11 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 
 // addFound adds a found volume, unless the state already has it or has a run that is going to create it.
 func (t volumeRules) addFound(v model.Volume) {
-	if first := runs.Get(t, "id", v.ID); volumes.Get(t, "id", v.ID) == nil && (first == nil || first.Phase.IsTerminal()) {
+	firstRun := runs.Get(t, "id", v.ID) // a volume has the ID of its first run
+	if firstRun != nil && !firstRun.Phase.IsTerminal() {
+		return
+	}
+	if volumes.Get(t, "id", v.ID) == nil {
 		t.putFound(v)
 	}
 }
@@ -108,7 +121,7 @@ func (t volumeRules) addFound(v model.Volume) {
 // putFound stores a found volume as detached. It is kept until someone deletes it, since it may hold the only copy of
 // work done after the snapshot.
 func (t volumeRules) putFound(v model.Volume) {
-	w := t.workspace(v.Workspace)
+	// If the node is gone, the volume is only worth recording for the sake of its backups.
 	if nodes.Get(t, "id", v.Node) == nil {
 		if !hasBackup(t, &v) {
 			return
@@ -118,6 +131,7 @@ func (t volumeRules) putFound(v model.Volume) {
 		v.Message = "only backups remain"
 	}
 
+	w := t.workspace(v.Workspace)
 	if w == nil {
 		w = t.workspaces.ensureRestored()
 	}
@@ -151,8 +165,9 @@ func (t volumeRules) putFound(v model.Volume) {
 // of the workspace, someone else could get the same name later. The owner is then "former:NAME", which leaves the
 // object to the workspace's admins.
 func restoredOwner(in memdb.Reader, workspace, user string) string {
-	isRootsOwn := user == "root" && workspaces.Get(in, "id", workspace) != nil
-	if isRootsOwn || members.Get(in, "id", workspace, user) != nil {
+	// Root doesn't need to be a member, and its name never passes to anyone else.
+	ownedByRoot := user == "root" && workspaces.Get(in, "id", workspace) != nil
+	if ownedByRoot || members.Get(in, "id", workspace, user) != nil {
 		return user
 	}
 	return model.FormerUserPrefix + strings.TrimPrefix(user, model.FormerUserPrefix)
@@ -178,12 +193,16 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		ModifyIndex:        t.index,
 	}
 
-	if cmp.Or(t.assignSlug(w, true), t.setDefaultLimits(w)) != nil {
+	if err := t.assignSlug(w, true); err != nil {
+		return nil
+	}
+	if err := t.setDefaultLimits(w); err != nil {
 		return nil
 	}
 
 	workspaces.Put(t, w)
-	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created to hold volumes from a workspace that's missing from the restored snapshot")
+	t.addEventOf("workspace.created", w, "restored",
+		"workspace "+w.Slug+" created to hold volumes from a workspace that's missing from the restored snapshot")
 	return w
 }
 
@@ -195,26 +214,29 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 		return inst
 	}
 
-	hasSameOwner := v.Owner == inst.Owner || v.Owner == model.FormerUserPrefix+inst.Owner
-	if v.Instance != inst.ID || v.Workspace != inst.Workspace || !hasSameOwner {
+	sameOwner := v.Owner == inst.Owner || v.Owner == model.FormerUserPrefix+inst.Owner
+	if v.Instance != inst.ID || v.Workspace != inst.Workspace || !sameOwner {
 		return inst
 	}
 
 	attached := *v
-	n := *inst
 	attached.OnDisk = true
 	attached.Detached = false
 	attached.AwaitsNode = false
 	attached.PurgeAt = time.Time{}
 	attached.PurgeAnnounced = false
 	attached.ShowsBackup = ""
-	attached.Name, attached.Owner, attached.Array, attached.Scope = inst.Name, inst.Owner, inst.Array, inst.JobScope()
+	attached.Name = inst.Name
+	attached.Owner = inst.Owner
+	attached.Array = inst.Array
+	attached.Scope = inst.JobScope()
 	attached.Policy = storagePolicy(inst)
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}
-
 	t.put(&attached)
+
+	n := *inst
 	n.Volume = id
 	n.FromBackup = ""
 	t.instances.put(&n)

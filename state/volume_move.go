@@ -27,10 +27,14 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	}
 
 	t.result.Object = v.ID
-	switch a := v.Incoming; {
-	case a == nil && c.Node == v.Node, a != nil && c.Node == a.Node:
-		return nil
-	case v.IsMoving() && a.Run == "" && c.Node == v.Node:
+	destination := v.Node
+	if v.Incoming != nil {
+		destination = v.Incoming.Node
+	}
+	if c.Node == destination {
+		return nil // the volume is already there, or on its way
+	}
+	if v.IsMoving() && v.Incoming.Run == "" && c.Node == v.Node {
 		t.volumes.cancelMove(v, "canceled by "+t.env.Principal)
 		return nil
 	}
@@ -49,7 +53,10 @@ func (c *MoveVolume) apply(t *entryTx) error {
 // planMove returns the node that MoveVolume would move v to, or why v can't move. If node isn't empty, it is the only
 // candidate.
 func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node, why string) {
-	if why = cmp.Or(whySourceIsUnusable(in, v), whyVolumeIsBusy(in, v)); why != "" {
+	if why := whySourceIsUnusable(in, v); why != "" {
+		return nil, why
+	}
+	if why := whyVolumeIsBusy(in, v); why != "" {
 		return nil, why
 	}
 	return chooseTarget(in, v, isWorker(in, v.Node), node)
@@ -57,7 +64,8 @@ func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node
 
 // whySourceIsUnusable returns why v's node can't send it, or the empty string if it can.
 func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
-	switch node := nodes.Get(in, "id", v.Node); {
+	node := nodes.Get(in, "id", v.Node)
+	switch {
 	case v.Purging:
 		return "it's being deleted"
 	case node == nil || v.IsLost():
@@ -95,8 +103,8 @@ func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 // MayGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from.
 func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
 	v := volumes.Get(in, "id", inst.Volume)
-	c := backups.Get(in, "id", inst.FromBackup)
-	fromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
+	backup := backups.Get(in, "id", inst.FromBackup)
+	fromWorker := (v != nil && isWorker(in, v.Node)) || (backup != nil && backup.IsFromWorker)
 	return !fromWorker || backupSettings(in).TrustsWorkerDisks
 }
 
@@ -114,12 +122,14 @@ const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (
 func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string) (best *model.Node, why string) {
 	var refusals []string
 	for node := range nodes.Scan(in, "id") {
-		if node.ID == v.Node || only != "" && node.ID != only {
+		if node.ID == v.Node || (only != "" && node.ID != only) {
 			continue
 		}
 		if why := whyNodeRefuses(in, node, v, fromWorker); why != "" {
 			refusals = append(refusals, "node "+node.Name+" "+why)
-		} else if best == nil || slices.Compare(rankTarget(in, node, v), rankTarget(in, best, v)) > 0 {
+			continue
+		}
+		if best == nil || slices.Compare(rankTarget(in, node, v), rankTarget(in, best, v)) > 0 {
 			best = node
 		}
 	}
@@ -146,10 +156,11 @@ func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	if v.MoveFailure != nil && v.MoveFailure.Target == node.ID {
 		return nil
 	}
-	r := resourcesOfVolume(in, v)
+
+	needs := resourcesOfVolume(in, v)
 	gpus := 0
 	for d := range devices.Scan(in, "node", node.ID) {
-		if gpus < r.GPUCount && fit.CheckHardware(&d.Info, r) == 0 {
+		if gpus < needs.GPUCount && fit.CheckHardware(&d.Info, needs) == 0 {
 			gpus++
 		}
 	}
@@ -167,7 +178,9 @@ func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
 // whyNodeRefuses returns why node can't receive v, worded to complete the sentence "node NAME ...". It returns the
 // empty string if the node can.
 func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWorker bool) string {
-	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), spareStorage(in, node); {
+	rule := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v))
+	free := spareStorage(in, node)
+	switch {
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
 	case fit.NodeStatus(node) != 0:
@@ -191,12 +204,16 @@ const maxDrainMoves = 2
 
 // dueMoves returns the next moves that it takes to empty a node that has DrainsVolumes set.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
-	places := maxDrainMoves - memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
-	for v := range takeWhile(volumes.Scan(in, "node", node.ID), func(*model.Volume) bool { return len(moves) < places }) {
-		if MayMove(in, v, now) {
-			if target, _ := planMove(in, v, ""); target != nil {
-				moves = append(moves, &MoveVolume{ID: v.ID})
-			}
+	moving := memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
+	for v := range volumes.Scan(in, "node", node.ID) {
+		if moving+len(moves) >= maxDrainMoves {
+			break
+		}
+		if !MayMove(in, v, now) {
+			continue
+		}
+		if target, _ := planMove(in, v, ""); target != nil {
+			moves = append(moves, &MoveVolume{ID: v.ID})
 		}
 	}
 	return moves
@@ -204,11 +221,13 @@ func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command
 
 // WhyVolumeStays returns why a drain can't move a volume right now, or the empty string if it can.
 func (v View) WhyVolumeStays(volume *model.Volume) string {
-	_, why := planMove(v, volume, "")
-	if f := volume.MoveFailure; why == "" && f != nil {
+	if _, why := planMove(v, volume, ""); why != "" {
+		return why
+	}
+	if f := volume.MoveFailure; f != nil {
 		return "move failed (will retry at " + words.Time(f.RetryAt()) + "): " + f.Message
 	}
-	return why
+	return ""
 }
 
 // DueMoves returns the commands that the leader should propose to move volumes off drained nodes.

@@ -26,7 +26,7 @@ var obsoleteFiles = memdb.NewTable("obsolete_files", func(f *obsoleteFile) []byt
 
 func (t volumeRules) addObsoleteFile(node, file string, mib int64) {
 	if nodes.Get(t, "id", node) != nil {
-		obsoleteFiles.Put(t, &obsoleteFile{node, file, mib})
+		obsoleteFiles.Put(t, &obsoleteFile{Node: node, File: file, MiB: mib})
 	}
 }
 
@@ -35,20 +35,23 @@ func (v View) IncomingVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v,
 
 // beginMove starts the move that the caller has set in v.Incoming. It fills in the remaining fields and stores v.
 func (t volumeRules) beginMove(v *model.Volume) {
-	a := v.Incoming
-	a.File = v.ID
-	a.Since = t.at
+	move := v.Incoming
+	move.File = v.ID
+	move.Since = t.at
 	if v.IsMoving() {
-		a.File = t.derivedID()
+		move.File = t.derivedID()
 		t.cancelOpenBackup(v.Subject())
 	}
 	t.put(v)
-	t.addEventOf("volume.move_started", v, "", fmt.Sprintf("%s started (about %s)", describeMove(t, v), words.Size(a.DataMiB)))
+
+	message := fmt.Sprintf("%s started (about %s)", describeMove(t, v), words.Size(move.DataMiB))
+	t.addEventOf("volume.move_started", v, "", message)
 }
 
 func describeMove(in memdb.Reader, v *model.Volume) string {
 	if v.IsMoving() {
-		return fmt.Sprintf("move of volume %s from node %s to %s", v.Name, nodeName(in, v.Node), nodeName(in, v.Incoming.Node))
+		return fmt.Sprintf("move of volume %s from node %s to %s",
+			v.Name, nodeName(in, v.Node), nodeName(in, v.Incoming.Node))
 	}
 	return fmt.Sprintf("restore of volume %s on node %s", v.Name, nodeName(in, v.Node))
 }
@@ -70,30 +73,35 @@ type EndMove struct {
 }
 
 func (c *EndMove) apply(t *entryTx) error {
-	switch v := volumes.Get(t, "id", c.Volume); {
-	case v == nil || v.Incoming == nil || v.Incoming.File != c.File:
-	case c.Error != "":
-		n := *v
-		n.MoveFailure = v.MoveFailure.Next(c.Error, t.at)
-		n.MoveFailure.Target = v.Incoming.Node
-		t.volumes.cancelMove(&n, n.MoveFailure.Message)
-	default:
-		t.volumes.finishMove(v)
+	v := volumes.Get(t, "id", c.Volume)
+	if v == nil || v.Incoming == nil || v.Incoming.File != c.File {
+		return nil
 	}
+	if c.Error == "" {
+		t.volumes.finishMove(v)
+		return nil
+	}
+
+	n := *v
+	n.MoveFailure = v.MoveFailure.Next(c.Error, t.at)
+	n.MoveFailure.Target = v.Incoming.Node
+	t.volumes.cancelMove(&n, n.MoveFailure.Message)
 	return nil
 }
 
 // finishMove switches v over to the file that has just arrived.
 func (t volumeRules) finishMove(v *model.Volume) {
+	move := v.Incoming
 	n := *v
-	a := v.Incoming
 	n.Incoming = nil
 	n.MoveFailure = nil
 	n.OnDisk = true
-	n.RestoredFrom = cmp.Or(a.Backup, v.RestoredFrom)
+	n.RestoredFrom = cmp.Or(move.Backup, v.RestoredFrom)
+
 	if v.IsMoving() {
-		n.Node = a.Node
-		n.File = a.File
+		// The new node has a verified copy, so the old file can go.
+		n.Node = move.Node
+		n.File = move.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())
 	} else if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		restored := *inst
@@ -101,18 +109,19 @@ func (t volumeRules) finishMove(v *model.Volume) {
 		t.instances.put(&restored)
 	}
 
-	// A run that is stopping won't mount the volume, so its node won't report the volume as idle.
-	if n.IdleMiB = max(1, a.DataMiB); v.IdleMiB == 0 {
+	// Mark the volume as idle unless a run is about to mount it. A run that is stopping never will, so its node
+	// wouldn't report the volume as idle either.
+	n.IdleMiB = max(1, move.DataMiB)
+	if v.IdleMiB == 0 {
 		n.IdleSince = t.at
 	}
-
-	if run := runs.Get(t, "id", a.Run); run != nil && isActiveAndNotStopping(run) {
+	if run := runs.Get(t, "id", move.Run); run != nil && isActiveAndNotStopping(run) {
 		n.IdleMiB = 0
 		t.runs.put(new(*run)) // makes the node get the assignment again
 	}
 
 	t.put(&n)
-	t.runs.advanceGangs(a.Node)
+	t.runs.advanceGangs(move.Node)
 	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" completed")
 }
 
@@ -140,43 +149,58 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 	}
 
 	t.addEventOf("volume.move_failed", v, reason, message)
-	if old := runs.Get(t, "id", v.Incoming.Run); old != nil {
-		run := *old
-		run.Volume = ""
-		t.runs.put(&run)
-		switch {
-		case !run.Phase.IsActive():
-		case run.StopReason != "":
-			t.runs.end(&run, model.PhaseStopped, run.StopReason, run.StopMessage)
-		default: // without its volume the run can't have a container, so its end needs no report
-			t.runs.end(&run, phase, reason, message)
-		}
+
+	waiting := runs.Get(t, "id", v.Incoming.Run)
+	if waiting == nil {
+		return
+	}
+	run := *waiting
+	run.Volume = ""
+	t.runs.put(&run)
+	if !run.Phase.IsActive() {
+		return
+	}
+
+	// The run can't have a container without its volume, so there's no need to wait for its node to report.
+	if run.StopReason != "" {
+		t.runs.end(&run, model.PhaseStopped, run.StopReason, run.StopMessage)
+	} else {
+		t.runs.end(&run, phase, reason, message)
 	}
 }
 
-// cancelUselessMoves follows each command, so that no way to end a run, a volume, a backup or a node can forget the moves.
+// cancelUselessMoves cancels the moves that no longer serve a purpose. It runs after every command, so that code which
+// gets rid of a run, volume, backup or node doesn't have to remember the moves.
 func (t volumeRules) cancelUselessMoves() {
-	for v := range volumes.Scan(t, "incoming") {
-		// The end of an earlier move may have changed this volume.
-		if v = volumes.Get(t, "id", v.ID); v != nil && v.Incoming != nil {
-			if why := whyMoveIsUseless(t, v); why != "" {
-				t.cancelMove(v, why)
-			}
+	for scanned := range volumes.Scan(t, "incoming") {
+		// Read the volume again, because canceling an earlier move may have changed it.
+		v := volumes.Get(t, "id", scanned.ID)
+		if v == nil || v.Incoming == nil {
+			continue
+		}
+		if why := whyMoveIsUseless(t, v); why != "" {
+			t.cancelMove(v, why)
 		}
 	}
 }
 
+// whyMoveIsUseless returns why v's move should be canceled, or the empty string if it should continue.
 func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
-	switch a := v.Incoming; {
-	case a.Run != "" && !cmp.Or(runs.Get(in, "id", a.Run), &model.Run{}).Phase.IsActive():
-		return "the run is no longer active"
+	move := v.Incoming
+	if move.Run != "" {
+		if run := runs.Get(in, "id", move.Run); run == nil || !run.Phase.IsActive() {
+			return "the run is no longer active"
+		}
+	}
+
+	switch {
 	case v.Purging:
 		return "the volume is being deleted"
 	case v.IsLost():
 		return "the volume was lost"
-	case nodes.Get(in, "id", a.Node) == nil:
+	case nodes.Get(in, "id", move.Node) == nil:
 		return "the node was removed from the cluster"
-	case a.Backup != "" && backups.Get(in, "id", a.Backup) == nil:
+	case move.Backup != "" && backups.Get(in, "id", move.Backup) == nil:
 		return "the backup was lost"
 	}
 	return ""
@@ -185,61 +209,72 @@ func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
 // forgetMoves drops all moves after the cluster is restored or recovered. It deletes no files, because a move may have
 // succeeded in log entries that were lost. Nodes will report any complete files as found volumes.
 func (t restorer) forgetMoves() {
-	for v := memdb.First(volumes.Scan(t, "incoming")); v != nil; v = memdb.First(volumes.Scan(t, "incoming")) {
+	for {
+		v := memdb.First(volumes.Scan(t, "incoming"))
+		if v == nil {
+			return
+		}
 		t.volumes.dropMove(v, "the cluster was restored")
 	}
 }
 
 // restorePlaces carries over the locations of volumes, and all backups, from the state before a restore. They describe
 // what is really on the disks, which a restore doesn't roll back.
-func (t restorer) restorePlaces(present View) {
-	if t.cluster().ID != present.Cluster().ID {
+func (t restorer) restorePlaces(current View) {
+	if t.cluster().ID != current.Cluster().ID {
 		return
 	}
 
 	for old := range volumes.Scan(t, "id") {
-		n, current := *old, cmp.Or(present.Volume(old.ID), old)
-		if current.File != old.File {
-			n.Node = current.Node
-			n.File = current.File
-			n.IdleMiB = current.IdleMiB
-			n.OnDisk = current.OnDisk
-			n.Reason = current.Reason
-			n.Message = current.Message
+		latest := current.Volume(old.ID)
+		if latest == nil {
+			continue
 		}
 
-		n.SizeMiB = max(n.SizeMiB, current.SizeMiB)
-		n.IdleSince = current.IdleSince
-		if current.IdleMiB == 0 && n.IdleMiB != 0 {
-			n.IdleSince = t.at // a run has changed the volume until now
+		n := *old
+		if latest.File != old.File {
+			// The volume has moved since the snapshot.
+			n.Node = latest.Node
+			n.File = latest.File
+			n.IdleMiB = latest.IdleMiB
+			n.OnDisk = latest.OnDisk
+			n.Reason = latest.Reason
+			n.Message = latest.Message
+		}
+
+		n.SizeMiB = max(n.SizeMiB, latest.SizeMiB)
+		n.IdleSince = latest.IdleSince
+		if latest.IdleMiB == 0 && n.IdleMiB != 0 {
+			n.IdleSince = t.at // a run was using the volume until just now
 		}
 		if n != *old {
 			t.volumes.put(&n)
 		}
 	}
 
-	for f := range obsoleteFiles.Scan(present, "id") {
+	for f := range obsoleteFiles.Scan(current, "id") {
 		obsoleteFiles.Put(t, f)
 	}
 
 	backups.DeleteAll(t, "id")
-	for c := range backups.Scan(present, "id") {
-		backups.Put(t, c)
+	for backup := range backups.Scan(current, "id") {
+		backups.Put(t, backup)
 	}
 
 	c := *t.cluster()
-	c.BackupSettings, c.Recovery = present.Cluster().BackupSettings, present.Cluster().Recovery
+	c.BackupSettings = current.Cluster().BackupSettings
+	c.Recovery = current.Cluster().Recovery
 	clusters.Put(t, &c)
 }
 
 // AssignedVolume returns what a run's node needs to know about its volume, or nil if the run has none.
 func (v View) AssignedVolume(run *model.Run) *model.AssignedVolume {
-	switch x := v.Volume(run.Volume); {
-	case x == nil:
+	volume := v.Volume(run.Volume)
+	if volume == nil {
 		return nil
-	case x.Incoming != nil && x.Incoming.Run == run.ID:
-		return &model.AssignedVolume{ID: x.Incoming.File, SizeMiB: x.SizeMiB, OnDisk: true, IsIncoming: true}
-	default:
-		return &model.AssignedVolume{ID: x.FileID(), SizeMiB: x.SizeMiB, OnDisk: x.MayHaveData()}
 	}
+	if volume.Incoming != nil && volume.Incoming.Run == run.ID {
+		return &model.AssignedVolume{ID: volume.Incoming.File, SizeMiB: volume.SizeMiB, OnDisk: true, IsIncoming: true}
+	}
+	return &model.AssignedVolume{ID: volume.FileID(), SizeMiB: volume.SizeMiB, OnDisk: volume.MayHaveData()}
 }

@@ -24,7 +24,8 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	if v == nil || v.Node != node {
 		return
 	}
-	if v.Incoming != nil && !v.IsMoving() { // being restored from a backup
+	restoring := v.Incoming != nil && !v.IsMoving()
+	if restoring {
 		return
 	}
 
@@ -70,7 +71,9 @@ func (t volumeRules) markLost(n *model.Volume, why string) {
 	n.Reason = model.ReasonVolumeLost
 	n.Message = cmp.Or(why, "not found on disk")
 	t.put(n)
-	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message))
+
+	message := fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message)
+	t.addEventOf("volume.lost", n, n.Reason, message)
 }
 
 // finishPurge records a node's confirmation that it has deleted v. The row stays for as long as v's backups are kept.
@@ -93,10 +96,12 @@ func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
 	n.Reason = ""
 	n.Message = ""
 	if r.IdleMiB != 0 && t.isIdle(v) {
-		n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
+		// The volume is already idle, so the node crashed before it could report creating it.
+		n.IdleMiB = r.IdleMiB
+		n.IdleSince = t.at
 	}
-
 	t.put(&n)
+
 	message := "volume " + n.Name + " created on node " + nodeName(t, v.Node)
 	if v.IsLost() {
 		message = "volume " + n.Name + " is back on node " + nodeName(t, v.Node)

@@ -33,16 +33,21 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 // phrase that says when that will be.
 func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
 	n := *v
-	n.Detached, n.Policy = true, storagePolicy(inst)
-	if inst.Desired != model.DesiredDeleted && v.Array == "" { // the job goes on without the volume
+	n.Detached = true
+	n.Policy = storagePolicy(inst)
+
+	// If the job continues without this volume, the volume no longer expires with the job.
+	if inst.Desired != model.DesiredDeleted && v.Array == "" {
 		n.Job = ""
 	}
 
-	end := t.retention.filesExpireAt(inst)
-	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Job == "" || inst.StoragePolicy != "" || !end.Before(byPolicy) {
-		fate = t.setPurgeTime(&n)
+	// A job's volume doesn't outlive the job's retention period, unless the user chose the storage policy.
+	jobEnd := t.retention.filesExpireAt(inst)
+	policyEnd, _ := model.PurgeTime(n.Policy, t.at)
+	if n.Job != "" && inst.StoragePolicy == "" && jobEnd.Before(policyEnd) {
+		fate = t.expireWithJob(&n, jobEnd)
 	} else {
-		fate = t.expireWithJob(&n, end)
+		fate = t.setPurgeTime(&n)
 	}
 
 	if n.IsLost() {
@@ -79,7 +84,9 @@ func (t volumeRules) expireWithWorkspace(v *model.Volume) {
 	if w == nil || w.DeletedAt.IsZero() {
 		return
 	}
-	if latest, _ := model.PurgeTime(model.DefaultStoragePolicy, w.DeletedAt); v.PurgeAt.IsZero() || v.PurgeAt.After(latest) {
+
+	latest, _ := model.PurgeTime(model.DefaultStoragePolicy, w.DeletedAt)
+	if v.PurgeAt.IsZero() || v.PurgeAt.After(latest) {
 		v.Policy = model.DefaultStoragePolicy
 		v.PurgeAt = latest
 	}
@@ -112,7 +119,12 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
 	n.FromBackup = ""
-	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && IsOutOfReach(t, v) && (v.OnDisk || LastBackup(t, v.ID) != nil) {
+
+	// If the volume is out of reach, its owner has had no chance to save its files. So keep it, whatever the storage
+	// policy says.
+	v := volumes.Get(t, "id", n.Volume)
+	outOfReach := v != nil && v.Array == "" && IsOutOfReach(t, v)
+	if outOfReach && (v.OnDisk || LastBackup(t, v.ID) != nil) {
 		t.setAside(&n)
 	}
 
@@ -124,12 +136,16 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 // releaseSpace frees the storage reserved for a volume, unless the volume may hold data. If it turns out that the node
 // did create the volume, the node will report its size later.
 func (t volumeRules) releaseSpace(id string) {
-	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
-		n := *v
-		// Only IdleMiB counts as used, but 0 would mean that a run may use the volume, so that its full size counts.
-		n.IdleMiB = 1
-		t.put(&n)
+	v := volumes.Get(t, "id", id)
+	if v == nil || v.MayHaveData() {
+		return
 	}
+
+	// An idle volume only counts as using IdleMiB. That can't be 0, which would mean that a run may be using the
+	// volume, so that its full size would count.
+	n := *v
+	n.IdleMiB = 1
+	t.put(&n)
 }
 
 // discardUncreated deletes a volume that its node never created, so that the instance's next run can get a new one on
@@ -154,11 +170,12 @@ func (t volumeRules) discardUnused(run *model.Run) {
 // unusedVolume returns the volume that was created for run, provided that the run never started and the volume wasn't
 // restored from a backup. Otherwise it returns nil.
 func unusedVolume(in memdb.Reader, run *model.Run) *model.Volume {
-	isNew := run.Volume == run.ID // a volume has the id of its first run
-	if v := volumes.Get(in, "id", run.Volume); v != nil && isNew && hasNeverStarted(in, run) && !v.Detached && v.RestoredFrom == "" {
-		return v
+	v := volumes.Get(in, "id", run.Volume)
+	createdForRun := run.Volume == run.ID // a volume has the ID of its first run
+	if v == nil || !createdForRun || !hasNeverStarted(in, run) || v.Detached || v.RestoredFrom != "" {
+		return nil
 	}
-	return nil
+	return v
 }
 
 // discard deletes v right away, regardless of its storage policy. The caller must be sure that it holds no user data.
@@ -198,7 +215,8 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	}
 
 	t.result.Object = v.ID
-	switch why := "removed by " + t.env.Principal; {
+	why := "removed by " + t.env.Principal
+	switch {
 	case c.Purge && !t.env.isClusterAdmin():
 		return t.deniedError("purging backups requires cluster admin rights")
 	case c.Purge:
@@ -219,8 +237,9 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 	n := *v
 	n.Purging = true
 	t.put(&n)
-	t.addEventOf("volume.purging", &n, "",
-		fmt.Sprintf("deleting volume %s on node %s: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
+
+	message := fmt.Sprintf("deleting volume %s on node %s: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why))
+	t.addEventOf("volume.purging", &n, "", message)
 }
 
 // volumeDueAt returns when the Tick command has to take the next step toward deleting v, or the zero time if it never
@@ -252,12 +271,13 @@ func (t volumeRules) tick(v *model.Volume) {
 	// Postpone the deletion if necessary, so that the owner always gets the full warning time to keep the volume.
 	n := *v
 	n.PurgeAnnounced = true
-	if earliest := t.at.Add(model.PurgeWarning); n.PurgeAt.Before(earliest) {
-		n.PurgeAt = earliest
+	soonest := t.at.Add(model.PurgeWarning)
+	if n.PurgeAt.Before(soonest) {
+		n.PurgeAt = soonest
 	}
-
 	t.put(&n)
-	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
-		"volume %s on node %s will be deleted at %s. To keep it: berth keep %s", n.Name, nodeName(t, n.Node),
-		words.Time(n.PurgeAt), n.ID))
+
+	message := fmt.Sprintf("volume %s on node %s will be deleted at %s. To keep it: berth keep %s",
+		n.Name, nodeName(t, n.Node), words.Time(n.PurgeAt), n.ID)
+	t.addEventOf("volume.purge_soon", &n, "", message)
 }

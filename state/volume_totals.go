@@ -43,8 +43,10 @@ func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:
 		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
-		switch one := (VolumeSum{1, r.SizeMiB}); {
-		case r.IsLost() && r.Detached && !r.AwaitsMember: // its instance has another volume now, or was deleted, so the alarm ends
+		one := VolumeSum{Count: 1, SizeMiB: r.SizeMiB}
+		switch {
+		case r.IsLost() && r.Detached && !r.AwaitsMember:
+			// Its instance was deleted or has another volume now, so the loss is no longer cause for alarm.
 			s.PromisedMiB = 0
 			s.Detached = one
 		case r.IsLost():
@@ -64,7 +66,9 @@ func storageOfRow(row any) (s StorageSums) {
 
 // updateStorageSums updates the totals after a write. before is nil for a new row, and after is nil for a deleted one.
 func updateStorageSums(txn *memdb.Txn, before, after any) {
-	if from, to := storageOfRow(before), storageOfRow(after); from != to {
+	from := storageOfRow(before)
+	to := storageOfRow(after)
+	if from != to {
 		addStorage(txn, from, -1)
 		addStorage(txn, to, 1)
 	}
@@ -84,7 +88,9 @@ func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
 	s.Detached.add(more.Detached, sign)
 	s.Lost.add(more.Lost, sign)
 	s.BackupsMiB += sign * more.BackupsMiB
-	if storageSums.Put(txn, &s); s == (StorageSums{Target: s.Target}) {
+
+	storageSums.Put(txn, &s)
+	if s == (StorageSums{Target: s.Target}) {
 		storageSums.Delete(txn, &s)
 	}
 }

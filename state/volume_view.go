@@ -15,8 +15,8 @@ func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", 
 
 // Volumes returns a workspace's volumes in ID order, starting at the ID from.
 func (v View) Volumes(workspaceID, from string) iter.Seq[*model.Volume] {
-	return takeWhile(volumes.ScanFrom(v.txn, "workspace", workspaceID, from),
-		func(x *model.Volume) bool { return x.Workspace == workspaceID })
+	inWorkspace := func(vol *model.Volume) bool { return vol.Workspace == workspaceID }
+	return takeWhile(volumes.ScanFrom(v.txn, "workspace", workspaceID, from), inWorkspace)
 }
 
 // NodeVolumes returns the volumes on a node, including detached ones.
@@ -28,13 +28,15 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 // array or gang, it returns the volumes of all its tasks or ranks. It doesn't read the volumes of other jobs.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	job, _, isTask := model.SplitTaskRef(instance)
-	ofJob := volumes.Scan(v, "job", instance)
+	jobVolumes := volumes.Scan(v, "job", instance)
 	if isTask {
-		ofJob = volumes.Scan(v, "job", job, instance)
+		jobVolumes = volumes.Scan(v, "job", job, instance)
 	}
 
-	all := slices.DeleteFunc(slices.AppendSeq(slices.Collect(ofJob), volumes.Scan(v, "lasting", workspaceID)), func(x *model.Volume) bool {
-		return x.Workspace != workspaceID || x.Instance != instance && x.Array != instance
+	all := slices.Collect(jobVolumes)
+	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
+	all = slices.DeleteFunc(all, func(vol *model.Volume) bool {
+		return vol.Workspace != workspaceID || (vol.Instance != instance && vol.Array != instance)
 	})
 
 	if gang := InstanceOrTask(v, instance); gang != nil && gang.IsGang() {
@@ -49,7 +51,8 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 
 // DetachedVolumes is like Volumes, but returns only the volumes that aren't attached to an instance.
 func (v View) DetachedVolumes(workspaceID, from string) iter.Seq[*model.Volume] {
-	return takeWhile(volumes.ScanFrom(v.txn, "detached", workspaceID, from), func(x *model.Volume) bool { return x.Workspace == workspaceID })
+	inWorkspace := func(vol *model.Volume) bool { return vol.Workspace == workspaceID }
+	return takeWhile(volumes.ScanFrom(v.txn, "detached", workspaceID, from), inWorkspace)
 }
 
 // VolumesNamed returns the volumes that belong or last belonged to an instance with the given name or ID, oldest first.
@@ -60,7 +63,8 @@ func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
 	for _, inst := range v.InstancesNamed(workspaceID, name) {
 		all = append(all, v.VolumesOf(workspaceID, inst.ID)...)
 	}
-	all = slices.DeleteFunc(all, func(x *model.Volume) bool { return x.Name != name && x.Instance != id })
+
+	all = slices.DeleteFunc(all, func(vol *model.Volume) bool { return vol.Name != name && vol.Instance != id })
 	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.CompactFunc(all, func(a, b *model.Volume) bool { return a.ID == b.ID })
 }
@@ -78,12 +82,15 @@ func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
 
 // StoredDisk returns what a node needs in order to show the files that the last run left on a volume.
 func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk {
+	// Nodes know a removed user's images by the user's original name.
+	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix)
+
 	return model.StoredDisk{
 		Volume:      volume.FileID(),
 		SizeMiB:     volume.SizeMiB,
 		Workspace:   volume.Workspace,
 		LimitOwner:  v.LimitOwner(volume.Workspace),
-		Owner:       strings.TrimPrefix(volume.Owner, model.FormerUserPrefix), // nodes know a removed user's images by the old name
+		Owner:       owner,
 		Instance:    volume.Instance,
 		Name:        volume.Name,
 		VolumePath:  last.Spec.VolumePath,
@@ -94,22 +101,23 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 
 // addVolumeOrders adds the volume files that a node must send, delete, trim or receive to orders.
 func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
-	for x := range volumes.Scan(v, "orders", node) {
-		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
+	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
+	// Both wait until no run can have the volume mounted.
+	for vol := range volumes.Scan(v, "orders", node) {
 		switch {
-		case x.IsMoving():
+		case vol.IsMoving():
 			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{
-				ID:     x.Incoming.File,
-				File:   x.FileID(),
+				ID:     vol.Incoming.File,
+				File:   vol.FileID(),
 				IsMove: true,
 			})
-		case x.Purging && runUsingVolume(v, x) == nil:
-			orders.PurgeVolumes = append(orders.PurgeVolumes, x.FileID())
-		case x.TrimIndex != 0 && runUsingVolume(v, x) == nil:
+		case vol.Purging && runUsingVolume(v, vol) == nil:
+			orders.PurgeVolumes = append(orders.PurgeVolumes, vol.FileID())
+		case vol.TrimIndex != 0 && runUsingVolume(v, vol) == nil:
 			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{
-				Volume:      x.FileID(),
-				Index:       x.TrimIndex,
-				DeletesData: x.Policy == "delete",
+				Volume:      vol.FileID(),
+				Index:       vol.TrimIndex,
+				DeletesData: vol.Policy == "delete",
 			})
 		}
 	}
@@ -118,23 +126,24 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
 	}
 
-	for x := range volumes.Scan(v, "incoming", node) {
+	for vol := range volumes.Scan(v, "incoming", node) {
 		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{
-			File: x.Incoming.File,
+			File: vol.Incoming.File,
 			Label: model.VolumeLabel{
-				Workspace:   x.Workspace,
-				Instance:    x.Instance,
-				Name:        x.Name,
-				Owner:       x.Owner,
-				SizeMiB:     x.SizeMiB,
+				Workspace:   vol.Workspace,
+				Instance:    vol.Instance,
+				Name:        vol.Name,
+				Owner:       vol.Owner,
+				SizeMiB:     vol.SizeMiB,
 				Incarnation: v.Cluster().Incarnation,
 			},
 		})
 	}
 
-	for c := range v.OpenBackups() {
-		if x := v.Volume(c.Subject.ID); x != nil && c.ReadsDisk() && x.Node == node && !x.Purging {
-			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: c.ID, File: x.FileID()})
+	for backup := range v.OpenBackups() {
+		vol := v.Volume(backup.Subject.ID)
+		if vol != nil && backup.ReadsDisk() && vol.Node == node && !vol.Purging {
+			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: backup.ID, File: vol.FileID()})
 		}
 	}
 }

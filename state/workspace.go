@@ -20,7 +20,9 @@ var workspaces = &memdb.Table[model.Workspace]{
 		{Name: "id", Key: func(w *model.Workspace) []byte { return memdb.Key(w.ID) }},
 		{Name: "slug", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.DeletedAt.IsZero(), w.Slug) }},
 		{Name: "default", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.IsDefault, "default") }},
-		{Name: "guaranteed", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.GuaranteedMilli() > 0, w.ID) }},
+		{Name: "guaranteed", Key: func(w *model.Workspace) []byte {
+			return memdb.KeyIf(w.GuaranteedMilli() > 0, w.ID)
+		}},
 		{Name: "pools", Key: func(w *model.Workspace) []byte {
 			return memdb.KeyIf(len(w.Pools) > 0 && !w.IsArchived(), strings.Join(w.Pools, ","), w.ID)
 		}},
@@ -46,7 +48,10 @@ type CreateWorkspace struct {
 }
 
 func (c *CreateWorkspace) apply(t *entryTx) error {
-	if err := cmp.Or(c.checkAuthority(t), checkNewID("workspace", c.ID, t.workspace(c.ID))); err != nil {
+	if err := c.checkAuthority(t); err != nil {
+		return err
+	}
+	if err := checkNewID("workspace", c.ID, t.workspace(c.ID)); err != nil {
 		return err
 	}
 
@@ -57,11 +62,14 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		Description:        c.Description,
 		Settings:           c.Settings,
 		Plan:               c.Plan,
-		Retention:          *cmp.Or(c.Retention, &model.Retention{Unit: "days", Value: model.DefaultRetentionDays}),
+		Retention:          model.Retention{Unit: "days", Value: model.DefaultRetentionDays},
 		CreatedAt:          t.at,
 		UpdatedAt:          t.at,
 		ModifyIndex:        t.index,
 		DefaultIdleTimeout: model.DefaultIdleTimeout,
+	}
+	if c.Retention != nil {
+		w.Retention = *c.Retention
 	}
 
 	if err := t.workspaces.setDefaultLimits(w); err != nil {
@@ -80,10 +88,10 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 	}
 
 	workspaces.Put(t, w)
-	if u := t.env.Principal; u != "" {
+	if t.env.Principal != "" {
 		t.workspaces.putMember(&model.Member{
 			Workspace: w.ID,
-			User:      u,
+			User:      t.env.Principal,
 			Role:      model.RoleOwner,
 			CreatedAt: t.at,
 			UpdatedAt: t.at,
@@ -123,12 +131,20 @@ func (t workspaceRules) assignSlug(w *model.Workspace, adjust bool) error {
 	if w.Slug != "" && !adjust {
 		return t.checkSlugFree(w.Slug)
 	}
-	id := strings.ReplaceAll(w.ID, "-", "")
-	base := cmp.Or(w.Slug, model.Slugify(model.TextOf(w.Name)), "workspace-"+id[max(0, len(id)-8):])
+
+	const shortIDLength = 8
+	shortID := strings.ReplaceAll(w.ID, "-", "")
+	if len(shortID) > shortIDLength {
+		shortID = shortID[len(shortID)-shortIDLength:]
+	}
+	fromName := model.Slugify(model.TextOf(w.Name))
+	base := cmp.Or(w.Slug, fromName, "workspace-"+shortID)
+
 	w.Slug = base
 	for n := 1; workspaces.Get(t, "slug", w.Slug) != nil; n++ {
 		suffix := fmt.Sprintf("-%d", n)
-		w.Slug = strings.TrimRight(base[:min(len(base), model.MaxSlug-len(suffix))], "-") + suffix
+		length := min(len(base), model.MaxSlug-len(suffix))
+		w.Slug = strings.TrimRight(base[:length], "-") + suffix
 	}
 	return nil
 }
@@ -179,7 +195,10 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	// Apply the changes to a copy, and check them.
 	w := *old
 	c.merge(&w)
-	if err := cmp.Or(t.workspaces.changeSlug(&w, old, c.SlugUnconfirmed), t.workspaces.changePools(&w, c.Pools)); err != nil {
+	if err := t.workspaces.changeSlug(&w, old, c.SlugUnconfirmed); err != nil {
+		return err
+	}
+	if err := t.workspaces.changePools(&w, c.Pools); err != nil {
 		return err
 	}
 	if err := t.workspaces.changeLimits(&w, c.Plan, &c.Limits, &c.Ceilings); err != nil {
@@ -188,14 +207,17 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if c.Limits.SpendingLimit.Set {
 		w.NominalLimit = t.workspaces.nominalLimit(old, c)
 	}
-	if err := cmp.Or(checkKillSwitchChange(old, &w), w.Validate()); err != nil {
+	if err := checkKillSwitchChange(old, &w); err != nil {
 		return err
 	}
-	if c.IsDefault != nil && !*c.IsDefault && w.IsDefault {
-		return model.InvalidField("is_default", "can't be unset. Make another workspace the default instead")
+	if err := w.Validate(); err != nil {
+		return err
 	}
 
-	if c.IsDefault != nil && *c.IsDefault && !w.IsDefault {
+	if c.IsDefault != nil && *c.IsDefault != w.IsDefault {
+		if w.IsDefault {
+			return model.InvalidField("is_default", "can't be unset. Make another workspace the default instead")
+		}
 		if err := t.workspaces.moveDefault(&w); err != nil {
 			return err
 		}
@@ -206,15 +228,22 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	workspaces.Put(t, &w)
 	t.result.Object = w.ID
 	t.addEventOf("workspace.updated", &w, "", "workspace "+w.Slug+" updated")
+
+	// Pass the changes on to the workspace's jobs and runs, and tell the caller about the effects.
+	addNotice := func(notice string) {
+		t.result.Notice = strings.Trim(t.result.Notice+"; "+notice, "; ")
+	}
 	if !slices.Equal(w.Pools, old.Pools) {
-		t.result.Notice = strings.Trim(t.result.Notice+"; "+describePoolChange(t, old, &w), "; ")
+		addNotice(describePoolChange(t, old, &w))
 	}
 	if w.Retention.Duration() != old.Retention.Duration() {
-		t.result.Notice = strings.Trim(t.result.Notice+"; "+t.retention.followWorkspace(w.ID), "; ")
+		notice := t.retention.followWorkspace(w.ID)
+		addNotice(notice)
 	}
-
-	if w.Limits.MaxDuration != old.Limits.MaxDuration || w.Limits.IdleTimeout != old.Limits.IdleTimeout { // an unchanged limit keeps its pointer
-		t.result.Notice = strings.Trim(t.result.Notice+"; "+t.workspaces.propagateTimeLimits(&w), "; ")
+	// Comparing pointers is enough, because an unchanged limit keeps its pointer.
+	if w.Limits.MaxDuration != old.Limits.MaxDuration || w.Limits.IdleTimeout != old.Limits.IdleTimeout {
+		notice := t.workspaces.propagateTimeLimits(&w)
+		addNotice(notice)
 	}
 	if w.OnFault != old.OnFault {
 		t.workspaces.propagateFaultPolicy(&w)
@@ -222,7 +251,8 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 
 	t.addKillSwitchEvent(w.ID, w.ID, "workspace "+w.Slug, old.KillSwitch, w.KillSwitch)
 	if w.KillSwitch && !old.KillSwitch {
-		t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "kill switch for workspace "+w.Slug+" turned on by "+t.env.Principal)
+		why := "kill switch for workspace " + w.Slug + " turned on by " + t.env.Principal
+		t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, why)
 	}
 	return nil
 }
@@ -238,10 +268,13 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 
 		// Time on a broken GPU is free, except under the "observe" policy, which accepts such GPUs. A run that started
 		// on an already broken GPU keeps that policy. Otherwise, changing the policy would make its GPU free.
-		if paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n) && hasStarted(old) &&
-			!brokenGPUOf(t, old).FaultySince.After(cmp.Or(old.Times.Starting, old.Times.Running)) {
-			n.Spec.OnFault = model.FaultObserve
-			n.InheritsOnFault = false
+		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n)
+		if wouldBecomeFree && hasStarted(old) {
+			startedAt := cmp.Or(old.Times.Starting, old.Times.Running)
+			if !brokenGPUOf(t, old).FaultySince.After(startedAt) {
+				n.Spec.OnFault = model.FaultObserve
+				n.InheritsOnFault = false
+			}
 		}
 		t.runs.put(&n)
 	}
@@ -249,10 +282,16 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 
 // liveRuns returns a workspace's active runs, followed by its pending runs.
 func (t workspaceRules) liveRuns(workspace string) []*model.Run {
-	live := slices.SortedFunc(runs.Scan(t, "live", workspace, RunsWaiting), func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
-	live = append(slices.Collect(runs.Scan(t, "live", workspace, RunsActive)), live...)
+	waiting := slices.Collect(runs.Scan(t, "live", workspace, RunsWaiting))
+	slices.SortFunc(waiting, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
+
+	live := slices.Collect(runs.Scan(t, "live", workspace, RunsActive))
+	live = append(live, waiting...)
+
+	// Runs that are waiting for their dependencies aren't in the "live" index.
 	for inst := range instances.Scan(t, "unended", workspace) {
-		if run := t.latestRun(inst); run != nil && run.Phase == model.PhasePending && run.AwaitsDependencies && !inst.IsGang() { // not in the index "live"
+		run := t.latestRun(inst)
+		if run != nil && run.Phase == model.PhasePending && run.AwaitsDependencies && !inst.IsGang() {
 			live = append(live, run)
 		}
 	}
@@ -286,14 +325,27 @@ func (c *UpdateWorkspace) merge(w *model.Workspace) {
 	if c.Settings != nil {
 		w.Settings = c.Settings
 	}
-
-	w.Slug = *cmp.Or(c.Slug, &w.Slug)
-	w.Description = cmp.Or(c.Description, w.Description)
-	w.Retention = *cmp.Or(c.Retention, &w.Retention)
-	w.DefaultIdleTimeout = *cmp.Or(c.DefaultIdleTimeout, &w.DefaultIdleTimeout)
-	w.OnFault = *cmp.Or(c.OnFault, &w.OnFault)
-	w.DefaultResultsAccess = *cmp.Or(c.DefaultResultsAccess, &w.DefaultResultsAccess)
-	w.KillSwitch = *cmp.Or(c.KillSwitch, &w.KillSwitch)
+	if c.Slug != nil {
+		w.Slug = *c.Slug
+	}
+	if c.Description != nil {
+		w.Description = c.Description
+	}
+	if c.Retention != nil {
+		w.Retention = *c.Retention
+	}
+	if c.DefaultIdleTimeout != nil {
+		w.DefaultIdleTimeout = *c.DefaultIdleTimeout
+	}
+	if c.OnFault != nil {
+		w.OnFault = *c.OnFault
+	}
+	if c.DefaultResultsAccess != nil {
+		w.DefaultResultsAccess = *c.DefaultResultsAccess
+	}
+	if c.KillSwitch != nil {
+		w.KillSwitch = *c.KillSwitch
+	}
 }
 
 // moveDefault makes w the default workspace in place of the current one. The caller must store w.
@@ -337,7 +389,8 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 		return old, nil
 	}
 	if old.IsDefault {
-		return nil, model.Errorf(model.CodeConflict, "can't archive the default workspace").Advise("Make another workspace the default first")
+		return nil, model.Errorf(model.CodeConflict, "can't archive the default workspace").
+			Advise("Make another workspace the default first")
 	}
 
 	w := *old
@@ -383,13 +436,13 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 		return err
 	}
 
-	isLive := func(i *model.Instance) bool {
-		run := t.latestRun(i)
-		return run != nil && !run.Phase.IsTerminal() && i.Group == ""
+	isLive := func(inst *model.Instance) bool {
+		run := t.latestRun(inst)
+		return run != nil && !run.Phase.IsTerminal() && inst.Group == ""
 	}
-
-	if n := memdb.Count(instances.Scan(t, "workspace", old.ID), isLive); c.Idle && n > 0 {
-		return model.Errorf(model.CodeConflict, "workspace %s has %s", old.Slug, words.Count(n, "running instance")).
+	live := memdb.Count(instances.Scan(t, "workspace", old.ID), isLive)
+	if c.Idle && live > 0 {
+		return model.Errorf(model.CodeConflict, "workspace %s has %s", old.Slug, words.Count(live, "running instance")).
 			Advise("Stop all instances first")
 	}
 
@@ -423,9 +476,11 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 	count := 0
 	owners := map[string]bool{}
 	for v := range volumes.Scan(t, "workspace", w.ID) {
-		isGivenUp := v.Purging || v.ShowsBackup != "" || !v.Detached && v.Policy == "delete"
-		if !isGivenUp && (v.OnDisk || hasBackup(t, v)) {
-			count = count + 1
+		// Nobody expects to keep a volume that is being deleted, is a temporary copy of a backup, or is set to be
+		// deleted along with its instance.
+		disposable := v.Purging || v.ShowsBackup != "" || (!v.Detached && v.Policy == "delete")
+		if !disposable && (v.OnDisk || hasBackup(t, v)) {
+			count++
 			owners[v.Owner] = true
 		}
 	}
@@ -433,8 +488,9 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 		return nil
 	}
 
+	ownerNames := slices.Sorted(maps.Keys(owners))
 	return model.Errorf(model.CodeConflict, "deleting workspace %s would lose the data in %s (owned by %s)",
-		w.Slug, words.Count(count, "volume"), shortList(slices.Sorted(maps.Keys(owners)))).
+		w.Slug, words.Count(count, "volume"), shortList(ownerNames)).
 		Advise("To keep the files, use `berth workspace archive %s`. If nobody needs them, use `berth workspace rm %[1]s --lose-volumes`", w.Slug)
 }
 
@@ -443,8 +499,9 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 func (t workspaceRules) deleteObjects(workspaceID string) {
 	// Store each detached volume again, so that expireWithWorkspace schedules its deletion.
 	for v := range volumes.Scan(t, "workspace", workspaceID) {
-		if n := *v; n.Detached && !n.Purging {
-			t.volumes.put(&n) // for expireWithWorkspace
+		if v.Detached && !v.Purging {
+			n := *v
+			t.volumes.put(&n)
 		}
 	}
 

@@ -16,7 +16,8 @@ import (
 // GET request.
 func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limits, ceilings *model.LimitChanges) error {
 	changesPlan := plan != nil && *plan != w.Plan
-	if changesPlan || *withoutUnchanged(ceilings, &w.Limits.Ceilings) != (model.LimitChanges{}) {
+	changesCeilings := *withoutUnchanged(ceilings, &w.Limits.Ceilings) != model.LimitChanges{}
+	if changesPlan || changesCeilings {
 		if err := t.requireAdmin(); err != nil {
 			return err
 		}
@@ -27,17 +28,20 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 		t.limitToPlan(w)
 	}
 
-	before, guaranteed := w.Limits.SpendingLimit, w.GuaranteedMilli()
-	err := model.ChangeLimits(&w.Limits.LimitTable, withoutUnchanged(limits, &w.Limits.LimitTable),
-		"", func(l *model.Limit, n *int64) error { return t.checkLimit(w, l, n) })
-
-	if err != nil {
+	oldSpendingLimit := w.Limits.SpendingLimit
+	oldGuarantee := w.GuaranteedMilli()
+	changes := withoutUnchanged(limits, &w.Limits.LimitTable)
+	check := func(l *model.Limit, value *int64) error { return t.checkLimit(w, l, value) }
+	if err := model.ChangeLimits(&w.Limits.LimitTable, changes, "", check); err != nil {
 		return err
 	}
-	if err := cmp.Or(t.checkGuarantee(w, guaranteed), model.ChangeLimits(&w.Limits.Ceilings, ceilings, "ceilings.", checkCeiling)); err != nil {
+	if err := t.checkGuarantee(w, oldGuarantee); err != nil {
 		return err
 	}
-	return t.changeSpendingLimit(w, before)
+	if err := model.ChangeLimits(&w.Limits.Ceilings, ceilings, "ceilings.", checkCeiling); err != nil {
+		return err
+	}
+	return t.changeSpendingLimit(w, oldSpendingLimit)
 }
 
 // withoutUnchanged returns the changes that differ from the current limits.
@@ -45,8 +49,8 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 	rest := *changes
 	for _, l := range model.Limits {
 		change := model.LimitIn(&rest, l)
-		has := *model.LimitIn(current, l)
-		if !model.IsAbove(change.Value, has) && !model.IsAbove(has, change.Value) {
+		old := *model.LimitIn(current, l)
+		if !model.IsAbove(change.Value, old) && !model.IsAbove(old, change.Value) {
 			*change = model.Optional[int64]{}
 		}
 	}
@@ -55,41 +59,51 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 
 // checkLimit checks that the caller can set w's limit l to value, where nil means no limit. If a cluster admin sets a
 // limit above its ceiling, checkLimit raises the ceiling to match.
-func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, n *int64) error {
-	notAdmin := t.requireAdmin()
-	ofPlan := w.Plan.Limits()
-	ceiling := model.LimitIn(&w.Limits.Ceilings, l)
-	switch fixed := *model.LimitIn(&ofPlan, l); {
-	case l.IsForAdmins && notAdmin != nil:
-		return notAdmin
-	case !w.Plan.Includes(l.Plan) && fixed != nil:
-		return deniedByPlan(l.Name, "%s is fixed at %s on the %s plan; changing it requires the %s plan or higher",
-			words.Field(l.Name), l.Format(fixed), w.Plan, l.Plan)
-	case !w.Plan.Includes(l.Plan) && n != nil:
-		return deniedByPlan(l.Name, "%s requires the %s plan or higher (current plan: %s)", words.Field(l.Name), l.Plan, w.Plan)
-	case !model.IsAbove(n, *ceiling):
-	case notAdmin != nil:
-		return model.Errorf(model.CodeDenied, "%s can't exceed %s, the ceiling set by a cluster admin (got %s)",
-			words.Field(l.Name), l.Format(*ceiling), l.Format(n))
-	default:
-		*ceiling = n
+func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, value *int64) error {
+	errNotAdmin := t.requireAdmin()
+	if l.IsForAdmins && errNotAdmin != nil {
+		return errNotAdmin
 	}
+
+	if !w.Plan.Includes(l.Plan) {
+		planLimits := w.Plan.Limits()
+		if fixed := *model.LimitIn(&planLimits, l); fixed != nil {
+			return deniedByPlan(l.Name, "%s is fixed at %s on the %s plan; changing it requires the %s plan or higher",
+				words.Field(l.Name), l.Format(fixed), w.Plan, l.Plan)
+		}
+		if value != nil {
+			return deniedByPlan(l.Name, "%s requires the %s plan or higher (current plan: %s)",
+				words.Field(l.Name), l.Plan, w.Plan)
+		}
+	}
+
+	ceiling := model.LimitIn(&w.Limits.Ceilings, l)
+	if !model.IsAbove(value, *ceiling) {
+		return nil
+	}
+	if errNotAdmin != nil {
+		return model.Errorf(model.CodeDenied, "%s can't exceed %s, the ceiling set by a cluster admin (got %s)",
+			words.Field(l.Name), l.Format(*ceiling), l.Format(value))
+	}
+	*ceiling = value
 	return nil
 }
 
 // checkGuarantee checks an increase in the GPUs guaranteed to w. oldMilli is the previous guarantee, in thousandths of
 // a GPU. The cluster must have enough GPUs to cover all guarantees, and so must the pools that w can use. GPUs on nodes
 // that are down still count.
-func (t workspaceRules) checkGuarantee(w *model.Workspace, before int64) error {
-	if w.GuaranteedMilli() <= before {
+func (t workspaceRules) checkGuarantee(w *model.Workspace, oldMilli int64) error {
+	if w.GuaranteedMilli() <= oldMilli {
 		return nil
 	}
-	others := GuaranteedGPUs(t) - before/gpu.MilliPerDevice
+
+	requested := *w.Limits.GuaranteedGPUs
+	others := GuaranteedGPUs(t) - oldMilli/gpu.MilliPerDevice
 	total := countGPUs(t, func(n *model.Node) bool { return !n.NoRuns })
-	if n := *w.Limits.GuaranteedGPUs; others+n > total {
+	if others+requested > total {
 		return model.InvalidField("guaranteed_gpus",
 			"can't guarantee that many GPUs (%d): the cluster has %s, with %d guaranteed to other workspaces. Use %d or fewer, or lower another guarantee first",
-			n, words.Count(int(total), "GPU"), others, max(0, total-others))
+			requested, words.Count(int(total), "GPU"), others, max(0, total-others))
 	}
 	return checkGuaranteeInPools(t, w)
 }
@@ -104,33 +118,40 @@ func checkCeiling(l *model.Limit, _ *int64) error {
 // limitToPlan adjusts the limits that w's plan doesn't let it configure. Each one is lowered to the plan's fixed value,
 // or removed if the plan has none. The caller gets a notice that lists the removed limits.
 func (t workspaceRules) limitToPlan(w *model.Workspace) {
-	ofPlan := w.Plan.Limits()
+	planLimits := w.Plan.Limits()
 	var removed []string
 	for _, l := range model.Limits {
+		if w.Plan.Includes(l.Plan) {
+			continue
+		}
+
 		own := model.LimitIn(&w.Limits.LimitTable, l)
-		fixed := *model.LimitIn(&ofPlan, l)
-		if !w.Plan.Includes(l.Plan) && (fixed == nil || model.IsAbove(*own, fixed)) {
-			if *own != nil && fixed == nil {
-				removed = append(removed, "--"+l.Flag)
-			}
+		fixed := *model.LimitIn(&planLimits, l)
+		switch {
+		case fixed == nil && *own != nil:
+			removed = append(removed, "--"+l.Flag)
+			*own = nil
+		case fixed != nil && model.IsAbove(*own, fixed):
 			*own = fixed
 		}
 	}
 
 	if len(removed) > 0 {
-		t.result.Notice = fmt.Sprintf("removed %s (not included in the %s plan)", strings.Join(removed, " and "), w.Plan)
+		flags := strings.Join(removed, " and ")
+		t.result.Notice = fmt.Sprintf("removed %s (not included in the %s plan)", flags, w.Plan)
 	}
 }
 
 // setDefaultLimits gives a new workspace the operator's default plan and limits. Each default limit is also its own
 // ceiling, so that the owners can't raise or remove it, unless the operator has set a different ceiling.
 func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
-	d := t.cluster().Defaults
-	w.Plan = cmp.Or(w.Plan, d.Plan, model.PlanScale)
-	w.Limits = model.WorkspaceLimits{LimitTable: d.LimitTable, Ceilings: d.Ceilings}
+	defaults := t.cluster().Defaults
+	w.Plan = cmp.Or(w.Plan, defaults.Plan, model.PlanScale)
+	w.Limits = model.WorkspaceLimits{LimitTable: defaults.LimitTable, Ceilings: defaults.Ceilings}
 	for _, l := range model.Limits {
-		if ceiling := model.LimitIn(&w.Limits.Ceilings, l); *ceiling == nil && l.HasCeiling() {
-			*ceiling = *model.LimitIn(&d.LimitTable, l)
+		ceiling := model.LimitIn(&w.Limits.Ceilings, l)
+		if *ceiling == nil && l.HasCeiling() {
+			*ceiling = *model.LimitIn(&defaults.LimitTable, l)
 		}
 	}
 
@@ -152,9 +173,14 @@ func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) e
 		t.books().StartGeneration(w.ID, w.Generation)
 		return nil
 	}
-	if a := t.books().Account(w.ID); *limit < a.GenerationSpent+a.GenerationReserved {
-		return model.InvalidField("limits.spending_limit_micro_usd", "%s is less than the %s already spent plus %s reserved for active runs",
-			words.ExactMoney(*limit), words.ExactMoney(a.GenerationSpent), words.ExactMoney(a.GenerationReserved))
+
+	account := t.books().Account(w.ID)
+	spent := account.GenerationSpent
+	reserved := account.GenerationReserved
+	if *limit < spent+reserved {
+		return model.InvalidField("limits.spending_limit_micro_usd",
+			"%s is less than the %s already spent plus %s reserved for active runs",
+			words.ExactMoney(*limit), words.ExactMoney(spent), words.ExactMoney(reserved))
 	}
 	return nil
 }
@@ -166,12 +192,14 @@ func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *
 	if c.NominalLimit <= 0 || c.Limits.SpendingLimit.Value != nil {
 		return nil
 	}
-	a := t.books().Account(old.ID)
-	limit := &model.NominalLimit{MilliUSD: c.NominalLimit, SpentBefore: a.Spent}
+
+	// Count spending from now on. If there already was a limit of either kind, continue its count instead.
+	account := t.books().Account(old.ID)
+	limit := &model.NominalLimit{MilliUSD: c.NominalLimit, SpentBefore: account.Spent}
 	if old.NominalLimit != nil {
 		limit.SpentBefore = old.NominalLimit.SpentBefore
 	} else if old.Limits.SpendingLimit != nil {
-		limit.SpentBefore -= a.GenerationSpent
+		limit.SpentBefore -= account.GenerationSpent
 	}
 	return limit
 }

@@ -18,22 +18,27 @@ type activeLimit struct {
 
 // activeLimitsOf returns the concurrency limits that apply to a user in w: first the workspace's, then the cluster's.
 func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []activeLimit) {
-	for _, of := range [...]struct {
+	levels := [...]struct {
 		workspace string
 		limits    *model.LimitValues
-	}{{w.ID, &w.Limits.LimitTable}, {"", &clusters.Get(in, "id", "cluster").Limits}} {
+	}{
+		{w.ID, &w.Limits.LimitTable},
+		{"", &clusters.Get(in, "id", "cluster").Limits},
+	}
+
+	for _, level := range levels {
 		for _, l := range model.Limits {
 			// Holds is "runs" or "gpus" for a concurrency limit, and empty for other limits, such as budgets.
 			if l.Holds == "" {
 				continue
 			}
 
-			scope := RunScope{Workspace: of.workspace}
+			scope := RunScope{Workspace: level.workspace}
 			if l.IsPerUser() {
 				scope.User = user
 			}
-			if value := *model.LimitIn(of.limits, l); value != nil {
-				all = append(all, activeLimit{l, scope, *value})
+			if value := *model.LimitIn(level.limits, l); value != nil {
+				all = append(all, activeLimit{Limit: l, scope: scope, value: *value})
 			}
 		}
 	}
@@ -60,21 +65,20 @@ func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 }
 
 // checkSizeLimits denies a run or gang that exceeds a limit all by itself, in which case waiting wouldn't help.
-func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
-	for _, l := range activeLimitsOf(in, q.workspace, q.user) {
-		needs := q.needs.milli(l.Limit) * int64(max(1, q.gangSize))
-		if q.exempt || needs <= l.value*1000 {
+func checkSizeLimits(in memdb.Reader, request admissionRequest) *model.Error {
+	for _, limit := range activeLimitsOf(in, request.workspace, request.user) {
+		needs := request.needs.milli(limit.Limit) * int64(max(1, request.gangSize))
+		if request.exempt || needs <= limit.value*1000 {
 			continue
 		}
 
 		subject := "run"
-		if q.gangSize > 1 {
+		if request.gangSize > 1 {
 			subject = "gang"
 		}
-
-		holder, command := l.describe(q.workspace)
+		holder, command := limit.describe(request.workspace)
 		return model.Errorf(model.CodeConcurrency, "%s needs %s, but %s is limited to %d at a time",
-			subject, countMilli(needs, l.Unit), holder, l.value).
+			subject, countMilli(needs, limit.Unit), holder, limit.value).
 			Advise("Request fewer, or ask an admin to raise the limit: `%s`", command)
 	}
 	return nil
@@ -90,20 +94,24 @@ func countMilli(milli int64, unit string) string {
 
 // checkActiveLimits checks whether a user in w can add needs without exceeding a concurrency limit. held returns what
 // a scope is already using.
-func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals) *model.Error {
-	for _, l := range activeLimitsOf(in, w, user) {
-		has := held(l.scope).milli(l.Limit)
-		more := needs.milli(l.Limit)
-		if more == 0 || has+more <= l.value*1000 {
+func checkActiveLimits(
+	in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals,
+) *model.Error {
+	for _, limit := range activeLimitsOf(in, w, user) {
+		used := held(limit.scope).milli(limit.Limit)
+		more := needs.milli(limit.Limit)
+		if more == 0 || used+more <= limit.value*1000 {
 			continue
 		}
 
-		holder, command := l.describe(w)
-		err := model.Errorf(model.CodeConcurrency, "%s limit reached: needs %s, but %s is using %s of %d",
-			l.Unit, words.Milli(more), holder, words.Milli(has), l.value)
-
-		if l.Holds == "runs" {
-			err = model.Errorf(model.CodeConcurrency, "run limit reached (%d): %s has %s running or queued", l.value, holder, words.Milli(has))
+		holder, command := limit.describe(w)
+		var err *model.Error
+		if limit.Holds == "runs" {
+			err = model.Errorf(model.CodeConcurrency, "run limit reached (%d): %s has %s running or queued",
+				limit.value, holder, words.Milli(used))
+		} else {
+			err = model.Errorf(model.CodeConcurrency, "%s limit reached: needs %s, but %s is using %s of %d",
+				limit.Unit, words.Milli(more), holder, words.Milli(used), limit.value)
 		}
 		return err.Advise("Stop a run (see `berth ps`), or ask an admin to raise the limit: `%s`", command)
 	}
@@ -114,9 +122,12 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 // of other runs that are about to be placed, which are counted as if they were already active.
 func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, placed map[RunScope]RunTotals) bool {
 	w := v.Workspace(workspace)
-	return w != nil && checkActiveLimits(v.txn, w, user, runTotalsOf(needs), func(s RunScope) RunTotals {
-		return CountRuns(v.txn, s, RunsActive).plus(placed[s])
-	}) != nil
+	if w == nil {
+		return false
+	}
+
+	held := func(scope RunScope) RunTotals { return CountRuns(v.txn, scope, RunsActive).plus(placed[scope]) }
+	return checkActiveLimits(v.txn, w, user, runTotalsOf(needs), held) != nil
 }
 
 // GPUShortfall describes a workspace or cluster GPU limit that would still admit a small run, but not a larger one.
@@ -131,15 +142,22 @@ type GPUShortfall struct {
 func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
-	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", run.Workspace), run.User) {
-		room := l.value*1000 - CountRuns(in, l.scope, RunsActive).milli(l.Limit)
-		more := needs.milli(l.Limit)
-		switch {
-		case more == 0 || more <= room:
-		case l.Holds != "gpus" || l.IsPerUser() || room <= 0 || more > l.value*1000:
+
+	workspace := workspaces.Get(in, "id", run.Workspace)
+	for _, limit := range activeLimitsOf(in, workspace, run.User) {
+		allowed := limit.value * 1000
+		free := allowed - CountRuns(in, limit.scope, RunsActive).milli(limit.Limit)
+		more := needs.milli(limit.Limit)
+		if more == 0 || more <= free {
+			continue
+		}
+
+		sharedGPULimit := limit.Holds == "gpus" && !limit.IsPerUser()
+		if !sharedGPULimit || free <= 0 || more > allowed {
 			return nil
-		case shortfall == nil:
-			shortfall = &GPUShortfall{l.scope.Workspace, more - room}
+		}
+		if shortfall == nil {
+			shortfall = &GPUShortfall{Workspace: limit.scope.Workspace, MissingMilli: more - free}
 		}
 	}
 	return shortfall
@@ -152,22 +170,36 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	guaranteed := HasPreemptReason(t, run, model.PreemptForGuarantee, true)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
-	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
-		held := CountRuns(t, s, RunsActive).RunTotals
-		if s.Workspace != "" {
-			held.Runs += CountRuns(t, s, RunsWaiting).Runs
-			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
-		}
 
-		for r := range runs.Scan(t, "node") {
-			awaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
-			yields := guaranteed && model.PreemptForGuarantee.Against(r, run) != 0
-			if s.includes(r) && (awaited || yields || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
-				held.Add(&r.Resources, -1)
+	// The run waits for other users' jobs. It waits for its own user's jobs if more of them are queued, or if they
+	// are tasks of an array.
+	waitsFor := func(other *model.Run) bool {
+		activeJob := other.Kind == model.KindJob && other.Phase.IsActive()
+		if activeJob && (!isOwnJob(other) || hasWaitingJobs || other.Array != "") {
+			return true
+		}
+		if guaranteed && model.PreemptForGuarantee.Against(other, run) != 0 {
+			return true
+		}
+		return other.IsPreemptibleBy(run.Workspace, run.Priority)
+	}
+
+	// Check the limits as if those runs were gone.
+	held := func(scope RunScope) RunTotals {
+		totals := CountRuns(t, scope, RunsActive).RunTotals
+		if scope.Workspace != "" {
+			ownScope := RunScope{Workspace: scope.Workspace, User: run.User}
+			totals.Runs += CountRuns(t, scope, RunsWaiting).Runs
+			totals.Resources.GPUMilli += CountRuns(t, ownScope, RunsWaiting).Resources.GPUMilli
+		}
+		for other := range runs.Scan(t, "node") {
+			if scope.includes(other) && waitsFor(other) {
+				totals.Add(&other.Resources, -1)
 			}
 		}
-		return held
-	}) == nil
+		return totals
+	}
+	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held) == nil
 }
 
 // checkLimitsWithout checks the concurrency limits for a run that takes the place of another run, replaced.
@@ -175,11 +207,13 @@ func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	if isExemptFromLimits(v, run, run.Devices, v.At()) {
 		return nil
 	}
-	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
-		held := CountRuns(v, s, RunsActive).RunTotals
+
+	held := func(scope RunScope) RunTotals {
+		totals := CountRuns(v, scope, RunsActive).RunTotals
 		if replaced.Phase.IsActive() {
-			held.Add(&replaced.Resources, -1)
+			totals.Add(&replaced.Resources, -1)
 		}
-		return held
-	})
+		return totals
+	}
+	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held)
 }

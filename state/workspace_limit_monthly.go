@@ -19,7 +19,9 @@ type month struct {
 
 var months = memdb.NewTable("months", func(m *month) []byte { return monthKey(m.Workspace, m.User, m.Month) })
 
-func monthKey(workspace, user string, m int) []byte { return memdb.Key(workspace, uint64(m), user) } // #nosec G115 -- after 1970
+func monthKey(workspace, user string, m int) []byte {
+	return memdb.Key(workspace, uint64(m), user) // #nosec G115 -- after 1970
+}
 
 // monthlyRuns returns how many runs a workspace had in month m. If user isn't empty, it returns the number of that
 // user's external runs instead.
@@ -36,26 +38,35 @@ func (t *entryTx) countMonthlyRun(n *model.Run) {
 	if n.CountedForMonth {
 		return
 	}
-	n.CountedForMonth, n.Month = true, model.Month(t.at)
-	months.Put(t, &month{Workspace: n.Workspace, Month: n.Month, Runs: monthlyRuns(t, n.Workspace, "", n.Month) + 1})
+	n.CountedForMonth = true
+	n.Month = model.Month(t.at)
+
+	count := monthlyRuns(t, n.Workspace, "", n.Month)
+	months.Put(t, &month{Workspace: n.Workspace, Month: n.Month, Runs: count + 1})
 }
 
-func checkMonthlyRuns(in memdb.Reader, q admissionRequest) *model.Error {
-	limit := monthlyLimit(q.workspace)
-	if limit == nil || q.counted {
+// checkMonthlyRuns denies a run that hasn't been counted yet if its workspace has reached its monthly run limit.
+func checkMonthlyRuns(in memdb.Reader, request admissionRequest) *model.Error {
+	w := request.workspace
+	limit := monthlyLimit(w)
+	if limit == nil || request.counted {
 		return nil
 	}
-	if n := monthlyRuns(in, q.workspace.ID, "", model.Month(q.at)); n >= *limit {
-		return model.Errorf(model.CodeMonthlyRuns, "monthly run limit reached: workspace %s has used %d of %d (%s plan, resets at %s)",
-			q.workspace.Slug, n, *limit, q.workspace.Plan, words.Time(monthEnd(q.at)))
+
+	used := monthlyRuns(in, w.ID, "", model.Month(request.at))
+	if used >= *limit {
+		return model.Errorf(model.CodeMonthlyRuns,
+			"monthly run limit reached: workspace %s has used %d of %d (%s plan, resets at %s)",
+			w.Slug, used, *limit, w.Plan, words.Time(monthEnd(request.at)))
 	}
 	return nil
 }
 
 // monthlyLimit returns the lower of w's own monthly run limit and its plan's, or nil if neither has one.
 func monthlyLimit(w *model.Workspace) *int64 {
-	if ofPlan := w.Plan.Limits().MonthlyRuns; model.IsAbove(w.Limits.MonthlyRuns, ofPlan) {
-		return ofPlan
+	planLimit := w.Plan.Limits().MonthlyRuns
+	if model.IsAbove(w.Limits.MonthlyRuns, planLimit) {
+		return planLimit
 	}
 	return w.Limits.MonthlyRuns
 }

@@ -19,7 +19,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
 		inst := instanceOfLatest(t, old)
-		if inst == nil || old.Phase != model.PhasePending && !isActiveAndNotStopping(old) {
+		if inst == nil || (old.Phase != model.PhasePending && !isActiveAndNotStopping(old)) {
 			continue
 		}
 
@@ -46,7 +46,10 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		}
 
 		if n.Phase == model.PhasePending {
-			n.Guaranteed = n.Guaranteed && n.Spec.MaxDuration == old.Spec.MaxDuration // the right to reclaim GPUs is checked again
+			// With a different max duration, the run's right to preempt for the guarantee must be checked again.
+			if n.Spec.MaxDuration != old.Spec.MaxDuration {
+				n.Guaranteed = false
+			}
 			t.runs.put(&n)
 			continue
 		}
@@ -61,19 +64,22 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		notice = "the workspace's max duration now applies to these queued runs: " + shortList(shorter) + "; "
 	}
 	if len(idleSooner) > 0 {
-		notice += "idle timeout shortened for these runs (those already idle will get a warning immediately): " + shortList(idleSooner)
+		notice += "idle timeout shortened for these runs (those already idle will get a warning immediately): " +
+			shortList(idleSooner)
 	}
 	return notice
 }
 
 // isShorterTime reports whether time limit a is shorter than b. Both are in seconds, and 0 means no limit.
-func isShorterTime(seconds, than int64) bool { return seconds != 0 && (than == 0 || seconds < than) }
+func isShorterTime(a, b int64) bool { return a != 0 && (b == 0 || a < b) }
 
 // noteMaxDuration tells the caller who is starting inst if the workspace's limit will shorten its max duration.
 func (t runRules) noteMaxDuration(inst *model.Instance) {
 	w := t.workspace(inst.Workspace)
-	if seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration); seconds != inst.Spec.MaxDuration {
-		t.result.Notice = fmt.Sprintf("runs will stop after %s (max duration in workspace %s)", words.Seconds(seconds), w.Slug)
+	seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration)
+	if seconds != inst.Spec.MaxDuration {
+		t.result.Notice = fmt.Sprintf("runs will stop after %s (max duration in workspace %s)",
+			words.Seconds(seconds), w.Slug)
 	}
 }
 
@@ -86,7 +92,10 @@ func heldTime(run *model.Run, at time.Time) time.Duration {
 // maxDurationGap returns why w's max duration doesn't apply to an active run. It returns the empty string if it does
 // apply, or if w has no max duration.
 func maxDurationGap(w *model.Workspace, run *model.Run) string {
-	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) || model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
+	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) {
+		return ""
+	}
+	if model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
 		return ""
 	}
 	return fmt.Sprintf("started before the %s max duration was set, so the limit won't apply until the next start. To stop a run now: berth stop NAME",

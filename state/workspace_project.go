@@ -44,7 +44,7 @@ func (c *CreateProject) apply(t *entryTx) error {
 		return err
 	}
 
-	return t.workspaces.putProject(&model.Project{
+	p := &model.Project{
 		ID:          c.ID,
 		Workspace:   w.ID,
 		Title:       c.Title,
@@ -55,7 +55,8 @@ func (c *CreateProject) apply(t *entryTx) error {
 		CreatedAt:   t.at,
 		LeadType:    c.LeadType,
 		LeadID:      c.LeadID,
-	}, "created")
+	}
+	return t.workspaces.putProject(p, "created")
 }
 
 // UpdateProject changes a project. Fields that are nil are left unchanged.
@@ -77,8 +78,12 @@ func (c *UpdateProject) apply(t *entryTx) error {
 	}
 
 	p := *old
-	p.Title = *cmp.Or(c.Title, &p.Title)
-	p.Status = *cmp.Or(c.Status, &p.Status)
+	if c.Title != nil {
+		p.Title = *c.Title
+	}
+	if c.Status != nil {
+		p.Status = *c.Status
+	}
 	p.Description = cmp.Or(c.Description, p.Description)
 	p.Icon = cmp.Or(c.Icon, p.Icon)
 	p.LeadType = cmp.Or(c.LeadType, p.LeadType)
@@ -100,11 +105,11 @@ func (c *DeleteProject) apply(t *entryTx) error {
 		return err
 	}
 
-	isInside := func(i *model.Instance) bool {
-		return i.Project == old.ID && !i.IsPart() && i.Desired != model.DesiredDeleted
+	inProject := func(inst *model.Instance) bool {
+		return inst.Project == old.ID && !inst.IsPart() && inst.Desired != model.DesiredDeleted
 	}
-
-	if n := memdb.Count(memdb.ScanMentioning(instances, t, []string{old.ID}, "workspace", old.Workspace), isInside); n > 0 {
+	candidates := memdb.ScanMentioning(instances, t, []string{old.ID}, "workspace", old.Workspace)
+	if n := memdb.Count(candidates, inProject); n > 0 {
 		return model.Errorf(model.CodeConflict, "project %s still has %s", old.Title, words.Count(n, "instance")).
 			Advise("Delete the project's instances first")
 	}
@@ -118,10 +123,12 @@ func (c *DeleteProject) apply(t *entryTx) error {
 // requireProject returns a project that the caller is allowed to change. Callers without access get the same error as
 // for an unknown ID.
 func (t workspaceRules) requireProject(id string) (*model.Project, error) {
-	if p := projects.Get(t, "id", id); p != nil && t.isMemberOf(p.Workspace) {
-		return p, nil
+	p := projects.Get(t, "id", id)
+	if p == nil || !t.isMemberOf(p.Workspace) {
+		return nil, model.Errorf(model.CodeNotFound, "project %.40q not found", id).
+			Advise("To list projects: `berth project ls`")
 	}
-	return nil, model.Errorf(model.CodeNotFound, "project %.40q not found", id).Advise("To list projects: `berth project ls`")
+	return p, nil
 }
 
 // putProject validates and stores p, and adds an event. what is "created" or "updated".

@@ -14,14 +14,14 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 		return nil
 	}
 
-	a := m.Account(id)
+	account := m.Account(id)
 	month := model.Month(m.at)
 	u := &model.WorkspaceUsage{
 		Workspace:   id,
 		Slug:        w.Slug,
 		At:          m.at,
-		Spent:       a.Spent,
-		Reserved:    a.Reserved,
+		Spent:       account.Spent,
+		Reserved:    account.Reserved,
 		Concurrency: m.concurrencyUsage(w),
 		DeniedToday: m.Denials(id, model.DayOf(m.at)),
 		Budgets:     m.BudgetUsages(w),
@@ -38,8 +38,8 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 			"workspace %s has a budget but no prices are set, so only external runs count against it. "+
 				"To set a price: berth admin price set gpu TYPE AMOUNT", w.Slug)}
 	}
-
 	u.Warnings = append(u.Warnings, m.LimitGaps(id)...)
+
 	switch {
 	case m.Cluster().KillSwitch:
 		u.KillSwitch = "cluster"
