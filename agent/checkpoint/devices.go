@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// placement records the latest run that the cluster has placed on a device of this host. The epoch is the position of
+// placement records the latest run that the cluster placed on one of this node's devices. The epoch is the position of
 // that decision in the Raft log, so a later placement has a higher epoch.
 type placement struct {
 	Run         string    `json:"run"`
@@ -25,7 +25,7 @@ func (e *DeviceBusyError) Error() string {
 	return fmt.Sprintf("device %s is still in use by run %s, whose container hasn't been removed yet", e.device, e.run)
 }
 
-// StalePlacementError reports that a later placement has already used the device.
+// StalePlacementError reports that the device has since been assigned to a later run.
 type StalePlacementError struct {
 	device string
 	last   placement
@@ -36,9 +36,8 @@ func (e *StalePlacementError) Error() string {
 		e.device, e.last.Run, e.last.Epoch.Incarnation, e.last.Epoch.Index)
 }
 
-// ReserveDevices reserves the devices of an assignment for its run. The error is a
-// *DeviceBusyError or a *StalePlacementError if a device isn't available; any other
-// error is a disk error.
+// ReserveDevices reserves an assignment's devices for its run. It returns a *DeviceBusyError or a
+// *StalePlacementError if a device isn't available. Any other error is a disk error.
 func (f *File) ReserveDevices(a *model.Assignment) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,6 +48,7 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 		}
 	}
 
+	// Record the placement on disk first, so that older placements are still rejected after a crash.
 	next := f.data
 	next.Devices = maps.Clone(f.data.Devices)
 	if next.HighestEpoch.Less(a.Epoch) {
@@ -77,10 +77,10 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 	return nil
 }
 
-// checkDevice returns an error if a device isn't available. A placement of the whole device is refused if this host has
-// already seen a placement on the device with a higher epoch. A placement of a GPU fraction (a fraction of the device) must
-// not be older than the latest placement of the whole device; the placements of GPU fractions may arrive in any order.
+// checkDevice returns an error if a device isn't available to the run.
 func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error {
+	// A run that takes the whole device must not be older than any placement on it. Runs with GPU fractions may arrive
+	// in any order, but must not be older than the last run that took the whole device.
 	last := f.data.Devices[d.UUID]
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {
 		return &StalePlacementError{device: d.UUID, last: last}
@@ -119,7 +119,7 @@ func (f *File) addHolder(run string, devices []model.DeviceAllocation) {
 	}
 }
 
-// DeviceHolders returns the runs that hold a device, in order of id.
+// DeviceHolders returns the IDs of the runs that hold a device, sorted.
 func (f *File) DeviceHolders(device string) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,7 +129,7 @@ func (f *File) DeviceHolders(device string) []string {
 // IsDeviceHeld reports whether a run holds the device.
 func (f *File) IsDeviceHeld(device string) bool { return len(f.DeviceHolders(device)) > 0 }
 
-// ReleaseDevices releases all devices of a run.
+// ReleaseDevices releases every device that a run holds.
 func (f *File) ReleaseDevices(run string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -138,8 +138,8 @@ func (f *File) ReleaseDevices(run string) {
 	}
 }
 
-// ReleaseAllDevices releases the devices of all runs, before a restart of the agent. The agent then calls AdoptDevices
-// for each existing container.
+// ReleaseAllDevices releases every run's devices before the agent restarts. The agent then calls AdoptDevices for each
+// existing container.
 func (f *File) ReleaseAllDevices() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,17 +7,17 @@ import (
 	"berth/gpu"
 )
 
-// An event is an error that the GPU driver reports once. No later event says that the error is over, so its fault or
-// notice is stored together with driverLoadID, an id that changes with each boot and each load of the driver. Newer
-// drivers recommend a recovery action some seconds after an event, which then takes the place of the fault (Decide).
+// An event is an error that the GPU driver reports only once. The driver never says that the error is over, so the
+// resulting fault or notice is stored with a driver load ID, which changes on every reboot and driver reload. Newer
+// drivers recommend a recovery action a few seconds after an event. Decide then drops the fault in favor of the action.
 
-// eventSource is the source of the notices that events of the driver have reported.
+// eventSource is the key in DeviceHealth.Notices for notices that come from driver events.
 const eventSource = "event"
 
-// maxEventNotices leaves room for the notices of other sources, and limits the writes during a storm of events.
+// maxEventNotices leaves space for notices from other sources, and limits disk writes during an event storm.
 const maxEventNotices = gpu.MaxNotices / 2
 
-// setDriverLoadID removes what events have reported during another boot or another load of the driver.
+// setDriverLoadID records the current driver load, and discards any events from an earlier one.
 func (h *DeviceHealth) setDriverLoadID(driverLoadID string) {
 	if h.DriverLoadID != driverLoadID {
 		h.clearEvent()
@@ -25,7 +25,7 @@ func (h *DeviceHealth) setDriverLoadID(driverLoadID string) {
 	h.DriverLoadID = driverLoadID
 }
 
-// SetFinalEvent stores a fault that Decide doesn't end, unless an earlier fault of this kind is at least as bad.
+// SetFinalEvent stores a fault that Decide never clears, unless an earlier such fault is at least as severe.
 func (h *DeviceHealth) SetFinalEvent(fault gpu.Fault, driverLoadID string) {
 	h.setDriverLoadID(driverLoadID)
 	if fault.Severity.IsWorseThan(h.FinalEvent.Severity) {
@@ -33,20 +33,22 @@ func (h *DeviceHealth) SetFinalEvent(fault gpu.Fault, driverLoadID string) {
 	}
 }
 
-// AddEventNotice stores the notice of an event, unless the device has a notice with the same reason, or
-// already has maxEventNotices notices of events.
+// AddEventNotice stores an event's notice, unless the device already has an event notice with the same reason or has
+// reached maxEventNotices.
 func (h *DeviceHealth) AddEventNotice(notice gpu.Notice, driverLoadID string) {
 	h.setDriverLoadID(driverLoadID)
+
 	notices := h.Notices[eventSource]
 	if len(notices) < maxEventNotices && !slices.ContainsFunc(notices, func(n gpu.Notice) bool { return n.Reason == notice.Reason }) {
 		h.SetNotices(eventSource, append(slices.Clone(notices), notice)...)
 	}
 }
 
-// EventLoads returns DeviceHealth.DriverLoadID of each device that has the fault of an event.
+// EventLoads returns the DriverLoadID of each device that has a fault caused by an event, keyed by UUID.
 func (f *File) EventLoads() map[string]string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	loads := map[string]string{}
 	for device, h := range f.data.Health {
 		if h.Event != (gpu.Fault{}) || h.FinalEvent != (gpu.Fault{}) {
@@ -56,7 +58,7 @@ func (f *File) EventLoads() map[string]string {
 	return loads
 }
 
-// clearEvent removes everything that events have reported.
+// clearEvent removes all faults and notices that came from events.
 func (h *DeviceHealth) clearEvent() {
 	h.FinalEvent = gpu.Fault{}
 	h.SetNotices(eventSource)
@@ -73,14 +75,16 @@ func (h *DeviceHealth) clearEventFault() {
 	}
 }
 
-// SetEvent stores the fault of an event at a time in ms on the boot clock, unless the fault of an earlier event is at
-// least as bad. hasAction says that the driver reports recovery actions for this GPU. Then the severity is gpu.Worn
-// until Decide is called: no run starts there, and the runs on the device go on.
+// SetEvent stores the fault from an event that happened at atMS on the boot clock, unless an earlier event's fault is
+// at least as severe. Set hasAction if the driver recommends recovery actions for this GPU. The fault then counts as
+// gpu.Worn until Decide is called, so current runs continue but no new ones start.
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, hasAction bool) {
 	h.setDriverLoadID(driverLoadID)
+
 	current := cmp.Or(h.Undecided, h.Event.Severity)
 	if !fault.Severity.IsWorseThan(current) {
-		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too
+		// Keep the earlier fault, but give the driver time to assess the new event too.
+		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason {
 			h.EventMS = atMS
 		}
 		return
@@ -95,9 +99,9 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 	}
 }
 
-// Decide ends the wait that SetEvent has begun. If the driver reports a recovery action (hasAction), Decide removes
-// Event, because the action alone determines the health. Otherwise Event gets its original severity back. Decide does
-// nothing if Event happened after untilMS on the boot clock.
+// Decide settles a fault that SetEvent left undecided. If the driver has recommended a recovery action (hasAction),
+// Decide removes Event, because the action alone determines the device's health. Otherwise it restores Event's original
+// severity. It does nothing if the event happened after untilMS on the boot clock.
 func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
 	switch {
 	case h.Event == gpu.Fault{} || h.EventMS > untilMS:

@@ -2,22 +2,23 @@ package checkpoint
 
 import "maps"
 
-// Expectation is what the agent has learnt about one property of a GPU, such as its power limit. A higher value is
+// Expectation is what the agent has learned about one property of a GPU, such as its power limit. Higher values are
 // better.
 type Expectation struct {
 	Normal float64 `json:"normal"`
-	// IsInferred reports that the GPU has never had the value Normal, which comes from other GPUs of the same model.
+	// IsInferred means that Normal comes from other GPUs of the same model, and was never seen on this one.
 	IsInferred bool `json:"inferred,omitempty"`
-	// IsLow reports that the property is below Normal, and has a fault or a notice. Low is the value in the message.
-	IsLow bool    `json:"is_low,omitempty"`
-	Low   float64 `json:"low,omitempty"`
-	// IsRepaired makes IsLow end at once if the next value is normal. IsAccepted says that an operator has declared the
-	// low value as intended: the next value becomes the new Normal.
+	// IsLow means that the property is below Normal, and is being reported as a fault or notice.
+	IsLow bool `json:"is_low,omitempty"`
+	// Low is the value to show in the message while IsLow is set.
+	Low float64 `json:"low,omitempty"`
+	// IsRepaired means that IsLow is cleared right away if the next value is normal.
 	IsRepaired bool `json:"repaired,omitempty"`
+	// IsAccepted means that an operator has said the low value is intended, so the next value becomes the new Normal.
 	IsAccepted bool `json:"accepted,omitempty"`
 }
 
-// SetExpectation stores what is expected of a property.
+// SetExpectation stores the expectation for a property. It replaces the map, which copies of h share.
 func (h *DeviceHealth) SetExpectation(property string, e Expectation) {
 	all := map[string]Expectation{}
 	maps.Copy(all, h.Expected)
@@ -25,7 +26,8 @@ func (h *DeviceHealth) SetExpectation(property string, e Expectation) {
 	h.Expected = all
 }
 
-// SetType forgets all expectations if the GPU had another type before, as a virtual GPU has after a change of its profile.
+// SetType records the GPU's type, and forgets all expectations if the type has changed. That happens when a virtual GPU
+// gets a new profile.
 func (h *DeviceHealth) SetType(name string) {
 	if h.ExpectedType != name {
 		h.ExpectedType = name
@@ -33,8 +35,8 @@ func (h *DeviceHealth) SetType(name string) {
 	}
 }
 
-// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth admin device clear`. With accepted, a
-// value that is still low becomes the normal value.
+// markLowValuesRepaired flags every low property as repaired, after a GPU reset or `berth admin device clear`. If
+// accepted is set, a value that stays low becomes the new normal.
 func (h *DeviceHealth) markLowValuesRepaired(accepted bool) {
 	for property, e := range h.Expected {
 		if e.IsLow {

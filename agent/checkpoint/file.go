@@ -21,42 +21,45 @@ import (
 	"berth/model"
 )
 
-// File is the checkpoint of one agent (agent.json). Every change is on disk before
-// its method returns, unless the comment of the method says otherwise. File is safe
-// for concurrent use.
+// File is an agent's checkpoint, agent.json. Methods write their changes to disk before they return, unless their
+// documentation says otherwise. File is safe for concurrent use.
 type File struct {
 	path string
 
-	mu      sync.Mutex
-	data    data
-	holders map[string]map[string]int // device → run → thousandths of the device, from reservation to release
+	mu   sync.Mutex
+	data data
+	// holders records how many thousandths of a device each run has reserved, keyed by device UUID and then by run ID.
+	holders map[string]map[string]int
 }
 
-// data is the content of the file.
+// data is what's stored in the file.
 type data struct {
-	Cluster      string    `json:"cluster"`
-	HighestEpoch gpu.Epoch `json:"seen"` // highest Raft log position (epoch) of a placement that the agent has acted on
-	// Devices has the latest placement of each device, by UUID.
+	Cluster string `json:"cluster"`
+	// HighestEpoch is the Raft log position of the newest placement that the agent has acted on.
+	HighestEpoch gpu.Epoch `json:"seen"`
+	// Devices holds the latest placement on each device, keyed by UUID.
 	Devices map[string]placement `json:"devices"`
-	// Ends has the final report of each run that has ended, until the cluster has recorded the report.
+	// Ends holds each finished run's final report until the cluster has recorded it.
 	Ends map[string]model.RunReport `json:"ends"`
-	// GraceStarts has the time at which each stopping run was asked to end.
+	// GraceStarts records when each stopping run was asked to stop.
 	GraceStarts map[string]model.BootTimestamp `json:"stops"`
-	Lifecycles  map[string]Lifecycle           `json:"lives,omitempty"` // by run
-	Ports       map[string]hostPorts           `json:"ports,omitempty"` // by instance
-	LastPort    int                            `json:"last_port,omitempty"`
-	PortStarts  uint64                         `json:"starts,omitempty"` // number of starts of runs with ports
-	Health      map[string]DeviceHealth        `json:"health,omitempty"` // by device UUID
-	// Identities names the runs, for a node that boots without a link to the cluster.
+	Lifecycles  map[string]Lifecycle           `json:"lives,omitempty"` // keyed by run ID
+	Ports       map[string]hostPorts           `json:"ports,omitempty"` // keyed by instance ID
+	// LastPort is the most recently allocated host port.
+	LastPort int `json:"last_port,omitempty"`
+	// PortStarts counts the starts of runs that have ports.
+	PortStarts uint64                  `json:"starts,omitempty"`
+	Health     map[string]DeviceHealth `json:"health,omitempty"` // keyed by device UUID
+	// Identities lets the node show its runs by name even if it boots without a connection to the cluster.
 	Identities map[string]model.RunIdentity `json:"identities,omitempty"`
-	// StoppedServices has the services of the host that the repair of a GPU has stopped and must start again.
+	// StoppedServices lists the host services that a GPU repair has stopped and still has to restart.
 	StoppedServices []string `json:"stopped_services,omitempty"`
 }
 
-// Open reads the checkpoint at path, or creates an empty one in memory if there is
-// no file.
+// Open reads the checkpoint at path. If the file doesn't exist, Open returns an empty checkpoint without creating it.
 func Open(path string) (*File, error) {
 	f := &File{path: path, data: newData(), holders: map[string]map[string]int{}}
+
 	text, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -82,11 +85,13 @@ func newData() data {
 	}
 }
 
-// AcceptView reports whether the assignments at log position at are at least as new as all placements that the agent has
-// acted on. When the node has joined another cluster, AcceptView resets the data first, because epochs of two clusters
-// can't be compared. AcceptView keeps the ports, because the old cluster may be restored into the new one, and the health
-// of the devices except DeviceHealth.Cleared, which is an epoch too. The reset reaches the disk with the next write of
-// the file.
+// AcceptView reports whether the assignments as of the given log position are at least as new as every placement that
+// the agent has acted on.
+//
+// If the node has joined a different cluster, AcceptView first resets the checkpoint, because epochs from different
+// clusters can't be compared. It keeps the host ports, since the old cluster may be restored into the new one. It also
+// keeps the stopped services and device health, except for DeviceHealth.Cleared, which is an epoch. The reset is saved
+// with the next write.
 func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,12 +128,12 @@ func (f *File) save(next data) error {
 	return nil
 }
 
-// minFileSize is the smallest size of a checkpoint in bytes. It is enough for some hundred runs.
+// minFileSize is the smallest size of the checkpoint file, in bytes. It's enough for a few hundred runs.
 const minFileSize = 64 << 10
 
-// replaceFile replaces a file atomically. The old file stays as path+".new", which the next call overwrites in place.
-// So both files keep their disk space, and the checkpoint can be written on a full disk. The rest of the file after the
-// text is filled with blanks.
+// replaceFile replaces a file atomically. The old file is kept as path+".new", and the next call overwrites it in
+// place. Both files thus keep their disk space, so the checkpoint can be written even when the disk is full. The text
+// is padded with spaces to fill the file.
 func replaceFile(path string, text []byte) error {
 	draft := path + ".new"
 	file, err := os.OpenFile(draft, os.O_CREATE|os.O_WRONLY, 0o600)

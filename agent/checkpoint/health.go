@@ -11,48 +11,57 @@ import (
 	"berth/model"
 )
 
-// DeviceHealth has the faults of a device by source, because faults of different
-// sources end independently. The zero value is a healthy device.
+// DeviceHealth holds a device's faults and notices. Each source has its own fault, so that one source can't clear
+// another's. The zero value is a healthy device.
 type DeviceHealth struct {
-	Driver  gpu.Fault  `json:"driver,omitzero"` // of the latest inventory
-	Event   gpu.Fault  `json:"event,omitzero"`
-	Sample  gpu.Fault  `json:"sample,omitzero"`
-	Foreign gpu.Fault  `json:"other,omitzero"` // a process outside of berth uses the device, or an earlier program has left memory in use
+	// Driver is the fault that the driver reported in its latest inventory.
+	Driver gpu.Fault `json:"driver,omitzero"`
+	// Event is the fault from a one-time driver event, such as an error in the kernel log.
+	Event gpu.Fault `json:"event,omitzero"`
+	// Sample is the fault found in the GPU's periodic measurements.
+	Sample gpu.Fault `json:"sample,omitzero"`
+	// Foreign is set if a process outside of berth is using the device, or an earlier process has leaked memory on it.
+	Foreign gpu.Fault  `json:"other,omitzero"`
 	Memory  IdleMemory `json:"memory,omitzero"`
-	// Tolerated has the names of the processes of the host that use the device and keep no run away. HasDesktop reports
-	// that one of these processes draws.
-	Tolerated  []string `json:"tolerated,omitempty"`
-	HasDesktop bool     `json:"desktop,omitempty"`
-	// FinalEvent is the fault of an event that the driver's recovery action doesn't end.
+
+	// Tolerated names the host processes that are using the device but don't block runs.
+	Tolerated []string `json:"tolerated,omitempty"`
+	// HasDesktop is set if one of the tolerated processes uses the device for graphics.
+	HasDesktop bool `json:"desktop,omitempty"`
+
+	// FinalEvent is like Event, but the driver's recovery action doesn't clear it.
 	FinalEvent gpu.Fault `json:"final_event,omitzero"`
-	// DriverLoadID identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
-	// events were reported. A reboot or a reload of the driver ends all three.
+	// DriverLoadID identifies the boot and driver load during which Event, FinalEvent and any event notices were
+	// reported. A reboot or driver reload clears all three.
 	DriverLoadID string `json:"load,omitempty"`
-	// Cleared is the log position of the latest order of an operator to end the fault of an event.
+	// Cleared is the log position of the latest `berth admin device clear` that has been applied to the device.
 	Cleared gpu.Epoch `json:"cleared,omitzero"`
-	// EventMS is the time of Event, in ms on the boot clock.
+	// EventMS is when Event happened, in milliseconds on the boot clock.
 	EventMS int64 `json:"event_ms,omitempty"`
-	// Undecided holds the original severity of Event while the agent waits for the driver's recommended recovery
-	// action. If the driver reports no recommendation, Decide gives this severity back to Event.
+	// Undecided holds Event's original severity while the agent waits for the driver to recommend a recovery action.
+	// Decide restores the severity if no recommendation comes.
 	Undecided gpu.Severity `json:"undecided,omitempty"`
-	// HealthCheck is the fault that berth's test of the device has found.
+
+	// HealthCheck is the fault found by berth's own test of the device.
 	HealthCheck gpu.Fault   `json:"health_check,omitzero"`
 	Test        TestHistory `json:"test,omitzero"`
-	// AwaitedTest keeps runs off the device until the end of a test.
+	// AwaitedTest keeps runs off the device until a pending test has finished.
 	AwaitedTest gpu.Fault `json:"awaited_test,omitzero"`
-	// Links is the fault of NVLinks that are down.
+
+	// Links is set if some of the GPU's NVLinks are down.
 	Links gpu.Fault `json:"links,omitzero"`
-	// Expected has the values that the agent has learnt as normal for this GPU, by property. Copies of a DeviceHealth
-	// share the map: see SetExpectation.
+	// Expected holds the values that are normal for this GPU, keyed by property. Copies of a DeviceHealth share the
+	// map, so modify it only through SetExpectation.
 	Expected map[string]Expectation `json:"expected,omitempty"`
-	// ExpectedType is the type of the GPU for which Expected was learnt.
+	// ExpectedType is the GPU type that Expected applies to.
 	ExpectedType string `json:"expected_type,omitempty"`
-	// Notices has the findings that keep no run away, by their source. Only SetNotices may write the field, because copies
-	// of a DeviceHealth share the map.
+
+	// Notices holds the problems that don't block runs, keyed by source. Copies of a DeviceHealth share the map, so
+	// modify it only through SetNotices.
 	Notices map[string][]gpu.Notice `json:"notices,omitempty"`
 }
 
-// SetNotices replaces the notices of one source, such as "sample".
+// SetNotices replaces the notices from one source, such as "sample". Passing no notices removes them.
 func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	all := map[string][]gpu.Notice{}
 	maps.Copy(all, h.Notices)
@@ -60,24 +69,28 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	if len(notices) == 0 {
 		delete(all, source)
 	}
+
 	h.Notices = all
 	if len(all) == 0 {
 		h.Notices = nil
 	}
 }
 
-// Clear executes an operator's `berth admin device clear`: Clear removes the faults Event and HealthCheck, and accepts the
-// memory in use and the differences from the expected state as normal.
-// order is the log position of the command. If the order was already carried out, Clear does
-// nothing and returns false.
+// Clear applies an operator's `berth admin device clear`. It removes the faults from events and health checks, and
+// accepts the current memory usage and any drift from the expected state as normal. order is the command's log
+// position. If that command has already been applied, Clear does nothing and returns false.
 func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(order) {
 		return false
 	}
 
-	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
-	// further: the first ends faults and notices of events, the next ones accept blocked copies (see package devices), a low
-	// speed, and at last NVLinks that are down and low settings.
+	// An operator who clears one problem doesn't mean to declare all the others normal, so each command handles only
+	// the first of these stages that applies:
+	//
+	//  1. Clear faults and event notices.
+	//  2. Accept that the host blocks copies between GPUs (package devices does this).
+	//  3. Accept a low speed.
+	//  4. Accept lowered settings and NVLinks that are down.
 	accepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
 	accepting = accepting && len(h.Notices[PeerNotices]) == 0
 	if accepting && h.HasTestNotice(gpu.ReasonSlow) {
@@ -94,9 +107,9 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	return true
 }
 
-// SetDriver stores the fault of the latest inventory. A reboot and a new load of the driver end everything that events
-// have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. If the driver
-// has only hung and answers again, Event stays.
+// SetDriver stores the fault from the latest inventory. After a reboot or driver reload, it clears everything that came
+// from events. A lost device that reappears must have been reset, so that clears Event too. A driver that was only hung
+// and responds again doesn't.
 func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 	if h.DriverLoadID != driverLoadID {
 		h.clearEvent()
@@ -107,21 +120,22 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 	h.Driver = fault
 }
 
-// WorstFault returns the fault with the most effect on runs; the zero value: the device is healthy.
+// WorstFault returns the fault that affects runs the most, or the zero Fault if the device is healthy.
 func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
 	for _, f := range []gpu.Fault{h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.Links, h.HealthCheck, h.AwaitedTest} {
 		if worst == (gpu.Fault{}) || f != (gpu.Fault{}) && f.Outranks(worst) {
 			worst = f
 		}
 	}
-	// At equal severity a permanent defect wins: the other fault might ask for a reset, which can't repair the GPU.
+
+	// At equal severity, a permanent defect wins. The other fault might call for a reset, which wouldn't fix the GPU.
 	if h.Sample.IsDefect() && h.Sample.Severity == worst.Severity && !worst.IsAbsence() {
 		return h.Sample
 	}
 	return worst
 }
 
-// Report returns the health of a device in the form of a report, with the worst fault and all notices.
+// Report summarizes the device's health for the cluster, with its worst fault and all of its notices.
 func (h DeviceHealth) Report(device string) model.DeviceHealth {
 	worst := h.WorstFault()
 	report := model.DeviceHealth{
@@ -134,7 +148,6 @@ func (h DeviceHealth) Report(device string) model.DeviceHealth {
 		CanClear:  worst.CanClear,
 		Tolerated: h.Tolerated,
 	}
-
 	if worst != (gpu.Fault{}) {
 		report.Health = gpu.Unhealthy
 	}
@@ -145,15 +158,15 @@ func (h DeviceHealth) Report(device string) model.DeviceHealth {
 	return report
 }
 
-// Health returns the problems of a device.
+// Health returns a device's faults and notices.
 func (f *File) Health(device string) DeviceHealth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.data.Health[device]
 }
 
-// UpdateHealth changes the problems of a device. UpdateHealth returns the new
-// health if that must be reported, or nil.
+// UpdateHealth applies change to a device's health and saves the result. It returns the report to send to the cluster,
+// or nil if the report hasn't changed.
 func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.DeviceHealth, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -180,8 +193,8 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 	return &report, nil
 }
 
-// RetainSlices removes the MIG devices for which isListed returns false. An operator can make any number of MIG
-// devices, and destroy them again. The removal reaches the disk with the next write of the file.
+// RetainSlices forgets the MIG devices for which isListed returns false. They would otherwise pile up, since an
+// operator can create and destroy any number of them. The change is saved with the next write.
 func (f *File) RetainSlices(isListed func(device string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,28 +7,33 @@ import (
 	"berth/model"
 )
 
-// TestHistory has the results of a device's earlier tests that later tests need.
+// TestHistory holds what future tests need to know about a device's earlier ones.
 type TestHistory struct {
-	// DriverLoadID identifies the boot of the host and the loading of the driver before the latest test; empty: a test is
-	// requested.
-	DriverLoadID string    `json:"load,omitempty"`
-	Order        gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
-	// FailedPeers has the GPUs to which copies have failed.
-	FailedPeers []string        `json:"failed_peers,omitempty"`
-	Peers       map[string]Peer `json:"peers,omitempty"` // by UUID; see SetPeer
-	// HasFailedUnderLoad reports that a stress test has found the fault, which a short test may miss.
-	HasFailedUnderLoad bool   `json:"failed_under_load,omitempty"`
-	Best               Speeds `json:"best,omitzero"`
-	DriverVersion      string `json:"driver_version,omitempty"` // with which Best was measured
-	// IsSpeedAccepted is set after an operator has accepted a lower speed than other GPUs of the same type have.
+	// DriverLoadID identifies the boot and driver load under which the device was last tested. It's empty if a test has
+	// been requested.
+	DriverLoadID string `json:"load,omitempty"`
+	// Order is the epoch of the latest gpu.TestOrder that has taken effect.
+	Order gpu.Epoch `json:"order,omitzero"`
+	// FailedPeers lists the GPUs that this one failed to copy data to.
+	FailedPeers []string `json:"failed_peers,omitempty"`
+	// Peers holds the latest copy result for each other GPU, keyed by UUID. Modify it only through SetPeer.
+	Peers map[string]Peer `json:"peers,omitempty"`
+	// HasFailedUnderLoad is set if a stress test found the fault, in which case a short test might miss it.
+	HasFailedUnderLoad bool `json:"failed_under_load,omitempty"`
+	// Best holds the highest speeds measured so far.
+	Best Speeds `json:"best,omitzero"`
+	// DriverVersion is the driver that Best was measured with.
+	DriverVersion string `json:"driver_version,omitempty"`
+	// IsSpeedAccepted is set once an operator has accepted that this GPU is slower than others of its type.
 	IsSpeedAccepted bool `json:"speed_accepted,omitempty"`
 }
 
-// Speeds has the speeds of the test's CUDA kernel, of copies to a GPU, and of copies from a GPU; 0: not measured.
+// Speeds holds the three speeds that a test measures: its CUDA kernel, copies to the GPU, and copies from the GPU. A
+// speed that wasn't measured is zero.
 type Speeds [3]int64
 
-// SetDriverVersion forgets the best speed of the CUDA kernel if the driver has changed, because each driver compiles the
-// kernel in its own way. An empty version is unknown.
+// SetDriverVersion records the driver version, unless it's empty. If the version has changed, it forgets the best CUDA
+// kernel speed, because each driver compiles the kernel differently.
 func (t *TestHistory) SetDriverVersion(version string) {
 	if version != "" && version != t.DriverVersion {
 		t.Best[0] = 0
@@ -39,7 +44,7 @@ func (t *TestHistory) SetDriverVersion(version string) {
 // TestNotices is the key in DeviceHealth.Notices for the messages that tests leave for operators.
 const TestNotices = "test"
 
-// RequestTest asks for a test before the next run of the device. A host without automatic tests ignores the request.
+// RequestTest asks for the device to be tested before its next run. It has no effect if automatic tests are off.
 func (h *DeviceHealth) RequestTest() { h.Test.DriverLoadID = "" }
 
 // HasTestNotice reports whether a test has left a notice with this reason.
@@ -56,8 +61,8 @@ func (h *DeviceHealth) clearTest() {
 	h.RequestTest()
 }
 
-// HasHardwareFault reports whether the device has a fault that keeps all runs away, and that neither a test nor a
-// process outside of berth has caused.
+// HasHardwareFault reports whether the device has a fault that blocks all runs, not counting faults from tests or from
+// processes outside of berth.
 func (h DeviceHealth) HasHardwareFault() bool {
 	h.Foreign = gpu.Fault{}
 	h.HealthCheck = gpu.Fault{}
@@ -66,16 +71,18 @@ func (h DeviceHealth) HasHardwareFault() bool {
 	return fault != gpu.Fault{} && fault.Severity != gpu.SingleGPUOnly
 }
 
-// ReserveForTest reserves a whole device for the container of a test. The result is false if a run holds the device,
-// unless hasEnded is true for this run.
+// ReserveForTest reserves a whole device for the test container. It returns false if a run holds the device, ignoring
+// runs for which hasEnded returns true.
 func (f *File) ReserveForTest(container, device string, hasEnded func(run string) bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for run := range f.holders[device] {
 		if run != container && !hasEnded(run) {
 			return false
 		}
 	}
+
 	f.addHolder(container, []model.DeviceAllocation{{UUID: device, Milli: gpu.MilliPerDevice}})
 	return true
 }

@@ -1,28 +1,32 @@
 package checkpoint
 
-// Limits of the memory that is in use on an idle GPU, in MiB.
+// Limits on the memory usage of an idle GPU, in MiB.
 const (
-	idleMemoryTolerance = 64   // for small differences between two measurements
-	maxNewIdleMemory    = 2048 // limit for the first measurement after the driver was loaded; more is a leak
+	// idleMemoryTolerance is how much two measurements may differ and still count as the same.
+	idleMemoryTolerance = 64
+	// maxNewIdleMemory limits the first measurement after the driver is loaded. Anything higher is a leak.
+	maxNewIdleMemory = 2048
 )
 
-// IdleMemory is the memory of a device that is in use while no program uses the device. The zero value means that the
-// device wasn't measured yet.
+// IdleMemory tracks how much of a device's memory is in use when no process is using the device. The zero value means
+// that it hasn't been measured yet.
 type IdleMemory struct {
-	MiB          int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
-	DriverLoadID string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
-	// LeftMiB is the latest measurement if too much memory was in use; otherwise 0.
+	// MiB is the normal amount: the lowest measurement since the driver was loaded.
+	MiB int64 `json:"mib,omitempty"`
+	// DriverLoadID identifies the boot and driver load during which MiB was measured.
+	DriverLoadID string `json:"load,omitempty"`
+	// LeftMiB is the latest measurement if it was too high, and zero otherwise.
 	LeftMiB int64 `json:"left_mib,omitempty"`
 }
 
-// IsSameMemory reports whether two measurements differ by no more than is normal.
+// IsSameMemory reports whether two measurements are equal, apart from normal variation.
 func IsSameMemory(aMiB, bMiB int64) bool {
 	return max(aMiB, bMiB)-min(aMiB, bMiB) <= idleMemoryTolerance
 }
 
-// Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is normal
-// for the idle device. Only a value that an earlier measurement confirms (steady) lowers the normal amount: otherwise
-// one value that is wrongly low would make all later values look like a leak.
+// Measure records an idle device's memory usage, and reports whether it's normal. Set steady if the previous
+// measurement was the same. Only steady values lower the normal amount, since a single reading that's too low would
+// make every later one look like a leak.
 func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bool {
 	highest := m.MiB + idleMemoryTolerance
 	if m.DriverLoadID != driverLoadID {
@@ -42,7 +46,7 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bo
 	return true
 }
 
-// accept makes the memory that is in use now normal for the idle device.
+// accept makes the leaked amount, if any, the new normal.
 func (m *IdleMemory) accept() {
 	if m.LeftMiB > 0 {
 		m.MiB = m.LeftMiB

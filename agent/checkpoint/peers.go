@@ -10,15 +10,16 @@ import (
 // PeerNotices is the key in DeviceHealth.Notices for the notice that the host blocks copies between GPUs.
 const PeerNotices = "peers"
 
-// Peer is what the latest test of two GPUs has shown about copies between them.
+// Peer is the result of the latest test of copies between two GPUs.
 type Peer struct {
-	Works    bool `json:"works,omitempty"`
-	IsStaged bool `json:"staged,omitempty"` // see gpu.HealthCheck.StagedPeers
-	// IsBlocked reports that the copies fail because of the host, or that an operator has accepted the failure.
+	Works bool `json:"works,omitempty"`
+	// IsStaged means that the driver offers no direct copies between the two, so data goes through host memory.
+	IsStaged bool `json:"staged,omitempty"`
+	// IsBlocked means that copies fail because of the host, or that an operator has accepted the failure.
 	IsBlocked bool `json:"blocked,omitempty"`
 }
 
-// SetPeer changes Peers, which copies of a TestHistory share.
+// SetPeer stores the result for a peer. It replaces the map, which copies of t share.
 func (t *TestHistory) SetPeer(uuid string, peer Peer) {
 	peers := map[string]Peer{}
 	maps.Copy(peers, t.Peers)
@@ -26,7 +27,7 @@ func (t *TestHistory) SetPeer(uuid string, peer Peer) {
 	t.Peers = peers
 }
 
-// BlockPeer stops counting the failed copies to a peer as a fault of the device.
+// BlockPeer marks a peer as blocked, so that failed copies to it no longer count as a fault of this device.
 func (h *DeviceHealth) BlockPeer(uuid string) {
 	h.Test.SetPeer(uuid, Peer{IsBlocked: true})
 	h.Test.FailedPeers = slices.DeleteFunc(slices.Clone(h.Test.FailedPeers), func(peer string) bool { return peer == uuid })

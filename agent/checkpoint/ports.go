@@ -10,20 +10,23 @@ import (
 	"berth/model"
 )
 
-// ErrNoPorts reports that other instances use every host port of the range.
+// ErrNoPorts means that every host port in the range is in use by other instances.
 var ErrNoPorts = errors.New("all ports are in use")
 
-// hostPorts has the host ports of an instance by port name. An instance keeps its
-// ports while it is stopped. When the range is used up, the instance that started
-// least recently loses its ports.
+// hostPorts holds an instance's host ports. An instance keeps its ports while it's stopped. When the range runs out,
+// the instance that started least recently loses them.
 type hostPorts struct {
-	LastStart uint64         `json:"used"` // data.PortStarts at the last start
-	ByName    map[string]int `json:"by"`
-	Address   string         `json:"address"`         // at the last start, or from MovePorts
-	HasMoved  bool           `json:"moved,omitempty"` // MovePorts has changed the address since the last start
+	// LastStart is the value of data.PortStarts when the instance last started.
+	LastStart uint64 `json:"used"`
+	// ByName maps port names to host ports.
+	ByName map[string]int `json:"by"`
+	// Address is the IP address that the ports are published on.
+	Address string `json:"address"`
+	// HasMoved is set if MovePorts has changed Address since the instance last started.
+	HasMoved bool `json:"moved,omitempty"`
 }
 
-// PortRange is the range of host ports for runs, from First to Last inclusive, and their address.
+// PortRange is the address and range of host ports on which runs are published. It includes both First and Last.
 type PortRange struct {
 	Address     string
 	First, Last int
@@ -32,17 +35,16 @@ type PortRange struct {
 // portsOwner returns the id under which the ports of a run are stored.
 func portsOwner(a *model.Assignment) string { return cmp.Or(a.Instance, a.Run) }
 
-// PortConflict names the ports for which the run needs new host ports, because
-// other programs use the assigned host ports.
+// PortConflict describes host ports that were assigned to a run, but turned out to be in use by other processes.
 type PortConflict struct {
-	Assigned map[string]int // by port name
+	Assigned map[string]int // keyed by port name
 	Taken    []string       // names of the ports that need new host ports
 }
 
-// AllocatePorts returns the host port of each published port of a run: the earlier port if
-// possible, otherwise a new port, which is stored on disk. The error is ErrNoPorts
-// when the range is used up; any other error is a disk error. inUse reports whether
-// an instance must keep its ports.
+// AllocatePorts returns a host port for each of a run's published ports, keyed by port name. It reuses the instance's
+// previous ports where possible, and saves any new ones. inUse reports whether an instance must keep its ports.
+//
+// AllocatePorts returns ErrNoPorts if the range is exhausted. Any other error is a disk error.
 func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict PortConflict, inUse func(owner string) bool) (map[string]int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -52,6 +54,8 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 	next := f.data
 	next.Ports = maps.Clone(f.data.Ports)
 	next.PortStarts++
+
+	// Runs without GPUs can't take the last tenth of the range, so they can't keep GPU runs from starting.
 	forNew := within
 	if a.Resources.GPUCount == 0 { // the last tenth stays free, so that these runs can't keep others off the GPUs
 		forNew.Last -= (within.Last - within.First + 1) / 10
@@ -69,7 +73,8 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 			continue
 		}
 
-		next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports} // so that pickPort skips the ports picked in this loop
+		// Record the ports picked so far, so that pickPort skips them.
+		next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports}
 		picked, err := next.pickPort(owner, forNew, inUse)
 		if err != nil {
 			return nil, err
@@ -85,8 +90,8 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 	return ports, f.save(next)
 }
 
-// pickPort returns a free port. pickPort continues after the last allocated port,
-// so that a released port isn't reused at once.
+// pickPort returns a free port. It starts searching after the last allocated port, so that a released port isn't reused
+// right away.
 func (d *data) pickPort(owner string, within PortRange, inUse func(owner string) bool) (int, error) {
 	for {
 		taken := map[int]bool{}
@@ -105,13 +110,13 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 			}
 		}
 
+		// The range is full. Free the ports of the stopped instance that started least recently, and try again.
 		oldest := ""
 		for other, ports := range d.Ports {
 			if other != owner && !inUse(other) && (oldest == "" || ports.LastStart < d.Ports[oldest].LastStart) {
 				oldest = other
 			}
 		}
-
 		if oldest == "" {
 			return 0, fmt.Errorf("port range %d-%d: %w", within.First, within.Last, ErrNoPorts)
 		}
@@ -119,10 +124,11 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 	}
 }
 
-// MovePorts replaces the address of all ports.
+// MovePorts changes the address of each instance's ports to the one that replace returns.
 func (f *File) MovePorts(replace func(address string) string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for owner, ports := range f.data.Ports {
 		if address := replace(ports.Address); address != ports.Address {
 			ports.Address = address
@@ -133,7 +139,7 @@ func (f *File) MovePorts(replace func(address string) string) {
 	}
 }
 
-// MovedAddress returns the address to which MovePorts has moved the ports of a run; empty: the ports haven't moved.
+// MovedAddress returns the address that MovePorts moved a run's ports to, or "" if they haven't moved.
 func (f *File) MovedAddress(a *model.Assignment) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,8 +149,8 @@ func (f *File) MovedAddress(a *model.Assignment) string {
 	return ""
 }
 
-// AccessInfo returns the addresses at which the ports of a run are published. References to secrets (${name}) in the
-// paths aren't expanded.
+// AccessInfo returns the addresses at which a run's ports are published. It doesn't expand references to secrets
+// (${name}) in their paths.
 func (f *File) AccessInfo(a *model.Assignment) []model.AccessInfo {
 	f.mu.Lock()
 	defer f.mu.Unlock()

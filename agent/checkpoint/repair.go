@@ -6,23 +6,25 @@ import (
 	"berth/gpu"
 )
 
-// NoteReset records a reset of the device. The reset ends the faults that are known only from earlier events of the
-// driver.
+// NoteReset records that the device has been reset, which clears the faults from earlier driver events.
 func (h *DeviceHealth) NoteReset() {
 	h.clearEvent()
-	// Low values are measurements below what is normal for this GPU. If one stays low, it doesn't become the new normal.
+
+	// A setting that's still too low after the reset must not become the new normal.
 	h.markLowValuesRepaired(false /* accepted */)
-	h.Memory.DriverLoadID = "" // a reset, like a reload of the driver, may change how much memory the idle GPU uses
+
+	// Like a driver reload, a reset may change how much memory the idle GPU uses.
+	h.Memory.DriverLoadID = ""
 }
 
-// StoppedServices returns the services that a repair has stopped, or was going to stop, and hasn't started again.
+// StoppedServices returns the services that a repair has stopped, or was about to stop, and hasn't restarted yet.
 func (f *File) StoppedServices() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.data.StoppedServices)
 }
 
-// SetStoppedServices stores the services that must be started again.
+// SetStoppedServices records the services that need to be restarted.
 func (f *File) SetStoppedServices(services []string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -31,7 +33,7 @@ func (f *File) SetStoppedServices(services []string) error {
 	return f.save(next)
 }
 
-// FaultWithoutTest returns the worst fault that a successful test of the device wouldn't end.
+// FaultWithoutTest returns the worst fault that would remain if the device passed a test.
 func (h DeviceHealth) FaultWithoutTest() gpu.Fault {
 	h.HealthCheck = gpu.Fault{}
 	h.AwaitedTest = gpu.Fault{}

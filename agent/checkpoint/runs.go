@@ -8,23 +8,27 @@ import (
 	"berth/model"
 )
 
-// Deadline has the times at which a run gets SIGTERM and SIGKILL, in ms on the boot
-// clock. Zero: never.
+// Deadline holds the times at which a run gets SIGTERM and SIGKILL, in milliseconds on the boot clock. The zero value
+// means that there's no deadline.
 type Deadline struct {
 	Term int64 `json:"term_ms"`
 	Kill int64 `json:"kill_ms"`
 }
 
-// Lifecycle has start and deadlines of a run's process. Times are ms on the clock of one boot. The guard is a separate
-// process that ends runs at their deadlines. The lease is the time that a run may live without contact to the cluster.
+// Lifecycle records when a run's process started and when it must stop. Times are in milliseconds on the boot clock of
+// BootID. The deadlines are copies of those held by the guard, the separate process that enforces them.
 type Lifecycle struct {
-	BootID    string `json:"boot_id"`
-	StartedMS int64  `json:"started_ms,omitempty"` // 0: not started
-	LivedMS   int64  `json:"lived_ms,omitempty"`   // time for which the process is known to have run
-	// Unused has the parts of LivedMS in which the run held GPUs that were idle or broken.
+	BootID string `json:"boot_id"`
+	// StartedMS is when the process started, or zero if it hasn't yet.
+	StartedMS int64 `json:"started_ms,omitempty"`
+	// LivedMS is how long the process is known to have run.
+	LivedMS int64 `json:"lived_ms,omitempty"`
+	// Unused is how much of LivedMS the run spent on idle or broken GPUs.
 	Unused model.UnusedTime `json:"unused,omitzero"`
-	Lease  Deadline         `json:"lease,omitzero"` // end of the lease, as stored with the guard
-	Max    Deadline         `json:"max,omitzero"`   // end of max_duration, as stored with the guard
+	// Lease is the end of the time that the run may continue without contacting the cluster.
+	Lease Deadline `json:"lease,omitzero"`
+	// Max is when the run reaches its max_duration.
+	Max Deadline `json:"max,omitzero"`
 
 	// After a local restart, StartedMS is backdated by Restarts.EarlierMS, so that the time since then is the combined
 	// run time of all processes. FirstStartedMS is when the first one started.
@@ -43,21 +47,23 @@ func (l *Lifecycle) Deadline() (Deadline, string) {
 	return l.Max, model.ReasonMaxDuration
 }
 
-// SaveEnd stores how a run ended, before the container with its exit status is
-// deleted. A later call may add details, but not change phase or reason.
+// SaveEnd stores a run's final report. Call it before deleting the container, which holds the exit status. A later call
+// may add details, but is ignored if it would change the phase or reason.
 func (f *File) SaveEnd(end model.RunReport) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if first, ok := f.data.Ends[end.Run]; ok && (first.Phase != end.Phase || first.Reason != end.Reason) {
 		return nil
 	}
+
 	next := f.data
 	next.Ends = maps.Clone(f.data.Ends)
 	next.Ends[end.Run] = end
 	return f.save(next)
 }
 
-// End returns the stored end of a run, or nil.
+// End returns a run's stored final report, or nil if there is none.
 func (f *File) End(run string) *model.RunReport {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +73,7 @@ func (f *File) End(run string) *model.RunReport {
 	return nil
 }
 
-// SaveGraceStart stores when a run was asked to end.
+// SaveGraceStart records when a run was asked to stop.
 func (f *File) SaveGraceStart(run string, at model.BootTimestamp) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -77,8 +83,8 @@ func (f *File) SaveGraceStart(run string, at model.BootTimestamp) error {
 	return f.save(next)
 }
 
-// GraceStart returns when a run was asked to end, on the clock of this boot; 0 if
-// it wasn't.
+// GraceStart returns the time on the boot clock at which a run was asked to stop, or zero if that didn't happen during
+// the given boot.
 func (f *File) GraceStart(run, bootID string) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +111,7 @@ func (f *File) RunsOfEarlierBoots(bootID string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.data.Lifecycles)), func(run string) bool { return f.data.Lifecycles[run].BootID == bootID })
 }
 
-// SaveLifetimes stores for how long the processes of runs have lived so far.
+// SaveLifetimes records how long each run's process has been running so far.
 func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,11 +132,11 @@ func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 	return f.save(next)
 }
 
-// Lifecycle returns the stored lifecycle of a run, without the deadlines of an
-// earlier boot.
+// Lifecycle returns a run's stored lifecycle. Deadlines from a different boot are left out.
 func (f *File) Lifecycle(run, bootID string) Lifecycle {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	l, ok := f.data.Lifecycles[run]
 	if !ok {
 		return Lifecycle{BootID: bootID}
@@ -142,22 +148,21 @@ func (f *File) Lifecycle(run, bootID string) Lifecycle {
 	return l
 }
 
-// SetIdentity stores the names of a run. They reach the disk with the next write of the file.
+// SetIdentity stores the details that identify a run to operators. They're saved with the next write.
 func (f *File) SetIdentity(run string, identity model.RunIdentity) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.data.Identities[run] = identity
 }
 
-// Identities returns a copy of the stored names, by run.
+// Identities returns a copy of the stored identities, keyed by run ID.
 func (f *File) Identities() map[string]model.RunIdentity {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.data.Identities)
 }
 
-// RetainRuns removes all runs for which isWanted returns false. The removal reaches the disk with the next write of the
-// file.
+// RetainRuns forgets every run for which isWanted returns false. The change is saved with the next write.
 func (f *File) RetainRuns(isWanted func(run string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
