@@ -82,21 +82,21 @@ func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error 
 	// A run that takes the whole device must not be older than any placement on it. Runs with GPU fractions may arrive
 	// in any order, but must not be older than the last run that took the whole device.
 	last := f.data.Devices[d.UUID]
-	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {
+	stale := a.Epoch.Less(last.WholeDevice) || (isWholeDevice(d) && a.Epoch.Less(last.Epoch))
+	if stale {
 		return &StalePlacementError{device: d.UUID, last: last}
 	}
 
-	sum := d.Milli
-	other := ""
+	totalMilli := d.Milli
+	otherRun := ""
 	for run, milli := range f.holders[d.UUID] {
 		if run != a.Run {
-			sum += milli
-			other = run
+			totalMilli += milli
+			otherRun = run
 		}
 	}
-
-	if sum > gpu.MilliPerDevice {
-		return &DeviceBusyError{device: d.UUID, run: other}
+	if totalMilli > gpu.MilliPerDevice {
+		return &DeviceBusyError{device: d.UUID, run: otherRun}
 	}
 	return nil
 }

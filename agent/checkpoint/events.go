@@ -39,9 +39,11 @@ func (h *DeviceHealth) AddEventNotice(notice gpu.Notice, driverLoadID string) {
 	h.setDriverLoadID(driverLoadID)
 
 	notices := h.Notices[eventSource]
-	if len(notices) < maxEventNotices && !slices.ContainsFunc(notices, func(n gpu.Notice) bool { return n.Reason == notice.Reason }) {
-		h.SetNotices(eventSource, append(slices.Clone(notices), notice)...)
+	duplicate := slices.ContainsFunc(notices, func(n gpu.Notice) bool { return n.Reason == notice.Reason })
+	if duplicate || len(notices) >= maxEventNotices {
+		return
 	}
+	h.SetNotices(eventSource, append(slices.Clone(notices), notice)...)
 }
 
 // EventLoads returns the DriverLoadID of each device that has a fault caused by an event, keyed by UUID.
@@ -103,8 +105,11 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 // Decide removes Event, because the action alone determines the device's health. Otherwise it restores Event's original
 // severity. It does nothing if the event happened after untilMS on the boot clock.
 func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
+	if h.Event == (gpu.Fault{}) || h.EventMS > untilMS {
+		return
+	}
+
 	switch {
-	case h.Event == gpu.Fault{} || h.EventMS > untilMS:
 	case hasAction:
 		h.clearEventFault()
 	case h.Undecided != "":

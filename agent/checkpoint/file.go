@@ -61,15 +61,16 @@ func Open(path string) (*File, error) {
 	f := &File{path: path, data: newData(), holders: map[string]map[string]int{}}
 
 	text, err := os.ReadFile(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
+	if errors.Is(err, fs.ErrNotExist) {
+		return f, nil
+	}
+	if err != nil {
 		return nil, fmt.Errorf("agent: read checkpoint: %w", err)
-	default:
-		if err := json.Unmarshal(text, &f.data); err != nil {
-			return nil, message.Errorf("agent: %s is corrupted: %w", path, err).
-				Advise("If this node has no running instances, remove the file")
-		}
+	}
+
+	if err := json.Unmarshal(text, &f.data); err != nil {
+		return nil, message.Errorf("agent: %s is corrupted: %w", path, err).
+			Advise("If this node has no running instances, remove the file")
 	}
 	return f, nil
 }
@@ -141,24 +142,35 @@ func replaceFile(path string, text []byte) error {
 		return err
 	}
 
-	info, err := file.Stat()
-	if err == nil {
-		size := max(info.Size(), minFileSize)
-		for size < int64(len(text)) {
-			size *= 2
-		}
-		_, err = file.Write(append(text, bytes.Repeat([]byte(" "), int(size)-len(text))...))
-	}
-
-	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
+	writeErr := writePadded(file, text)
+	syncErr := file.Sync()
+	closeErr := file.Close()
+	if err := errors.Join(writeErr, syncErr, closeErr); err != nil {
 		return err
 	}
 
-	// The exchange fails if there is no old file, or if the file system can't exchange files.
-	if unix.Renameat2(unix.AT_FDCWD, draft, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE) != nil {
+	if err := unix.Renameat2(unix.AT_FDCWD, draft, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE); err != nil {
+		// Either there's no old file, or the filesystem can't exchange files.
 		if err := os.Rename(draft, path); err != nil {
 			return err
 		}
 	}
 	return durablefile.SyncFolder(filepath.Dir(path))
+}
+
+// writePadded overwrites all of file with text followed by spaces. It doubles the file's size until the text fits.
+func writePadded(file *os.File, text []byte) error {
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+
+	size := max(info.Size(), minFileSize)
+	for size < int64(len(text)) {
+		size *= 2
+	}
+
+	padding := bytes.Repeat([]byte(" "), int(size)-len(text))
+	_, err = file.Write(append(text, padding...))
+	return err
 }

@@ -91,8 +91,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	//  2. Accept that the host blocks copies between GPUs (package devices does this).
 	//  3. Accept a low speed.
 	//  4. Accept lowered settings and NVLinks that are down.
-	accepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
-	accepting = accepting && len(h.Notices[PeerNotices]) == 0
+	hasFault := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) != gpu.Fault{}
+	accepting := !hasFault && len(h.Notices[eventSource]) == 0 && len(h.Notices[PeerNotices]) == 0
 	if accepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best = Speeds{}
 		h.Test.IsSpeedAccepted = true
@@ -122,8 +122,12 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 
 // WorstFault returns the fault that affects runs the most, or the zero Fault if the device is healthy.
 func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
-	for _, f := range []gpu.Fault{h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.Links, h.HealthCheck, h.AwaitedTest} {
-		if worst == (gpu.Fault{}) || f != (gpu.Fault{}) && f.Outranks(worst) {
+	faults := []gpu.Fault{h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.Links, h.HealthCheck, h.AwaitedTest}
+	for _, f := range faults {
+		if f == (gpu.Fault{}) {
+			continue
+		}
+		if worst == (gpu.Fault{}) || f.Outranks(worst) {
 			worst = f
 		}
 	}
@@ -186,9 +190,13 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 		delete(next.Health, device)
 	}
 
-	report := after.Report(device)
-	if err := f.save(next); err != nil || reflect.DeepEqual(report, before.Report(device)) {
+	if err := f.save(next); err != nil {
 		return nil, err
+	}
+
+	report := after.Report(device)
+	if reflect.DeepEqual(report, before.Report(device)) {
+		return nil, nil
 	}
 	return &report, nil
 }

@@ -28,8 +28,9 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 // measurement was the same. Only steady values lower the normal amount, since a single reading that's too low would
 // make every later one look like a leak.
 func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bool {
+	driverReloaded := m.DriverLoadID != driverLoadID
 	highest := m.MiB + idleMemoryTolerance
-	if m.DriverLoadID != driverLoadID {
+	if driverReloaded {
 		highest = max(highest, maxNewIdleMemory)
 	}
 
@@ -39,7 +40,7 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bo
 	}
 
 	m.LeftMiB = 0
-	if m.DriverLoadID != driverLoadID || steady && usedMiB < m.MiB {
+	if driverReloaded || (steady && usedMiB < m.MiB) {
 		m.MiB = usedMiB
 		m.DriverLoadID = driverLoadID
 	}

@@ -30,7 +30,8 @@ func (t *TestHistory) SetPeer(uuid string, peer Peer) {
 // BlockPeer marks a peer as blocked, so that failed copies to it no longer count as a fault of this device.
 func (h *DeviceHealth) BlockPeer(uuid string) {
 	h.Test.SetPeer(uuid, Peer{IsBlocked: true})
-	h.Test.FailedPeers = slices.DeleteFunc(slices.Clone(h.Test.FailedPeers), func(peer string) bool { return peer == uuid })
+	failed := slices.Clone(h.Test.FailedPeers)
+	h.Test.FailedPeers = slices.DeleteFunc(failed, func(peer string) bool { return peer == uuid })
 	if len(h.Test.FailedPeers) == 0 && h.HealthCheck.Reason == gpu.ReasonPeerCopiesFail {
 		h.HealthCheck = gpu.Fault{}
 	}

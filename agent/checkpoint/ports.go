@@ -32,7 +32,11 @@ type PortRange struct {
 	First, Last int
 }
 
-// portsOwner returns the id under which the ports of a run are stored.
+func (r PortRange) size() int { return r.Last - r.First + 1 }
+
+func (r PortRange) contains(port int) bool { return r.First <= port && port <= r.Last }
+
+// portsOwner returns the ID under which a run's ports are stored.
 func portsOwner(a *model.Assignment) string { return cmp.Or(a.Instance, a.Run) }
 
 // PortConflict describes host ports that were assigned to a run, but turned out to be in use by other processes.
@@ -45,31 +49,33 @@ type PortConflict struct {
 // previous ports where possible, and saves any new ones. inUse reports whether an instance must keep its ports.
 //
 // AllocatePorts returns ErrNoPorts if the range is exhausted. Any other error is a disk error.
-func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict PortConflict, inUse func(owner string) bool) (map[string]int, error) {
+func (f *File) AllocatePorts(
+	a *model.Assignment, within PortRange, conflict PortConflict, inUse func(owner string) bool,
+) (map[string]int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	owner := portsOwner(a)
-	own := f.data.Ports[owner]
+	previous := f.data.Ports[owner]
 	next := f.data
 	next.Ports = maps.Clone(f.data.Ports)
 	next.PortStarts++
 
 	// Runs without GPUs can't take the last tenth of the range, so they can't keep GPU runs from starting.
 	forNew := within
-	if a.Resources.GPUCount == 0 { // the last tenth stays free, so that these runs can't keep others off the GPUs
-		forNew.Last -= (within.Last - within.First + 1) / 10
+	if a.Resources.GPUCount == 0 {
+		forNew.Last -= within.size() / 10
 	}
 
 	ports := map[string]int{}
-	maps.Copy(ports, own.ByName)
+	maps.Copy(ports, previous.ByName)
 	maps.Copy(ports, conflict.Assigned)
 	for _, port := range a.Spec.Ports {
 		if !port.IsPublished() {
 			delete(ports, port.Name)
 			continue
 		}
-		if ports[port.Name] >= within.First && ports[port.Name] <= within.Last && !slices.Contains(conflict.Taken, port.Name) {
+		if within.contains(ports[port.Name]) && !slices.Contains(conflict.Taken, port.Name) {
 			continue
 		}
 
@@ -81,10 +87,11 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 		}
 		ports[port.Name] = picked
 	}
-
 	next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports, Address: within.Address}
-	if maps.Equal(ports, own.ByName) && (within.Address == own.Address || len(ports) == 0) {
-		f.data = next // only the counters have changed; they reach the disk with the next save
+
+	// If only the counters have changed, they can wait for the next write.
+	if maps.Equal(ports, previous.ByName) && (within.Address == previous.Address || len(ports) == 0) {
+		f.data = next
 		return ports, nil
 	}
 	return ports, f.save(next)
@@ -101,8 +108,9 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 			}
 		}
 
-		for range within.Last - within.First + 1 {
-			if d.LastPort++; d.LastPort < within.First || d.LastPort > within.Last {
+		for range within.size() {
+			d.LastPort++
+			if !within.contains(d.LastPort) {
 				d.LastPort = within.First
 			}
 			if !taken[d.LastPort] {
@@ -113,7 +121,10 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 		// The range is full. Free the ports of the stopped instance that started least recently, and try again.
 		oldest := ""
 		for other, ports := range d.Ports {
-			if other != owner && !inUse(other) && (oldest == "" || ports.LastStart < d.Ports[oldest].LastStart) {
+			if other == owner || inUse(other) {
+				continue
+			}
+			if oldest == "" || ports.LastStart < d.Ports[oldest].LastStart {
 				oldest = other
 			}
 		}
@@ -130,12 +141,15 @@ func (f *File) MovePorts(replace func(address string) string) {
 	defer f.mu.Unlock()
 
 	for owner, ports := range f.data.Ports {
-		if address := replace(ports.Address); address != ports.Address {
-			ports.Address = address
-			ports.HasMoved = true
-			f.data.Ports[owner] = ports
-			_ = f.save(f.data) // after an error, the change reaches the disk with the next save
+		address := replace(ports.Address)
+		if address == ports.Address {
+			continue
 		}
+
+		ports.Address = address
+		ports.HasMoved = true
+		f.data.Ports[owner] = ports
+		_ = f.save(f.data) // if this fails, the next write saves the change
 	}
 }
 
@@ -158,16 +172,18 @@ func (f *File) AccessInfo(a *model.Assignment) []model.AccessInfo {
 	var list []model.AccessInfo
 	own := f.data.Ports[portsOwner(a)]
 	for _, port := range a.Spec.Ports {
-		if host := own.ByName[port.Name]; host != 0 {
-			list = append(list, model.AccessInfo{
-				Type:     "NODE_PORT",
-				Protocol: port.Protocol,
-				Host:     own.Address,
-				Port:     host,
-				Name:     port.Name,
-				Path:     port.Path,
-			})
+		hostPort := own.ByName[port.Name]
+		if hostPort == 0 {
+			continue
 		}
+		list = append(list, model.AccessInfo{
+			Type:     "NODE_PORT",
+			Protocol: port.Protocol,
+			Host:     own.Address,
+			Port:     hostPort,
+			Name:     port.Name,
+			Path:     port.Path,
+		})
 	}
 	return list
 }

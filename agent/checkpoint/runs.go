@@ -38,10 +38,12 @@ type Lifecycle struct {
 
 // Deadline returns the earlier of Lease and Max, with the reason to report.
 func (l *Lifecycle) Deadline() (Deadline, string) {
+	hasLease := l.Lease.Kill != 0
+	hasMax := l.Max.Kill != 0
 	switch {
-	case l.Lease.Kill == 0 && l.Max.Kill == 0:
+	case !hasLease && !hasMax:
 		return Deadline{}, ""
-	case l.Max.Kill == 0 || l.Lease.Kill != 0 && l.Lease.Kill <= l.Max.Kill:
+	case !hasMax || (hasLease && l.Lease.Kill <= l.Max.Kill):
 		return l.Lease, model.ReasonLeaseExpired
 	}
 	return l.Max, model.ReasonMaxDuration
@@ -108,7 +110,9 @@ func (f *File) SaveLifecycle(run string, l Lifecycle) error {
 func (f *File) RunsOfEarlierBoots(bootID string) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.data.Lifecycles)), func(run string) bool { return f.data.Lifecycles[run].BootID == bootID })
+
+	runs := slices.Sorted(maps.Keys(f.data.Lifecycles))
+	return slices.DeleteFunc(runs, func(run string) bool { return f.data.Lifecycles[run].BootID == bootID })
 }
 
 // SaveLifetimes records how long each run's process has been running so far.
