@@ -14,21 +14,25 @@ import (
 	"berth/model"
 )
 
-// seed never leaves this process, so users can't craft collisions.
+// seed is the seed for hashing chunks. It never leaves this process, so users can't craft collisions.
 var seed = maphash.MakeSeed()
 
-// archive reads a gzipped tar archive, and can skip chunks without decompressing them.
+// archive reads a gzipped tar archive that's made of separately compressed chunks. It can skip chunks without
+// decompressing them.
 type archive struct {
 	id     string // depends only on the content
 	chunks []*io.SectionReader
-	sums   []uint64 // of the compressed chunks; the hashes in their headers aren't trusted
+	// sums holds a hash of each compressed chunk. The hashes in the chunks' own headers come from the user, so they
+	// can't be trusted.
+	sums []uint64
 
-	next     int           // first chunk that hasn't been opened
-	plain    *bufio.Reader // the rest of the open chunk
+	next     int           // index of the first chunk that hasn't been opened
+	plain    *bufio.Reader // the rest of the open chunk, decompressed
 	inflater gzip.Reader
-	position int64 // bytes that Read has returned
+	position int64 // number of bytes that Read has returned
 }
 
+// scan splits an archive file into chunks and hashes them.
 func scan(file *os.File) (*archive, error) {
 	info, err := file.Stat()
 	if err != nil {
@@ -59,7 +63,8 @@ func (a *archive) isBetweenChunks() bool {
 	return errors.Is(err, io.EOF)
 }
 
-// Read never returns io.EOF, because a tar archive has an end marker.
+// Read reads decompressed data. It never returns io.EOF: a tar archive has its own end marker, so running out of data
+// means that the archive is truncated.
 func (a *archive) Read(p []byte) (n int, err error) {
 	for a.isBetweenChunks() {
 		if a.next == len(a.chunks) {
@@ -75,12 +80,11 @@ func (a *archive) Read(p []byte) (n int, err error) {
 	if n, err = a.plain.Read(p); err != nil {
 		return n, fmt.Errorf("%w: %s", ErrUnshareable, err.Error())
 	}
-
 	a.position += int64(n)
 	return n, nil
 }
 
-// finish verifies the chunk that has the end marker.
+// finish reads the rest of the chunk that contains tar's end marker, to verify its checksum.
 func (a *archive) finish() error {
 	const maxPadding = 1 << 20
 	if _, err := a.plain.Discard(maxPadding); !errors.Is(err, io.EOF) {

@@ -32,11 +32,11 @@ func (d Disk) archivePath() string { return filepath.Join(d.Dir, runtime.DiskUpl
 // Upload is a job's code.
 type Upload struct {
 	ID       string
-	Size     int64     // of the archive, in bytes
-	Archive  io.Reader // read only if the node doesn't have it yet
+	Size     int64     // size of the archive in bytes
+	Archive  io.Reader // only read if the node doesn't have the archive yet
 	Job      string    // the same for all tasks of an array
 	Owner    runtime.User
-	MaxBytes int64 // of the unpacked files
+	MaxBytes int64 // limit on the total size of the unpacked files
 }
 
 // Add stores an upload's archive on a disk that has no data directory yet, and returns the directory with the
@@ -63,6 +63,7 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	defer os.Remove(stored.Name()) //nolint:errcheck // nothing to remove after the rename
 	defer stored.Close()
 
+	// Copy the archive to the disk while it's being unpacked.
 	copied := make(chan error, 1)
 	go func() {
 		_, err := io.Copy(stored, source)
@@ -81,14 +82,17 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	if err = errors.Join(err, <-copied); err != nil {
 		return "", err
 	}
+
+	// Give the archive the tree's owner and modification time, so that Open can rebuild the same tree on any node.
 	if err := t.stamp.apply(stored.Name()); err != nil {
 		return "", err
 	}
 	return t.dir, os.Rename(stored.Name(), disk.archivePath())
 }
 
-// Open is Add for a disk that may already have an archive, possibly from another node. It returns "" if there's none.
-// The files keep their modification time, and their owner too if owner is nil.
+// Open returns a directory with the unpacked files of the archive that's already on a disk, or "" if the disk has no
+// archive. The disk may have come from another node. The files keep their modification time, and their owner too if
+// owner is nil.
 func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir string, err error) {
 	archive, err := os.Open(disk.archivePath())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -119,7 +123,8 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 	return t.dir, nil
 }
 
-// fetch opens the node's copy of an archive, so that an array downloads it only once.
+// fetch opens the node's copy of an upload's archive, downloading it first if needed. Keeping a copy means that a job
+// array downloads it only once.
 func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error) {
 	unlock, err := s.lock(ctx, u.ID)
 	if err != nil {
@@ -133,7 +138,6 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 		}
 		return 0
 	})
-
 	if err != nil {
 		return nil, err
 	}
@@ -150,29 +154,34 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 	return os.Open(it.content())
 }
 
+// download writes an upload's archive to path.
 func download(path string, u Upload) error {
 	file, err := os.Create(path) // #nosec G304 -- in the store
 	if err != nil {
 		return err
 	}
+
+	// The size comes from the user, so verify it.
 	n, err := io.Copy(file, io.LimitReader(u.Archive, u.Size+1))
-	if err == nil && n != u.Size { // the size is the user's claim
+	if err == nil && n != u.Size {
 		err = fmt.Errorf("%w: wrong size", ErrUnshareable)
 	}
 	return errors.Join(err, file.Close())
 }
 
-// request asks for a tree.
+// request describes the tree that a disk needs.
 type request struct {
-	disk     string
-	uploader string // empty if the disk already depends on the tree, which must then have exactly this stamp
+	disk string
+	// uploader is set for a new job. It's empty if the disk has used these files before, in which case the tree must
+	// have exactly the given stamp.
+	uploader string
 	job      string
 	stamp    stamp
 	maxBytes int64
 }
 
-// checkOut returns a tree with an archive's files: one that has them, the uploader's most similar idle one after an
-// update, or a new one.
+// checkOut returns a tree with an archive's files. It uses a tree that already has them if it can. Otherwise it updates
+// the uploader's most similar idle tree, or unpacks a new one.
 func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, error) {
 	a, err := scan(file)
 	if err != nil {
@@ -212,7 +221,8 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 	return t, nil
 }
 
-// rate says how well an item suits a request, for acquire.
+// rate scores how well an item suits a request: exactMatch if it can be used as is, 0 if it's of no use, and otherwise
+// the number of segments that wouldn't have to be unpacked again. The caller must hold s.mu.
 func (s *Store) rate(it *item, a *archive, r request) int {
 	t := it.tree
 	if t == nil {

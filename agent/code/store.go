@@ -45,19 +45,25 @@ type Store struct {
 	locks map[string]chan struct{} // closed on unlock
 }
 
-// item is a directory with an archive or a tree. Store.mu guards its fields, but its users may read contents.
+// item is a directory in the store that holds either an archive or a tree. Store.mu guards its fields, but whoever has
+// acquired the item may read contents without it.
 type item struct {
 	contents
-	dir     string
-	ready   bool     // false while it's being written, and if it predates this process
-	users   []string // disks; also recorded in dir, for the next berthd
+	dir string
+	// ready is false while the item is being written, and for items left by an earlier berthd.
+	ready bool
+	// users holds the IDs of the disks that use the item. They're also recorded in usersDir, for the next berthd.
+	users   []string
 	bytes   int64
 	lastUse time.Time
 }
 
+// contents describes what an item holds.
 type contents struct {
-	upload string // an archive's ID
+	// upload is the upload's ID if the item is an archive.
+	upload string
 
+	// These fields are set if the item is a tree.
 	tree          *tree
 	uploader, job string
 }
@@ -65,8 +71,8 @@ type contents struct {
 func (it *item) content() string  { return filepath.Join(it.dir, "content") }
 func (it *item) usersDir() string { return filepath.Join(it.dir, "users") }
 
-// New returns the store in a directory. Nothing there is synced to disk, so what an earlier berthd left is never reused.
-// It's only kept for the containers that are using it.
+// New opens the store in cfg.Dir. Nothing there is synced to disk, so items left by an earlier berthd are never reused.
+// They're kept only as long as containers are using them.
 func New(cfg Config) (*Store, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create code directory: %w", err)
@@ -85,7 +91,7 @@ func New(cfg Config) (*Store, error) {
 	return s, err
 }
 
-// Run deletes idle items until ctx ends.
+// Run deletes idle items until ctx is done. Every item is a cache of an upload, so nothing is lost.
 func (s *Store) Run(ctx context.Context) {
 	for retry.Sleep(ctx, time.Minute, nil) {
 		for s.evict(func(it *item) bool { return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0) }) {
@@ -94,7 +100,7 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
-// lock waits until nobody else is working on key.
+// lock waits until no other goroutine holds the lock named key, and takes it.
 func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s.mu.Lock()
 	for held := s.locks[key]; held != nil; held = s.locks[key] {
@@ -117,11 +123,11 @@ func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error)
 	}, nil
 }
 
-// exactMatch rates an item that can be used as is.
+// exactMatch is the rating of an item that can be used as is.
 const exactMatch = math.MaxInt
 
-// acquire makes disk a user of the best item, or of a new one if all are rated 0. Unless it's an exactMatch, the item is
-// private to the caller, who must publish or remove it. rate runs with s.mu held.
+// acquire adds disk as a user of the highest-rated item, or of a new item if all of them are rated 0. Unless the item
+// is an exactMatch, it's private to the caller, who must publish or remove it. rate is called with s.mu held.
 func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,6 +157,7 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 	return best, !best.ready, nil
 }
 
+// publish makes a private item available to others.
 func (s *Store) publish(it *item, c contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,12 +177,14 @@ func (s *Store) isIdle(it *item) bool {
 	return len(it.users) == 0
 }
 
-// resize makes room for an item to grow to a size. If a volume depends on the item, it may exceed the store's limit.
+// resize makes space for a private item to grow to the given size, evicting idle items if needed. Set required if an
+// existing volume depends on the item, which lets it exceed the store's limit.
 func (s *Store) resize(it *item, bytes int64, required bool) error {
-	if bytes <= it.bytes { // only the caller changes it
+	if bytes <= it.bytes { // no lock needed, since only the caller changes it.bytes
 		return nil
 	}
 
+	// Reserve a little extra, so that most calls return early.
 	const step = 1 << 20
 	growth := bytes + step - it.bytes
 	s.mu.Lock()
@@ -194,6 +203,7 @@ func (s *Store) resize(it *item, bytes int64, required bool) error {
 	return nil
 }
 
+// size returns the number of bytes that count toward the store's limit.
 func (s *Store) size() (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,6 +213,7 @@ func (s *Store) size() (bytes int64) {
 	return bytes
 }
 
+// hasDiskSpace reports whether the disk would still have enough free space and inodes after writing bytes more.
 func (s *Store) hasDiskSpace(bytes int64) bool {
 	var disk unix.Statfs_t
 	err := unix.Statfs(s.cfg.Dir, &disk)
@@ -228,8 +239,7 @@ func (s *Store) evict(isDue func(*item) bool) bool {
 			oldest = it
 		}
 	}
-
-	delete(s.items, oldest)
+	delete(s.items, oldest) // under the same lock, so that nobody can acquire it in the meantime
 	s.mu.Unlock()
 
 	if oldest == nil {

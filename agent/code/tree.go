@@ -26,20 +26,21 @@ type tree struct {
 	archive  string // archive.id
 	stamp    stamp
 	bytes    int64
-	segments map[uint64]*segment // by first chunk
-	entries  map[string]entry    // by path
+	segments map[uint64]*segment // keyed by the hash of their first chunk
+	entries  map[string]entry    // keyed by path
 }
 
-// segment is a run of chunks that starts and ends between two tar entries.
+// segment is a sequence of chunks that holds only whole tar entries, so it can be skipped as a unit.
 type segment struct {
 	sums    []uint64
 	entries []entry
 }
 
+// entry is a file, directory or symlink in a tree.
 type entry struct {
 	name    string
 	isDir   bool
-	bytes   int64 // counted against the limits
+	bytes   int64 // how much it counts toward the size limits
 	segment *segment
 }
 
@@ -62,7 +63,7 @@ func (s stamp) touch(dir int, name string) error {
 	return unix.UtimesNanoAt(dir, name, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
 }
 
-// countShared returns about how many of an archive's segments the tree has.
+// countShared estimates how many of an archive's segments the tree already has.
 func (t *tree) countShared(a *archive) (n int) {
 	for _, sum := range a.sums {
 		if t.segments[sum] != nil {
@@ -72,20 +73,22 @@ func (t *tree) countShared(a *archive) (n int) {
 	return n
 }
 
-// unpacker turns a directory from one tree into another. The archive is untrusted, but nothing else writes to the
-// directory, and admit requires every parent to be a directory that was already unpacked. So no path has a symlink.
+// unpacker updates a directory from one tree to another. The archive is untrusted, but nothing else writes to the
+// directory, and admit requires every parent to be a directory that was already unpacked. So no path can lead through a
+// symlink.
 type unpacker struct {
 	*tree
 	old     *tree
 	from    *archive
-	top     int // descriptor of dir
+	top     int // file descriptor of tree.dir
 	reserve func(bytes int64) error
 	buffer  []byte
-	order   []string // of the entries in the archive, which keeps a directory's files together
+	// order lists the entries in archive order, which keeps a directory's files together.
+	order []string
 }
 
-// unpack updates dir, which has the files of old, or doesn't exist if old is nil. It calls reserve with the tree's size
-// before each entry. After an error, dir must be deleted.
+// unpack updates dir to match an archive. dir must hold the files of old, or not exist if old is nil. Before each
+// entry, unpack calls reserve with the tree's new size. After an error, the caller must delete dir.
 func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, reserve func(int64) error) (*tree, error) {
 	if old == nil {
 		old = &tree{}
@@ -154,11 +157,13 @@ func (u *unpacker) keep(s *segment) error {
 	return nil
 }
 
+// admit checks that an entry is safe to unpack, adds it to the tree, and reserves space for it.
 func (u *unpacker) admit(e entry) error {
 	const maxPath = 2048
 	if _, isDuplicate := u.entries[e.name]; isDuplicate || e.name == "." || len(e.name) > maxPath || !filepath.IsLocal(e.name) || !u.hasParent(e.name) {
 		return fmt.Errorf("%w: entry %.100q", ErrUnshareable, e.name)
 	}
+
 	u.entries[e.name] = e
 	u.order = append(u.order, e.name)
 	u.bytes += e.bytes
@@ -170,7 +175,7 @@ func (u *unpacker) hasParent(name string) bool {
 	return parent == "." || u.entries[parent].isDir
 }
 
-// addEntry unpacks the next entry, or returns io.EOF.
+// addEntry unpacks the next entry and adds it to s. It returns io.EOF at the end of the archive.
 func (u *unpacker) addEntry(s *segment) error {
 	const tarBlock, diskBlock, maxHeaders = 512, 4096, 16 << 10
 	input := &io.LimitedReader{R: u.from, N: maxHeaders}
@@ -184,7 +189,6 @@ func (u *unpacker) addEntry(s *segment) error {
 	case h.Size < 0 || h.Size > maxTreeBytes:
 		return fmt.Errorf("%w: too large", ErrUnshareable)
 	}
-
 	input.N = h.Size
 
 	// Names stay in memory, so they cost more than their bytes.
@@ -202,6 +206,7 @@ func (u *unpacker) addEntry(s *segment) error {
 	return err
 }
 
+// create writes an entry to the directory, replacing whatever the old tree had at that path.
 func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
 	mode := uint32(h.FileInfo().Mode().Perm() &^ 0o022) // a container's umask
 	if before, exists := u.old.entries[e.name]; before.isDir && e.isDir {
@@ -225,14 +230,16 @@ func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
 		if err != nil {
 			return err
 		}
-		file := os.NewFile(uintptr(fd), e.name)                              // #nosec G115 -- not negative
-		_, err = io.CopyBuffer(struct{ io.Writer }{file}, content, u.buffer) // hide ReadFrom, which allocates its own buffer
+		file := os.NewFile(uintptr(fd), e.name) // #nosec G115 -- not negative
+
+		// Hide the file's ReadFrom method, which would allocate its own buffer.
+		_, err = io.CopyBuffer(struct{ io.Writer }{file}, content, u.buffer)
 		return errors.Join(err, file.Chmod(fs.FileMode(mode)), file.Close())
 	}
 	return ErrUnshareable
 }
 
-// finish deletes the files that only the old tree has, and stamps the rest.
+// finish deletes the files that are no longer in the archive, and stamps the rest.
 func (u *unpacker) finish() error {
 	for name := range u.old.entries {
 		if _, kept := u.entries[name]; !kept && u.hasParent(name) {
@@ -251,6 +258,7 @@ func (u *unpacker) finish() error {
 	return batches.Wait()
 }
 
+// stampAll sets the modification time of the named entries, and the owner of those that don't have it yet.
 func (u *unpacker) stampAll(names []string) error {
 	for _, name := range names {
 		err := u.stamp.touch(u.top, name)
