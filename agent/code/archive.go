@@ -65,7 +65,7 @@ func (a *archive) isBetweenChunks() bool {
 
 // Read reads decompressed data. It never returns io.EOF: a tar archive has its own end marker, so running out of data
 // means that the archive is truncated.
-func (a *archive) Read(p []byte) (n int, err error) {
+func (a *archive) Read(p []byte) (int, error) {
 	for a.isBetweenChunks() {
 		if a.next == len(a.chunks) {
 			return 0, fmt.Errorf("%w: truncated", ErrUnshareable)
@@ -77,7 +77,8 @@ func (a *archive) Read(p []byte) (n int, err error) {
 		a.next++
 	}
 
-	if n, err = a.plain.Read(p); err != nil {
+	n, err := a.plain.Read(p)
+	if err != nil {
 		return n, fmt.Errorf("%w: %s", ErrUnshareable, err.Error())
 	}
 	a.position += int64(n)

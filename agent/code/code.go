@@ -71,15 +71,15 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	}()
 
 	uploader, _, _ := strings.Cut(u.ID, "-")
-	t, err := s.checkOut(ctx, source, request{
+	t, checkOutErr := s.checkOut(ctx, source, request{
 		disk:     disk.ID,
 		uploader: uploader,
 		job:      u.Job,
 		stamp:    stamp{owner: u.Owner},
 		maxBytes: min(u.MaxBytes, maxTreeBytes),
 	})
-
-	if err = errors.Join(err, <-copied); err != nil {
+	copyErr := <-copied
+	if err := errors.Join(checkOutErr, copyErr); err != nil {
 		return "", err
 	}
 
@@ -97,7 +97,8 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 	archive, err := os.Open(disk.archivePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return "", err
 	}
 	defer archive.Close()
@@ -108,7 +109,10 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 	}
 
 	stat := info.Sys().(*syscall.Stat_t)
-	want := stamp{runtime.User{UID: stat.Uid, GID: stat.Gid}, info.ModTime().UnixNano()}
+	want := stamp{
+		owner:   runtime.User{UID: stat.Uid, GID: stat.Gid},
+		modTime: info.ModTime().UnixNano(),
+	}
 	if owner != nil && *owner != want.owner {
 		want.owner = *owner
 		if err := want.apply(archive.Name()); err != nil {
@@ -141,16 +145,17 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 	if err != nil {
 		return nil, err
 	}
-
-	if isNew {
-		if err = s.resize(it, u.Size, false); err == nil {
-			err = download(it.content(), u)
-		}
-		if err != nil {
-			return nil, errors.Join(err, s.remove(it))
-		}
-		s.publish(it, contents{upload: u.ID})
+	if !isNew {
+		return os.Open(it.content())
 	}
+
+	if err := s.resize(it, u.Size, false /* required */); err != nil {
+		return nil, errors.Join(err, s.remove(it))
+	}
+	if err := download(it.content(), u); err != nil {
+		return nil, errors.Join(err, s.remove(it))
+	}
+	s.publish(it, contents{upload: u.ID})
 	return os.Open(it.content())
 }
 
@@ -202,17 +207,18 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 		return it.tree, nil
 	}
 
-	if r.uploader != "" {
+	newJob := r.uploader != ""
+	if newJob {
 		r.stamp.modTime = time.Now().UnixNano()
 	}
 
-	t, err := unpack(ctx, it.content(), it.tree, a, r.stamp, func(bytes int64) error {
+	reserve := func(bytes int64) error {
 		if bytes > r.maxBytes {
 			return fmt.Errorf("%w: too large", ErrUnshareable)
 		}
-		return s.resize(it, bytes, r.uploader == "")
-	})
-
+		return s.resize(it, bytes, !newJob /* required */)
+	}
+	t, err := unpack(ctx, it.content(), it.tree, a, r.stamp, reserve)
 	if err != nil {
 		return nil, errors.Join(err, s.remove(it))
 	}
@@ -228,18 +234,24 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 	if t == nil {
 		return 0
 	}
+	sameFiles := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
 
-	same := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
-	switch {
-	case r.uploader == "" && same && t.stamp == r.stamp:
-		return exactMatch
-	case r.uploader == "" || it.uploader != r.uploader:
+	// A restarted job must see the same modification times as before, or tools like make would redo finished steps.
+	if r.uploader == "" {
+		if sameFiles && t.stamp == r.stamp {
+			return exactMatch
+		}
 		return 0
-	case same && it.job == r.job:
+	}
+
+	switch {
+	case it.uploader != r.uploader: // new jobs never get another uploader's tree
+		return 0
+	case sameFiles && it.job == r.job: // another task of the same array
 		return exactMatch
-	case s.isIdle(it):
+	case s.isIdle(it): // can be updated in place
 		return t.countShared(a)
-	case same && s.isLatest(it):
+	case sameFiles && s.isLatest(it): // in use, but can be shared
 		return exactMatch
 	}
 	return 0

@@ -21,9 +21,12 @@ import (
 const (
 	maxTreeBytes  = 2 << 30
 	maxStoreBytes = 8 << 30
-	minItemBytes  = 32 << 20 // limits the number of items
 	maxIdleTime   = 2 * time.Hour
-	// The store leaves a twentieth of the disk free, or this much if that's less.
+
+	// minItemBytes is the least that an item counts toward maxStoreBytes, which limits the number of items.
+	minItemBytes = 32 << 20
+
+	// The store leaves 5% of the disk free, or maxHeadroom bytes if that's less.
 	maxHeadroom = 4 << 30
 )
 
@@ -80,6 +83,10 @@ func New(cfg Config) (*Store, error) {
 
 	s := &Store{cfg: cfg, maxBytes: maxStoreBytes, items: map[*item]bool{}, locks: map[string]chan struct{}{}}
 	entries, err := os.ReadDir(cfg.Dir)
+	if err != nil {
+		return s, err
+	}
+
 	for _, entry := range entries {
 		it := &item{dir: filepath.Join(cfg.Dir, entry.Name())}
 		users, _ := os.ReadDir(it.usersDir()) // missing if the item was being created or deleted
@@ -88,14 +95,17 @@ func New(cfg Config) (*Store, error) {
 		}
 		s.items[it] = true
 	}
-	return s, err
+	return s, nil
 }
 
 // Run deletes idle items until ctx is done. Every item is a cache of an upload, so nothing is lost.
 func (s *Store) Run(ctx context.Context) {
+	isDue := func(it *item) bool {
+		return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0)
+	}
 	for retry.Sleep(ctx, time.Minute, nil) {
-		for s.evict(func(it *item) bool { return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0) }) {
-			continue
+		for s.evict(isDue) {
+			// Keep going until nothing is left to evict.
 		}
 	}
 }
@@ -103,7 +113,8 @@ func (s *Store) Run(ctx context.Context) {
 // lock waits until no other goroutine holds the lock named key, and takes it.
 func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s.mu.Lock()
-	for held := s.locks[key]; held != nil; held = s.locks[key] {
+	for s.locks[key] != nil {
+		held := s.locks[key]
 		s.mu.Unlock()
 		select {
 		case <-held:
@@ -146,7 +157,9 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 
 	s.items[best] = true
 	if s.isIdle(best) || !slices.Contains(best.users, disk) {
-		if err := errors.Join(os.MkdirAll(best.usersDir(), 0o700), os.WriteFile(filepath.Join(best.usersDir(), disk), nil, 0o600)); err != nil {
+		mkdirErr := os.MkdirAll(best.usersDir(), 0o700)
+		writeErr := os.WriteFile(filepath.Join(best.usersDir(), disk), nil, 0o600)
+		if err := errors.Join(mkdirErr, writeErr); err != nil {
 			return nil, false, err
 		}
 		best.users = append(best.users, disk)
@@ -192,13 +205,14 @@ func (s *Store) resize(it *item, bytes int64, required bool) error {
 	s.mu.Unlock()
 
 	for !s.hasDiskSpace(growth) || s.size() > s.maxBytes {
-		switch {
-		case s.evict(func(*item) bool { return true }):
-		case required && s.hasDiskSpace(growth):
-			return nil
-		default:
-			return ErrNoRoom
+		evicted := s.evict(func(*item) bool { return true })
+		if evicted {
+			continue
 		}
+		if required && s.hasDiskSpace(growth) {
+			return nil
+		}
+		return ErrNoRoom
 	}
 	return nil
 }
@@ -216,16 +230,24 @@ func (s *Store) size() (bytes int64) {
 // hasDiskSpace reports whether the disk would still have enough free space and inodes after writing bytes more.
 func (s *Store) hasDiskSpace(bytes int64) bool {
 	var disk unix.Statfs_t
-	err := unix.Statfs(s.cfg.Dir, &disk)
-	free, total := int64(disk.Bavail)*disk.Bsize, int64(disk.Blocks)*disk.Bsize // #nosec G115 -- sizes of a filesystem
-	return err == nil && free-bytes >= min(total/20, maxHeadroom) && disk.Ffree >= disk.Files/20
+	if err := unix.Statfs(s.cfg.Dir, &disk); err != nil {
+		return false
+	}
+
+	free := int64(disk.Bavail) * disk.Bsize  // #nosec G115 -- sizes of a filesystem
+	total := int64(disk.Blocks) * disk.Bsize // #nosec G115 -- sizes of a filesystem
+	headroom := min(total/20, maxHeadroom)
+	return free-bytes >= headroom && disk.Ffree >= disk.Files/20
 }
 
 // supportsLayers reports whether dir is on a filesystem that's known to work as an ID-mapped lower layer.
 func supportsLayers(dir string) bool {
 	var disk unix.Statfs_t
+	if err := unix.Statfs(dir, &disk); err != nil {
+		return false
+	}
 	known := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC}
-	return unix.Statfs(dir, &disk) == nil && slices.Contains(known, disk.Type)
+	return slices.Contains(known, disk.Type)
 }
 
 // evict deletes the least recently used idle item that isDue accepts, and reports whether there was one.
@@ -235,7 +257,9 @@ func (s *Store) evict(isDue func(*item) bool) bool {
 	for it := range s.items {
 		if !s.isIdle(it) {
 			it.lastUse = time.Now()
-		} else if isDue(it) && (oldest == nil || it.lastUse.Before(oldest.lastUse)) {
+			continue
+		}
+		if isDue(it) && (oldest == nil || it.lastUse.Before(oldest.lastUse)) {
 			oldest = it
 		}
 	}

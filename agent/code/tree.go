@@ -89,7 +89,9 @@ type unpacker struct {
 
 // unpack updates dir to match an archive. dir must hold the files of old, or not exist if old is nil. Before each
 // entry, unpack calls reserve with the tree's new size. After an error, the caller must delete dir.
-func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, reserve func(int64) error) (*tree, error) {
+func unpack(
+	ctx context.Context, dir string, old *tree, from *archive, s stamp, reserve func(int64) error,
+) (*tree, error) {
 	if old == nil {
 		old = &tree{}
 		if err := os.Mkdir(dir, 0o700); err != nil {
@@ -110,28 +112,38 @@ func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, 
 		segments: map[uint64]*segment{},
 		entries:  make(map[string]entry, len(old.entries)),
 	}
-
 	u := &unpacker{tree: t, old: old, from: from, top: top, reserve: reserve, buffer: make([]byte, 64<<10)}
-	for isLast := false; !isLast; {
-		if isLast, err = u.addSegment(ctx); err != nil {
+
+	for {
+		last, err := u.addSegment(ctx)
+		if err != nil {
 			return nil, err
 		}
+		if last {
+			return t, u.finish()
+		}
 	}
-	return t, u.finish()
 }
 
-func (u *unpacker) addSegment(ctx context.Context) (isLast bool, err error) {
+// addSegment adds the archive's next segment to the tree, and reports whether it was the last one.
+func (u *unpacker) addSegment(ctx context.Context) (last bool, err error) {
+	// Skip the segment if the old tree has the same chunks.
 	first := u.from.next
 	if rest := u.from.sums[first:]; len(rest) > 0 {
-		if s := u.old.segments[rest[0]]; s != nil && slices.Equal(s.sums, rest[:min(len(rest), len(s.sums))]) {
-			return false, u.keep(s)
+		old := u.old.segments[rest[0]]
+		if old != nil && len(old.sums) <= len(rest) && slices.Equal(old.sums, rest[:len(old.sums)]) {
+			return false, u.keep(old)
 		}
 	}
 
-	for s := new(segment); ctx.Err() == nil; {
-		if err := u.addEntry(s); errors.Is(err, io.EOF) {
+	// Otherwise, unpack entries until one ends at a chunk boundary.
+	s := new(segment)
+	for ctx.Err() == nil {
+		err := u.addEntry(s)
+		if errors.Is(err, io.EOF) {
 			return true, u.from.finish()
-		} else if err != nil {
+		}
+		if err != nil {
 			return false, err
 		}
 
@@ -160,7 +172,9 @@ func (u *unpacker) keep(s *segment) error {
 // admit checks that an entry is safe to unpack, adds it to the tree, and reserves space for it.
 func (u *unpacker) admit(e entry) error {
 	const maxPath = 2048
-	if _, isDuplicate := u.entries[e.name]; isDuplicate || e.name == "." || len(e.name) > maxPath || !filepath.IsLocal(e.name) || !u.hasParent(e.name) {
+	validName := e.name != "." && len(e.name) <= maxPath && filepath.IsLocal(e.name)
+	_, duplicate := u.entries[e.name]
+	if !validName || duplicate || !u.hasParent(e.name) {
 		return fmt.Errorf("%w: entry %.100q", ErrUnshareable, e.name)
 	}
 
@@ -177,12 +191,19 @@ func (u *unpacker) hasParent(name string) bool {
 
 // addEntry unpacks the next entry and adds it to s. It returns io.EOF at the end of the archive.
 func (u *unpacker) addEntry(s *segment) error {
-	const tarBlock, diskBlock, maxHeaders = 512, 4096, 16 << 10
+	const (
+		tarBlock   = 512
+		diskBlock  = 4096
+		maxHeaders = 16 << 10 // in bytes, for one entry
+		nameCost   = 16       // names stay in memory, so each of their bytes counts this many times
+	)
+
 	input := &io.LimitedReader{R: u.from, N: maxHeaders}
 	content := tar.NewReader(input)
 	h, err := content.Next()
+	headersTooLong := input.N == 0
 	switch {
-	case input.N == 0 || err != nil && !errors.Is(err, io.EOF):
+	case headersTooLong || (err != nil && !errors.Is(err, io.EOF)):
 		return fmt.Errorf("%w: invalid header", ErrUnshareable)
 	case err != nil:
 		return err
@@ -191,27 +212,37 @@ func (u *unpacker) addEntry(s *segment) error {
 	}
 	input.N = h.Size
 
-	// Names stay in memory, so they cost more than their bytes.
-	e := entry{strings.Clone(path.Clean(h.Name)), h.Typeflag == tar.TypeDir, h.Size + diskBlock + 16*int64(len(h.Name)), s}
+	e := entry{
+		name:    strings.Clone(path.Clean(h.Name)),
+		isDir:   h.Typeflag == tar.TypeDir,
+		bytes:   h.Size + diskBlock + nameCost*int64(len(h.Name)),
+		segment: s,
+	}
 	if err := u.admit(e); err != nil {
 		return err
 	}
-
 	s.entries = append(s.entries, e)
+
 	if err := u.create(e, h, content); err != nil {
 		return fmt.Errorf("unpack %.100q: %w", e.name, err)
 	}
 
-	_, err = io.ReadFull(u.from, u.buffer[:-u.from.position&(tarBlock-1)])
+	// Skip to the end of the tar block, where the next header starts.
+	padding := (tarBlock - u.from.position%tarBlock) % tarBlock
+	_, err = io.ReadFull(u.from, u.buffer[:padding])
 	return err
 }
 
 // create writes an entry to the directory, replacing whatever the old tree had at that path.
 func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
-	mode := uint32(h.FileInfo().Mode().Perm() &^ 0o022) // a container's umask
-	if before, exists := u.old.entries[e.name]; before.isDir && e.isDir {
+	const umask = 0o022 // the same as in a container
+	mode := uint32(h.FileInfo().Mode().Perm() &^ umask)
+
+	before, exists := u.old.entries[e.name]
+	if before.isDir && e.isDir { // keep the directory, since its files may be unchanged
 		return unix.Fchmodat(u.top, e.name, mode|0o700, 0)
-	} else if exists {
+	}
+	if exists {
 		if err := os.RemoveAll(filepath.Join(u.dir, e.name)); err != nil {
 			return err
 		}
@@ -260,13 +291,17 @@ func (u *unpacker) finish() error {
 
 // stampAll sets the modification time of the named entries, and the owner of those that don't have it yet.
 func (u *unpacker) stampAll(names []string) error {
+	ownerChanged := u.old.stamp.owner != u.stamp.owner
 	for _, name := range names {
-		err := u.stamp.touch(u.top, name)
-		if err == nil && (u.old.entries[name].segment != u.entries[name].segment || u.old.stamp.owner != u.stamp.owner) {
-			err = u.stamp.chown(u.top, name)
-		}
-		if err != nil {
+		if err := u.stamp.touch(u.top, name); err != nil {
 			return fmt.Errorf("unpack %.100q: %w", name, err)
+		}
+
+		rewritten := u.old.entries[name].segment != u.entries[name].segment
+		if rewritten || ownerChanged {
+			if err := u.stamp.chown(u.top, name); err != nil {
+				return fmt.Errorf("unpack %.100q: %w", name, err)
+			}
 		}
 	}
 	return nil
