@@ -19,17 +19,17 @@ const (
 	LabelWorkspace   = "dev.berth/workspace"
 	LabelIncarnation = "dev.berth/incarnation"
 	LabelIndex       = "dev.berth/index"
-	LabelVolume      = "dev.berth/volume"  // id; absent without a volume
-	LabelCache       = "dev.berth/cache"   // id; absent without a cache
-	LabelDevices     = "dev.berth/devices" // uuid, or uuid=thousandths for a part of a GPU, separated by commas
-	LabelStopGrace   = "dev.berth/grace"   // seconds
+	LabelVolume      = "dev.berth/volume"  // the volume's ID, if the run has one
+	LabelCache       = "dev.berth/cache"   // the cache's ID, if the run has one
+	LabelDevices     = "dev.berth/devices" // comma-separated UUIDs, with "=thousandths" appended for a GPU fraction
+	LabelStopGrace   = "dev.berth/grace"   // in seconds
 )
 
-// Placement says for which cluster and on which devices a container was created, as in its labels.
+// Placement describes which cluster and devices a container was created for, according to its labels.
 type Placement struct {
 	Cluster  string
 	Instance string
-	Volume   string    // id; empty: none
+	Volume   string    // the volume's ID, if the run has one
 	Epoch    gpu.Epoch // position of the Raft log entry that placed the run
 	Devices  []model.DeviceAllocation
 }
@@ -54,15 +54,13 @@ func Labels(cluster string, a *model.Assignment) map[string]string {
 		LabelDevices:     strings.Join(devices, ","),
 		LabelStopGrace:   strconv.FormatInt(a.Spec.StopGrace, 10),
 	}
-
 	if volume := VolumeID(a); volume != "" {
 		labels[LabelVolume] = volume
 	}
 	return labels
 }
 
-// VolumeID returns the id of the run's volume, or "" when the template has no path
-// for a volume. a may be nil.
+// VolumeID returns the ID of the run's volume. It returns "" if a is nil, has no volume, or has no path to mount it at.
 func VolumeID(a *model.Assignment) string {
 	if a == nil || a.Volume == nil || a.Spec.VolumePath == "" {
 		return ""
@@ -70,11 +68,11 @@ func VolumeID(a *model.Assignment) string {
 	return a.Volume.ID
 }
 
-// temporaryPrefix is the beginning of the ids of temporary disks.
+// temporaryPrefix starts the ID of every temporary disk.
 const temporaryPrefix = "tmp-"
 
-// DiskID returns the id of the disk for everything that a run writes: the volume, or a
-// temporary disk that is deleted with the run's container.
+// DiskID returns the ID of the disk that holds everything a run writes. That's its volume if it has one, and otherwise
+// a temporary disk that's deleted with its container.
 func DiskID(run, volume string) string {
 	return cmp.Or(volume, temporaryPrefix+run)
 }
@@ -82,10 +80,12 @@ func DiskID(run, volume string) string {
 // IsTemporary reports whether the disk is deleted with its run's container.
 func IsTemporary(disk string) bool { return strings.HasPrefix(disk, temporaryPrefix) }
 
-// ParseLabels parses the labels of a container. If an agent didn't create the
-// container, ParseLabels returns an error and all labels with a valid value.
+// ParseLabels reads a container's placement from its labels. If the container wasn't created by an agent, it returns an
+// error along with whatever it could parse.
 func ParseLabels(c *runtime.Container) (Placement, error) {
 	p := Placement{Cluster: c.Labels[LabelCluster], Instance: c.Labels[LabelInstance], Volume: c.Labels[LabelVolume]}
+
+	// Keep parsing after an error, and return the last one.
 	var failed error
 	number := func(text string) uint64 {
 		n, err := strconv.ParseUint(text, 10, 64)
