@@ -2,7 +2,6 @@ package containerspec
 
 import (
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -34,9 +33,9 @@ func GangFiles(a *model.Assignment) map[string]string {
 	}
 
 	files := map[string]string{}
-	for _, m := range a.Gang.Ranks {
-		files[hostFileName] += fmt.Sprintf("%s slots=%d\n", m.Name, slotsOf(a))
-		files[hydraHostFileName] += fmt.Sprintf("%s:%d\n", m.Name, slotsOf(a))
+	for _, rank := range a.Gang.Ranks {
+		files[hostFileName] += fmt.Sprintf("%s slots=%d\n", rank.Name, slotsOf(a))
+		files[hydraHostFileName] += fmt.Sprintf("%s:%d\n", rank.Name, slotsOf(a))
 	}
 	return files
 }
@@ -83,7 +82,8 @@ func frameworkEnv(a *model.Assignment) map[string]string {
 
 	// LOCAL_RANK tells Lightning, accelerate and DeepSpeed that all processes have already been started and numbered.
 	if slotsOf(a) == 1 && !a.Gang.HasLauncher {
-		maps.Copy(env, map[string]string{"LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1"})
+		env["LOCAL_RANK"] = "0"
+		env["LOCAL_WORLD_SIZE"] = "1"
 	}
 	return env
 }
@@ -91,8 +91,8 @@ func frameworkEnv(a *model.Assignment) map[string]string {
 // gangEnv returns berth's own environment variables for a rank of a gang.
 func gangEnv(a *model.Assignment) map[string]string {
 	var names []string
-	for _, m := range a.Gang.Ranks {
-		names = append(names, m.Name)
+	for _, rank := range a.Gang.Ranks {
+		names = append(names, rank.Name)
 	}
 
 	return map[string]string{
@@ -126,7 +126,10 @@ func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 func sshPortOf(a *model.Assignment) string {
 	for port := 22; ; port++ {
 		number := strconv.Itoa(port)
-		if !slices.ContainsFunc(a.Spec.Ports, func(p model.Port) bool { return strings.TrimLeft(p.Number, "+0") == number }) {
+		taken := slices.ContainsFunc(a.Spec.Ports, func(p model.Port) bool {
+			return strings.TrimLeft(p.Number, "+0") == number // also matches "022" and "+22"
+		})
+		if !taken {
 			return number
 		}
 	}
