@@ -14,19 +14,20 @@ import (
 	"berth/model"
 )
 
-// A device is tested automatically before its next run: after a boot, a load of the driver, the end of a fault, a run
-// that has failed quickly, or an order of the cluster. These tests are called requested. A test that has found a problem
-// is also repeated, after growing delays, while the device is idle. teststate.go has the states of a device.
+// A device is tested automatically before its next run after a reboot, a driver reload, a fault that has cleared, a run
+// that failed quickly, or a request from the cluster. These are called requested tests. In addition, a test that found
+// a problem is repeated with exponential backoff while the device is idle. teststate.go defines a device's states.
 
 const (
-	// planInterval is the time between two checks whether a device has become free or a delay has ended.
+	// planInterval is how often the tester checks whether a device has become free or a retest is due.
 	planInterval = 10 * time.Second
-	// The delay before the repetition of a test doubles from minRetestDelay to maxRetestDelay.
+
+	// The delay before a retest doubles from minRetestDelay up to maxRetestDelay.
 	minRetestDelay = 30 * time.Second
 	maxRetestDelay = time.Hour
 )
 
-// run tests the devices that need a test, until ctx ends.
+// run tests the devices that need it until ctx is done.
 func (t *tester) run(ctx context.Context) {
 	for t.isAutomatic() && ctx.Err() == nil {
 		if t.m.host.Runs.WaitUntilSynced(ctx) != nil { // a device may belong to a container that isn't known yet
@@ -38,7 +39,7 @@ func (t *tester) run(ctx context.Context) {
 	}
 }
 
-// testNext runs one automatic test. The result is false if no device was tested.
+// testNext runs one automatic test, and reports whether it tested any device.
 func (t *tester) testNext(ctx context.Context) bool {
 	inventory := t.m.inventory.Load()
 	if inventory == nil {
@@ -55,9 +56,9 @@ func (t *tester) testNext(ctx context.Context) bool {
 	defer t.unlock()
 
 	devices := t.chooseDevices()
-	// Check for faults, and choose again: after a boot, the switches between the GPUs (the fabric) may not be ready yet,
-	// and the test would blame the GPUs for that.
 	if len(devices) > 0 {
+		// Check for faults, and choose again. After a boot, the NVSwitch fabric may not be ready yet, and the test
+		// would blame the GPUs for that.
 		t.m.checkFreshSamples(ctx, inventory, func(device string) bool { return slices.Contains(devices, device) })
 		devices = t.chooseDevices()
 	}
@@ -69,7 +70,8 @@ func (t *tester) testNext(ctx context.Context) bool {
 	return len(results) > 0
 }
 
-// chooseDevices returns all devices whose test is requested, or else the devices of one repeated test.
+// chooseDevices returns every device that's due for a requested test. If there are none, it returns the devices for one
+// retest.
 func (t *tester) chooseDevices() (requested []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,9 +96,9 @@ func (t *tester) chooseDevices() (requested []string) {
 	return repeated
 }
 
-// planRetest begins the delay of a device whose latest test has found something. After the delay, planRetest returns the
-// devices of the next test: the device alone, so that no other GPU affects the result, or together with a GPU to which
-// its copies have failed. The caller holds t.mu.
+// planRetest starts the retest delay for a device whose last test found a problem. Once the delay is over, it returns
+// the devices to test. That's normally the device alone, so that no other GPU affects the result. If copies to another
+// GPU failed, it's the two of them. The caller must hold t.mu.
 func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string {
 	if h.HealthCheck == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
 		return nil
@@ -107,7 +109,6 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 		delay.begin(now)
 		t.retests[device] = delay
 	}
-
 	if now < delay.until || !t.isIdle(device) {
 		return nil
 	}
@@ -121,19 +122,21 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 	return []string{device}
 }
 
-// giveUp lets runs use devices whose test couldn't run, because this error says nothing about the devices. A device that
-// has failed an earlier test stays out of use.
+// giveUp pauses automatic tests after one that couldn't run. Runs may use the devices in the meantime, because the
+// error says nothing about them. A device that failed an earlier test stays out of service.
 func (t *tester) giveUp(devices []string, err error) {
 	t.m.warn("failed to run GPU health check; will retry", fmt.Errorf("%s: %w", strings.Join(devices, ", "), err))
+
 	t.mu.Lock()
 	t.pause.begin(t.m.host.Boottime())
 	t.mu.Unlock()
+
 	for _, device := range devices {
 		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { setUntested(h, err.Error()) })
 	}
 }
 
-// setUntested adds the notice that the test has no result, unless the device has a finding of an earlier test.
+// setUntested adds a notice that the test couldn't run, unless an earlier test found a problem with the device.
 func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	if h.HealthCheck == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
 		h.SetNotices(checkpoint.TestNotices, gpu.Notice{
@@ -143,7 +146,7 @@ func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	}
 }
 
-// whileChecking is the fault of a device that runs can't use before the end of its test.
+// whileChecking is the fault that keeps runs off a device until its test has finished.
 var whileChecking = gpu.Fault{
 	Reason: gpu.ReasonChecking,
 	Text: message.New("GPU health check in progress").
@@ -153,9 +156,11 @@ var whileChecking = gpu.Fault{
 // backoff is a delay that doubles with each use.
 type backoff struct {
 	count int
-	until time.Duration // on the boot clock; 0: no delay has begun
+	// until is when the current delay ends, on the boot clock. It's zero if no delay has started.
+	until time.Duration
 }
 
+// begin starts the next delay.
 func (b *backoff) begin(now time.Duration) {
 	b.until = now + min(minRetestDelay<<min(b.count, 10), maxRetestDelay)
 	b.count++
@@ -165,8 +170,7 @@ func (t *tester) isAutomatic() bool {
 	return t.m.cfg.TestsAutomatically && t.m.cfg.HealthChecker != nil
 }
 
-// setDriver stores an id that changes when the host boots or the driver is loaded again, and suspends tests until the
-// call of resume.
+// setDriver records the ID of the current boot and driver load, and suspends tests until resume is called.
 func (t *tester) setDriver(load string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +178,7 @@ func (t *tester) setDriver(load string) {
 	t.configured = false
 }
 
-// resume lets tests start, after the runtime has learnt the devices.
+// resume lets tests start again, once the container runtime knows about the devices.
 func (t *tester) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,11 +186,11 @@ func (t *tester) resume() {
 	retry.Notify(t.wake)
 }
 
-// refresh updates whether a device waits for a test.
+// refresh recomputes whether a device is waiting for a test.
 func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {}) }
 
-// withTests wraps a function that changes the health of a device. The wrapper also requests a test if a fault has ended
-// or the cluster has ordered a test, and updates AwaitedTest. The caller holds t.mu until the change is done.
+// withTests wraps a function that changes a device's health. The wrapper also requests a test if a fault has cleared or
+// the cluster has asked for one, and updates AwaitedTest. The caller must hold t.mu until the wrapper has run.
 func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
 	facts := t.factsOf(device)
 	order, hasOrder := t.orders[device]
@@ -209,11 +213,12 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 	}
 }
 
-// AwaitsTest returns a message if a run must wait for the test of one of its devices; empty: the run needn't wait.
+// AwaitsTest returns a status message if a run has to wait for one of its devices to be tested, and "" otherwise.
 func (m *Manager) AwaitsTest(devices []model.DeviceAllocation) string {
 	t := &m.tester
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, a := range devices {
 		if d := m.findDevice(a.UUID); d != nil && t.stateOf(a.UUID).delaysRuns() {
 			retry.Notify(t.wake)

@@ -8,11 +8,11 @@ import (
 	"berth/internal/message"
 )
 
-// On many hosts with sound cards, PCIe ACS or an IOMMU breaks the direct copies between GPUs that the driver offers. Such
-// pairs of GPUs are called blocked. They have no fault: their runs are told to copy through the memory of the host, which
-// the test of each single GPU has checked. A pair stays blocked until it passes a test.
+// On many hosts, PCIe ACS or an IOMMU breaks the direct GPU-to-GPU copies that the driver offers, even though the cards
+// are fine. Such a pair of GPUs is called blocked. That isn't a fault: their runs are told to copy through host memory,
+// which the single-GPU test covers. A pair stays blocked until it passes a test.
 
-// gpuPair has the UUIDs of two GPUs.
+// gpuPair holds the UUIDs of two GPUs.
 type gpuPair struct{ a, b string }
 
 func pairsOf(devices []string) (pairs []gpuPair) {
@@ -24,7 +24,7 @@ func pairsOf(devices []string) (pairs []gpuPair) {
 	return pairs
 }
 
-// wholeGPUs returns the UUIDs of the listed devices that are no MIG slices.
+// wholeGPUs returns the UUIDs of all devices in the inventory except MIG devices.
 func (m *Manager) wholeGPUs() (gpus []string) {
 	if inventory := m.inventory.Load(); inventory != nil {
 		for _, d := range inventory.Devices {
@@ -36,6 +36,7 @@ func (m *Manager) wholeGPUs() (gpus []string) {
 	return gpus
 }
 
+// historyOf returns the stored result of the pair's latest test.
 func (m *Manager) historyOf(p gpuPair) checkpoint.Peer {
 	return m.host.Checkpoint.Health(p.a).Test.Peers[p.b]
 }
@@ -48,12 +49,12 @@ func (m *Manager) hasBlockedPair() bool {
 	return slices.ContainsFunc(pairsOf(m.wholeGPUs()), func(p gpuPair) bool { return m.historyOf(p).IsBlocked })
 }
 
-// MustAvoidDirectCopies reports whether the host may block direct copies between the devices of a run.
+// MustAvoidDirectCopies reports whether the host may block direct copies between a run's devices.
 func (m *Manager) MustAvoidDirectCopies(devices []string) bool {
 	return slices.ContainsFunc(pairsOf(devices), func(p gpuPair) bool { return !m.historyOf(p).Works }) && m.hasBlockedPair()
 }
 
-// excuseBlockedCopies finds the pairs that the host blocks, and removes their failures from the results of a test.
+// excuseBlockedCopies finds the pairs that the host blocks, and removes their failures from a test's results.
 func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 	m.storePairs(results)
 	if failed := m.findFailedPairs(results); m.isHostAtFault(failed) {
@@ -79,7 +80,7 @@ func (p gpuPair) hasFailedIn(results map[string]gpu.HealthCheck) bool {
 	return slices.Contains(results[p.a].FailedPeers, p.b) || slices.Contains(results[p.b].FailedPeers, p.a)
 }
 
-// storePairs stores the result of each tested pair with both of its GPUs.
+// storePairs records each tested pair's result on both of its GPUs. A blocked pair that fails again stays blocked.
 func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 	for uuid, r := range results {
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) {
@@ -94,8 +95,8 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 	}
 }
 
-// findFailedPairs returns the pairs that have failed in a test and aren't blocked. If there are any, the pairs that still
-// fail since earlier tests are added, because a part of a broken card's pairs may look like a fault of the host.
+// findFailedPairs returns the pairs that failed a test and aren't already blocked. If there are any, it adds the pairs
+// that are still failing from earlier tests. Seen alone, a few of a broken card's pairs can look like a host problem.
 func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair {
 	var failed, earlier []gpuPair
 	for _, p := range pairsOf(m.wholeGPUs()) {
@@ -114,7 +115,7 @@ func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair 
 	return append(failed, earlier...)
 }
 
-// pathKind is the way of a copy between two GPUs.
+// pathKind describes the route that a copy takes between two GPUs.
 type pathKind struct {
 	staged, isNVLink bool
 	pcie             gpu.PCIeLink // of a direct copy without NVLink
@@ -134,8 +135,8 @@ func (m *Manager) pathOf(p gpuPair) pathKind {
 	}
 }
 
-// isHostAtFault reports whether failures follow the topology of the host: they include PCIe, and no other pair works on
-// the same kind of path. Otherwise a card or a link is broken.
+// isHostAtFault reports whether failures follow the host's topology: at least one of them isn't on NVLink, and no other
+// pair works over the same kind of path. Otherwise a card or a link is broken.
 func (m *Manager) isHostAtFault(failed []gpuPair) bool {
 	works := map[pathKind]bool{}
 	for _, p := range pairsOf(m.wholeGPUs()) {
@@ -152,7 +153,8 @@ func (m *Manager) blockPair(p gpuPair) {
 	m.updateHealth(p.b, func(h *checkpoint.DeviceHealth) { h.BlockPeer(p.a) })
 }
 
-// setBlockedNotice lets one GPU show the notice for the whole host; empty: no GPU.
+// setBlockedNotice puts the node-wide notice about blocked copies on one GPU, and removes it from the others. If device
+// is empty, no GPU gets it.
 func (m *Manager) setBlockedNotice(device string) {
 	for _, uuid := range m.wholeGPUs() {
 		var notices []gpu.Notice
@@ -168,19 +170,23 @@ func (m *Manager) setBlockedNotice(device string) {
 	}
 }
 
-// acceptFailedCopies is the part of `berth admin device clear` that concerns other GPUs. before is the health of the device
-// before the command. If the test has found one card of a pair at fault, the pair can't be accepted.
+// acceptFailedCopies does the part of `berth admin device clear` that involves other GPUs. before is the device's
+// health before the command.
 func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
 	switch before.WorstFault().Reason {
 	case "", gpu.ReasonChecking:
+		// There was no fault to clear, so the operator is dismissing the notice.
 		m.setBlockedNotice("")
+
 	case gpu.ReasonPeerCopiesFail:
 		for _, p := range pairsOf(append([]string{device}, before.Test.FailedPeers...)) {
 			if (p.a == device || m.hasFailedWith(p.a, p.b)) && m.hasFailedWith(p.b, p.a) {
 				m.blockPair(p)
 			}
 		}
-		for _, peer := range before.Test.FailedPeers { // only a test with the peers shows whether the operator has repaired something
+
+		// Only a test that includes the peers can show whether the operator has fixed something.
+		for _, peer := range before.Test.FailedPeers {
 			m.updateHealth(peer, (*checkpoint.DeviceHealth).RequestTest)
 		}
 	}

@@ -19,26 +19,28 @@ import (
 	"berth/runtime"
 )
 
-// Config has the driver of the GPUs, and the settings of the host. GPU is required.
+// Config holds the GPU driver and the node's GPU settings. Only GPU is required.
 type Config struct {
-	GPU           gpu.Driver
-	HealthChecker HealthChecker // tests GPUs; nil: GPUs can't be tested
-	// TestsAutomatically requires a test of a device before its next run: after a boot or a load of the driver, after a
-	// fault, and after a run has failed there soon after its start.
+	GPU gpu.Driver
+	// HealthChecker tests GPUs. If it's nil, they can't be tested.
+	HealthChecker HealthChecker
+	// TestsAutomatically makes a device pass a test before its next run after a reboot, a driver reload, a fault, or a
+	// run that failed soon after starting.
 	TestsAutomatically bool
-	// Tolerate has the names of processes that may use GPUs beside runs, in addition to desktops.
+	// Tolerate names the processes, besides desktops, that may use GPUs alongside runs.
 	Tolerate []string
-	// CgroupParent is the cgroup of all containers. Their processes are never tolerated, even if their run is forgotten.
+	// CgroupParent is the parent cgroup of all containers. Processes under it are never tolerated, even if the agent
+	// has forgotten their run.
 	CgroupParent string
 	// Systemd stops services and reboots the host for repairs. The default calls systemctl.
 	Systemd Systemd
-	// ProcessOf returns a process of this host, and false if there is none. The default reads /proc.
+	// ProcessOf looks up a process on the host, and reports whether it exists. The default reads /proc.
 	ProcessOf func(pid int) (Process, bool)
 }
 
-// Host has the parts of the agent that a Manager uses. All fields are required.
+// Host holds the parts of the agent that a Manager depends on. All fields are required.
 type Host struct {
-	Name       string // of the node, for messages
+	Name       string // the node's name, for messages
 	BootID     string
 	OnFault    model.FaultPolicy
 	Boottime   func() time.Duration // reads CLOCK_BOOTTIME
@@ -48,7 +50,7 @@ type Host struct {
 	Checkpoint *checkpoint.File
 	Reports    *reports.Queue
 	Samples    *samples.Store
-	CheckNow   func() // makes the agent call Update without a delay
+	CheckNow   func() // makes the agent call Update right away
 }
 
 // Runtime creates the containers that use the devices.
@@ -57,7 +59,7 @@ type Runtime interface {
 	Usage(ctx context.Context, id string) (runtime.Usage, error)
 }
 
-// Runs has the current state of the runs of this host.
+// Runs gives access to the current state of the node's runs.
 type Runs interface {
 	// WaitUntilSynced waits until an agent that has just started knows its runs.
 	WaitUntilSynced(ctx context.Context) error
@@ -65,18 +67,18 @@ type Runs interface {
 	OwnsCgroup(cgroup string) bool
 	// PlacedOn returns a run that the cluster has placed on a device, or "".
 	PlacedOn(device string) string
-	// WithGPUs returns the runs that have GPUs, also ended runs whose GPUs aren't released yet.
+	// WithGPUs returns the runs that have GPUs, including finished runs that haven't released theirs yet.
 	WithGPUs() []*model.Assignment
-	// CountOveruse takes the result of measuring a run's GPU memory (nil: within its limits), and returns the run's total
-	// time over a limit.
+	// CountOveruse records a measurement of a run's GPU memory, and returns the total time that the run has spent over
+	// a limit. warning is nil if the run is within its limits.
 	CountOveruse(run string, warning *model.Warning) (totalMS int64)
-	// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for
-	// the run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver
-	// reports the end of a stopped program as an error too.
+	// TakeProgramError returns a run's assignment if a GPU error caused by user code should be reported for it now. It
+	// returns nil if one was reported recently, or if the run is being stopped, since the driver reports a stopped
+	// process as an error too.
 	TakeProgramError(run string) *model.Assignment
 }
 
-// Manager manages the devices of one host. All methods are safe for concurrent use, except Update and Reset.
+// Manager manages one node's devices. All methods except Update and Reset are safe for concurrent use.
 type Manager struct {
 	cfg    Config
 	host   Host
@@ -87,15 +89,21 @@ type Manager struct {
 	events   eventState
 	repairer repairer
 
-	inventory           atomic.Pointer[gpu.Inventory] // the latest; nil: the driver hasn't answered yet
-	tolerated           atomic.Pointer[[]string]      // the current value of Config.Tolerate
-	configured          atomic.Bool                   // the runtime knows the devices
-	recoveryReadPlanned atomic.Bool                   // see readRecoveryAction
+	// inventory is the driver's latest list of devices, or nil if it hasn't answered yet.
+	inventory atomic.Pointer[gpu.Inventory]
+	// tolerated is the current value of Config.Tolerate, which SetTolerated can change.
+	tolerated atomic.Pointer[[]string]
+	// configured is set once the container runtime knows about the devices.
+	configured atomic.Bool
+	// recoveryReadPlanned is set while readRecoveryAction has a delayed read pending.
+	recoveryReadPlanned atomic.Bool
 
-	reported *gpu.Inventory // the last reported inventory, used by Update only; nil: not reported yet
+	// reported is the inventory that Update last sent to the cluster, or nil if it hasn't sent one yet.
+	reported *gpu.Inventory
 
-	idleMu     sync.Mutex
-	idleMemory map[string]int64 // MiB in use at the latest check of each idle device; guarded by idleMu
+	idleMu sync.Mutex
+	// idleMemory is each idle device's memory usage in MiB at the last check. It's guarded by idleMu.
+	idleMemory map[string]int64
 }
 
 // New returns a Manager.
@@ -117,14 +125,13 @@ func New(cfg Config, host Host) *Manager {
 		retests:       map[string]backoff{},
 		cooldownUntil: map[failureKind]time.Duration{},
 	}
-
 	m.events.init(host.Checkpoint)
 	m.judge = judge{slot: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}
 	m.repairer = repairer{m: m, changed: make(chan struct{}, 1)}
 	return m
 }
 
-// Run watches, tests and repairs the devices until ctx ends.
+// Run monitors, tests and repairs the devices until ctx is done.
 func (m *Manager) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.watchEvents(ctx) })
@@ -140,8 +147,8 @@ func (m *Manager) Reset() {
 	m.SetRepairOrders(nil)
 }
 
-// ClearFaults executes the cluster's orders to clear the faults of devices. cleared has, by device, the log position of
-// the latest `berth admin device clear`.
+// ClearFaults applies operators' `berth admin device clear` commands. cleared holds the log position of the latest one
+// for each device. Commands that have already been applied are ignored.
 func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 	hasNewOrder := false
 	for device, at := range cleared {
@@ -154,16 +161,17 @@ func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 		}
 	}
 
-	if hasNewOrder { // the operator may have repaired a GPU, so query the failed GPUs again
+	// The operator may have repaired a GPU, so query the failed ones again.
+	if hasNewOrder {
 		m.cfg.GPU.RetryFailed()
 		m.host.CheckNow()
 	}
 }
 
-// SetTestOrders stores the cluster's latest orders to test devices, by device.
+// SetTestOrders stores the cluster's latest requests to test devices, keyed by UUID.
 func (m *Manager) SetTestOrders(orders map[string]gpu.TestOrder) { m.tester.setOrders(orders) }
 
-// IsConfigured reports whether the runtime knows the devices of this host.
+// IsConfigured reports whether the container runtime knows about the node's devices.
 func (m *Manager) IsConfigured() bool { return m.configured.Load() }
 
 func (m *Manager) warn(message string, err error, args ...any) {

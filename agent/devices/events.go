@@ -10,25 +10,29 @@ import (
 	"berth/internal/retry"
 )
 
-// An event is an error that the driver reports once, such as a memory error. It can cause a fault of the device, a
-// notice for operators, or a message to the user whose program has failed. Newer drivers recommend a recovery action
-// some seconds after an event. Until then, the fault is undecided: no run starts on the device, but its runs go on.
+// An event is an error that the driver reports only once, such as a memory error. It can result in a device fault, a
+// notice for operators, or a message to the user whose program failed. Newer drivers recommend a recovery action a few
+// seconds after an event. Until then the fault is undecided: current runs continue, but no new ones start.
 
-// undecidedInterval is how long equal events are ignored after an event has caused an undecided fault. During a storm of
-// events that need no action, the health of a device would otherwise change all the time.
+// undecidedInterval is how long repeats of an event are ignored after it has caused an undecided fault. Otherwise a
+// storm of harmless events would keep flipping the device's health.
 const undecidedInterval = time.Minute
 
-// eventState has the data about recent events that isn't stored in the checkpoint, the agent's file on disk.
+// eventState holds what the Manager remembers about recent events in memory. The rest is in the checkpoint.
 type eventState struct {
 	listed    chan struct{} // closed after the first inventory
-	setListed func()
-	// loadsAtStart has the devices that had a fault from an event when the agent started. The value is the driverLoadID of
-	// that event: an id that changes when the host reboots or the driver is loaded again.
-	loadsAtStart map[string]string
-	undecidedAt  map[deviceReason]time.Duration // on the boot clock; used by watchEvents only
+	setListed func()        // closes listed
 
-	mu            sync.Mutex
-	programErrors map[deviceReason][]failedProgram // by the reason of Event.IfRepeated, oldest first
+	// loadsAtStart holds the devices that had a fault from an event when the agent started. Each maps to the driver
+	// load ID under which the event happened.
+	loadsAtStart map[string]string
+	// undecidedAt records when each kind of event last caused an undecided fault, on the boot clock. Only watchEvents
+	// uses it.
+	undecidedAt map[deviceReason]time.Duration
+
+	mu sync.Mutex
+	// programErrors lists recent errors in user code, oldest first. The reason in the key is that of Event.IfRepeated.
+	programErrors map[deviceReason][]failedProgram
 }
 
 type deviceReason struct{ device, reason string }
@@ -40,10 +44,10 @@ func (s *eventState) init(file *checkpoint.File) {
 	s.programErrors = map[deviceReason][]failedProgram{}
 }
 
-// watchEvents updates the health of devices from the driver's events until ctx ends. watchEvents waits for the first
-// list of devices. The driver also delivers old events, from before the call, and their faults must reach the MIG
-// devices of a GPU too.
+// watchEvents updates device health from the driver's events until ctx is done.
 func (m *Manager) watchEvents(ctx context.Context) {
+	// Wait for the first inventory. The driver replays old events right away, and a fault on a GPU has to be applied to
+	// its MIG devices too.
 	select {
 	case <-m.events.listed:
 	case <-ctx.Done():
@@ -64,7 +68,7 @@ func (m *Manager) watchEvents(ctx context.Context) {
 
 func (m *Manager) handleEvent(event gpu.Event) {
 	if event.Kind == gpu.EventLost || event.Kind == gpu.EventRecovered {
-		m.host.CheckNow() // the next inventory has the fault
+		m.host.CheckNow() // the next inventory will show the change
 	}
 	if event.ProgramError != (gpu.Fault{}) && !event.IsOld && !event.IsDuplicate {
 		m.reportProgramError(event)
@@ -76,8 +80,8 @@ func (m *Manager) handleEvent(event gpu.Event) {
 	}
 }
 
-// isRepairedSinceStart reports whether a device had the fault of an event when the agent started, and the fault has
-// ended since. Events from before the start belong to the fault that has ended.
+// isRepairedSinceStart reports whether a device had a fault from an event when the agent started, and that fault has
+// since cleared. Replayed events belong to the cleared fault, so they must not bring it back.
 func (m *Manager) isRepairedSinceStart(device string) bool {
 	return m.events.loadsAtStart[device] == m.driverLoadID() && m.host.Checkpoint.Health(device).DriverLoadID == ""
 }
@@ -92,14 +96,15 @@ func (m *Manager) mayHaveHadDesktop(event gpu.Event) bool {
 	return event.IsOld && d != nil && d.IsWorkstationCard()
 }
 
-// storeEventFault stores the fault of an event for the device and, if the device is a GPU, for the MIG devices of
-// the GPU.
+// storeEventFault stores an event's fault on the device and on any of its MIG devices.
 func (m *Manager) storeEventFault(event gpu.Event) {
 	if event.Fault == (gpu.Fault{}) {
 		return
 	}
+
+	// A desktop may have caused the event, so let a test decide whether the GPU is faulty.
 	if event.MayBeOfGraphics && m.tester.isAutomatic() && m.mayHaveHadDesktop(event) {
-		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest) // the test decides
+		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest)
 		return
 	}
 
@@ -116,7 +121,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	for _, device := range m.withSlices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-			if event.IsFinal { // the cause is outside of the device, so no recovery action ends the fault
+			if event.IsFinal { // the cause is outside the device, so no recovery action can fix it
 				h.SetFinalEvent(fault, load)
 			} else { // an old event arrives before the first sample, which may have a recovery action
 				h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)
@@ -125,7 +130,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	}
 }
 
-// storeEventNotice stores a notice for the GPU of a device. The zero notice is ignored.
+// storeEventNotice stores a notice on a GPU, or on the parent GPU of a MIG device. It ignores the zero Notice.
 func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 	if notice == (gpu.Notice{}) {
 		return

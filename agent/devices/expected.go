@@ -10,9 +10,9 @@ import (
 	"berth/internal/message"
 )
 
-// expectedState finds GPUs that have become worse than they were, for example by a lower power limit or fewer NVLinks.
-// The agent learns the normal value of each property, at first from the GPUs of the same model, and stores it as a
-// checkpoint.Expectation. expectedState has only the recent samples.
+// expectedState holds the recent samples used to detect GPUs that have degraded, for example to a lower power limit or
+// fewer NVLinks. The normal value of each property is stored separately, as a checkpoint.Expectation. At first it's
+// inferred from other GPUs of the same model.
 type expectedState struct {
 	mu     sync.Mutex
 	trends map[trendKey]*trend
@@ -32,18 +32,23 @@ func (s *expectedState) trendOf(device string, p *property) *trend {
 	return s.trends[key]
 }
 
-// setting is a property that comes from samples. A value below the normal value causes only a notice: a message for the
-// operator, which keeps no run off the GPU.
+// setting is a GPU property that's read from samples. A value below normal only raises a notice for operators, and
+// doesn't block runs.
 type setting struct {
 	property
 	quantity gpu.Quantity
-	reason   string
-	subject  string
-	format   func(float64) string
-	advice   string
-	// isIndividual says that healthy GPUs of one model differ even in a server, so that a GPU is compared only with its past.
+
+	// These fields make up the notice.
+	reason  string
+	subject string
+	format  func(float64) string
+	advice  string
+
+	// isIndividual is set if healthy GPUs of one model can differ even within a server. Each GPU is then compared only
+	// with its own history.
 	isIndividual bool
-	// isIntended reports whether the present value is normal, however low; nil: only an operator can say that.
+	// isIntended reports whether the current value is normal, however low it is. If it's nil, only an operator can
+	// accept a low value.
 	isIntended func(*gpu.Info, gpu.Sample) bool
 }
 
@@ -63,7 +68,7 @@ var settings = []setting{{
 	format:   func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
 	advice:   "Memory errors will go undetected. Enable ECC and reboot the node",
 }, {
-	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
+	// This is the link's maximum width. A link that's narrower than its slot gets gpu.ReasonPCIeNarrow instead.
 	property:     property{name: "pcie_width", confirmations: 2},
 	quantity:     gpu.PCIeMaxWidth,
 	reason:       "pcie_width_lowered",
@@ -91,8 +96,8 @@ func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 
 const acceptAdvice = "If this is expected: `berth admin device clear %s`"
 
-// checkSettings learns the settings of the GPUs, and stores notices about differences and about errors on links.
-// samples is by UUID.
+// checkSettings learns each GPU's normal settings, and raises notices for lowered settings and NVLink errors. samples
+// is keyed by UUID.
 func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu.Sample) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
@@ -124,8 +129,8 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 	}
 }
 
-// judgeSetting updates the expectation for one setting of a GPU. The first expectation needs two equal values in a row;
-// needsSample asks for the second value.
+// judgeSetting updates the expectation for one of a GPU's settings. It takes two equal values in a row to establish the
+// first expectation, so after the very first value, judgeSetting returns true to ask for another sample.
 func (m *Manager) judgeSetting(
 	h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, samples map[string]gpu.Sample,
 ) (needsSample bool) {
@@ -163,7 +168,7 @@ func (m *Manager) judgeSetting(
 	return false
 }
 
-// valuesOfModel returns the known values of all GPUs of a model, in ascending order.
+// valuesOfModel calls valueOf for every GPU of a model, and returns the known values in ascending order.
 func valuesOfModel(inventory *gpu.Inventory, model string, valueOf func(uuid string) (float64, bool)) (values []float64) {
 	for i := range inventory.Devices {
 		if d := &inventory.Devices[i]; d.Model == model && d.Parent == "" {

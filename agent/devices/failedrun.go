@@ -13,12 +13,12 @@ import (
 	"berth/model"
 )
 
-// faultReportTimeout limits how long the final report of a failed run waits for the faults of its GPUs. The timeout is
-// longer than recoveryActionDelay, the time that the driver may need to say how severe an error is.
+// faultReportTimeout limits how long a failed run's final report waits for its GPUs to be checked. It's longer than
+// recoveryActionDelay, the time that the driver may need to say how severe an error is.
 const faultReportTimeout = 10 * time.Second
 
-// ReportFaults reports the faults of the GPUs of a run that has failed. The cluster must know these faults before the
-// end of the run: a failure on a broken GPU doesn't count against the limit of restarts.
+// ReportFaults checks a failed run's GPUs and reports any faults. Call it before reporting that the run has finished,
+// because a failure on a broken GPU doesn't count toward the restart limit.
 func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, devices []model.DeviceAllocation) {
 	if end.Phase == model.PhaseSucceeded {
 		m.events.forgetProgramErrors(end.Run, devices)
@@ -30,7 +30,8 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	ctx, cancel := context.WithTimeout(ctx, faultReportTimeout)
 	defer cancel()
 
-	if devices[0].Milli < gpu.MilliPerDevice { // another run may have taken the memory since the last measurement
+	// On a shared GPU, another run may have taken the memory since the last measurement.
+	if devices[0].Milli < gpu.MilliPerDevice {
 		m.CheckOveruse(ctx)
 	}
 
@@ -47,7 +48,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	}
 }
 
-// readFaults updates the health of some devices from the driver.
+// readFaults queries the driver and updates the health of the given devices.
 func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocation) error {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil {
@@ -71,22 +72,23 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 }
 
 const (
-	// testResultTimeout limits how long the final report of a failed run waits for the test of its GPUs.
+	// testResultTimeout limits how long a failed run's final report waits for its GPUs to be tested.
 	testResultTimeout = time.Minute
-	// After a test, further failed runs cause no test of the same GPUs for cooldownFactor × the duration of the test, and at least
-	// for minCooldown. So a broken program can't keep GPUs in tests.
+
+	// After a test, further failed runs don't trigger another one for cooldownFactor times as long as the test took,
+	// and for at least minCooldown. This keeps a buggy program from tying up GPUs in tests.
 	cooldownFactor = 4
 	minCooldown    = 30 * time.Second
 )
 
-// failureKind is a device together with the kind of run that has failed there. Each kind causes its own test.
+// failureKind identifies a device and the kind of run that failed on it. Each kind has its own cooldown.
 type failureKind struct {
 	device   string
-	hasPeers bool // the run had several GPUs
+	hasPeers bool // whether the run had several GPUs
 }
 
-// TestAfterEnd requests a test of the GPUs if a run has failed soon after its start. No other run starts on them until
-// it passes. If the result decides whether the run is retried, TestAfterEnd waits until it's reported. The run's
+// TestAfterEnd requests a test of a run's GPUs if the run failed soon after starting. No other run starts on them until
+// they pass. If the result decides whether the run is retried, TestAfterEnd waits until it's reported. The run's
 // processes must have exited.
 func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *model.Assignment) {
 	t := &m.tester
@@ -99,8 +101,8 @@ func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *mod
 	}
 }
 
-// noteWorkingRun resets the back-off between repeated tests for the devices of a run that has worked. A back-off whose
-// delay has already begun stays.
+// noteWorkingRun resets the retest backoff of devices on which a run has worked. It doesn't cut short a delay that has
+// already started.
 func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,10 +113,11 @@ func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	}
 }
 
-// isInCooldown reports whether all devices of a run were just tested after the failure of a similar run.
+// isInCooldown reports whether all of a run's devices were recently tested because a similar run failed.
 func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := t.m.host.Boottime()
 	maps.DeleteFunc(t.cooldownUntil, func(_ failureKind, until time.Duration) bool { return until <= now })
 	return !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool {
@@ -122,7 +125,8 @@ func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 	})
 }
 
-// testAfterFailure requests the test of a failed run's devices. A GPU that other runs share is tested when they've ended.
+// testAfterFailure requests a test of a failed run's devices, and starts their cooldown. A GPU that's shared with other
+// runs is tested once they've finished.
 func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	began := t.m.host.Boottime()
 	var releases []model.DeviceRelease
@@ -149,7 +153,8 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	}
 }
 
-// addEndedRun lets tests use the devices that a run still holds, and forgets the runs that have released theirs.
+// addEndedRun lets tests use the devices that a finished run still holds. It also forgets earlier runs that have since
+// released theirs.
 func (t *tester) addEndedRun(a *model.Assignment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,32 +12,37 @@ import (
 	"berth/internal/words"
 )
 
-// findings turns the samples of one GPU into a steady fault and steady notices. The key is the reason. All times are
-// on the boot clock.
-// Two rules keep the result steady. Some findings begin only when several samples have confirmed them. A finding that
-// comes and goes (flaps) is held: it stays reported until it has been absent for some time.
+// findings smooths one GPU's samples into a stable fault and stable notices. It's keyed by reason, and all times are on
+// the boot clock.
+//
+// Two rules keep the result stable. Some findings are reported only after several samples have confirmed them. And a
+// finding that flaps is held, which means that it stays reported until it has been absent for a while.
 type findings map[string]*finding
 
-// finding is a fault (which keeps new runs off the GPU) or a notice (which only informs) that samples have shown.
+// finding is a problem seen in samples: either a fault, which keeps new runs off the GPU, or a notice, which doesn't.
 type finding struct {
-	isNotice        bool
-	reported        gpu.Fault // the zero value: not confirmed yet, or ended
-	held            bool      // the finding is reported although a sample was without the finding
-	samples         int       // in a row with the finding, up to the latest sample
+	isNotice bool
+	// reported is what's currently being reported. It's zero before the finding is confirmed and after it clears.
+	reported gpu.Fault
+	// held is set if the finding is still reported even though a sample didn't show it.
+	held bool
+	// samples counts how many of the latest samples in a row have shown the finding.
+	samples int
+	// since and lastSeen are the times of the first and last of those samples.
 	since, lastSeen time.Duration
 	history         flap.History
 }
 
-// If gpu.NeedsConfirmation is true, a finding counts only after confirmSamples samples in a row, which must span
-// confirmTime. While a run waits for its start, quickConfirmTime is enough for a fault.
+// A finding that needs confirmation (gpu.NeedsConfirmation) must appear in confirmSamples samples in a row, spanning at
+// least confirmTime. While a run is waiting to start, quickConfirmTime is enough to confirm a fault.
 const (
 	confirmSamples   = 3
 	confirmTime      = 20 * time.Second
 	quickConfirmTime = 2 * time.Second
 )
 
-// findingHold is the rule for flapping. The first two times, a finding ends as soon as a sample lacks it. After it has
-// begun or changed for the third time, it is held.
+// findingHold is the rule for flapping. The first two times, a finding clears as soon as a sample doesn't show it. Once
+// it has appeared or changed a third time, it's held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
 const flapNote = "This problem is intermittent and will clear if it doesn't recur for "
@@ -45,7 +50,7 @@ const flapNote = "This problem is intermittent and will clear if it doesn't recu
 // bootMoment converts a time on the boot clock for package flap, which only compares times.
 func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 
-// fabricStartTime is the time after a boot in which it is normal that the fabric (the NVSwitches) isn't set up yet.
+// fabricStartTime is how long after a boot it's normal for the NVSwitch fabric not to be ready.
 const fabricStartTime = 5 * time.Minute
 
 var fabricStarting = gpu.Fault{
@@ -54,7 +59,7 @@ var fabricStarting = gpu.Fault{
 		Advise("Runs will start once Fabric Manager is ready"),
 }
 
-// newFindings returns the stored fault and notices as findings that need no new confirmation.
+// newFindings turns a stored fault and notices back into findings that are already confirmed.
 func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 	all := findings{}
 	if fault != (gpu.Fault{}) && fault.Reason != gpu.ReasonFabricStarting {
@@ -66,7 +71,7 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 	return all
 }
 
-// add updates the findings with the next sample. urgent says that a run waits for its start.
+// add updates the findings from a new sample. Set urgent if a run is waiting to start.
 func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
@@ -96,7 +101,7 @@ func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 	}
 }
 
-// see updates the finding after a sample that shows the finding.
+// see updates the finding after a sample that shows it.
 func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	f.samples++
 	if f.samples == 1 {
@@ -110,8 +115,10 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	}
 
 	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
+
+	// A change in the finding's details counts toward flapping, just like a reappearance.
 	if reported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
-		if f.isFlapping() { // the report stays as it is, so that the changes don't fill the log
+		if f.isFlapping() { // keep the old report, so that the changes don't flood the log
 			return
 		}
 		f.history.BeginEpisode(bootMoment(now))
@@ -128,14 +135,14 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	}
 }
 
-// mayFabricBeStarting reports whether a fabric that is down isn't a fault yet: the host has just booted, or the
-// finding is new and unconfirmed.
+// mayFabricBeStarting reports whether it's too early to treat a fabric that's down as a fault, because the host has
+// just booted or the finding is new and unconfirmed.
 func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping()
 	return now < fabricStartTime || isNew
 }
 
-// miss updates the finding after a sample that doesn't show the finding.
+// miss updates the finding after a sample that doesn't show it.
 func (f *finding) miss(now time.Duration) {
 	f.samples = 0
 	f.held = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
@@ -149,8 +156,8 @@ func (f *finding) isConfirmed(isQuick bool) bool {
 	return f.samples >= confirmSamples && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
 }
 
-// rule returns how long the finding is held. A recovery action that the driver asks for is never held: this fault
-// decides whether runs are charged or moved, so it must end as soon as the driver withdraws it.
+// rule returns the finding's rule for flapping. A recovery action requested by the driver is never held. That fault
+// decides whether runs are billed or moved, so it must clear as soon as the driver withdraws it.
 func (f *finding) rule() flap.Rule {
 	if f.reported.Reason == gpu.ReasonRecoveryAction {
 		return flap.Rule{}
@@ -160,7 +167,7 @@ func (f *finding) rule() flap.Rule {
 
 func (f *finding) isFlapping() bool { return f.history.Hold(f.rule()) > 0 }
 
-// result returns the fault with the most effect on runs, and the notices in order of reason.
+// result returns the fault that affects runs the most, and the notices sorted by reason.
 func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 	for _, reason := range slices.Sorted(maps.Keys(all)) {
 		f := all[reason]
@@ -182,8 +189,7 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 	return worst, notices
 }
 
-// hasUnconfirmed reports whether the latest sample has a finding for which isWanted is true, and that further samples
-// must confirm.
+// hasUnconfirmed reports whether the latest sample shows a finding that matches isWanted and still needs confirmation.
 func (all findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
 	for _, f := range all {
 		if f.samples > 0 && (f.reported == gpu.Fault{} || f.reported == fabricStarting) && isWanted(f) {

@@ -10,8 +10,8 @@ import (
 	"berth/model"
 )
 
-// updateHealth changes the health of a device in the checkpoint file, and reports a visible change to the cluster. All
-// changes go through updateHealth, so that the tester can request a test when a fault ends.
+// updateHealth changes a device's health in the checkpoint, and reports any visible change to the cluster. Every change
+// must go through it, so that the tester can request a test when a fault clears.
 func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHealth)) {
 	m.tester.mu.Lock()
 	defer m.tester.mu.Unlock()
@@ -32,16 +32,18 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	}
 }
 
-// driverLoadID returns an id that changes when the host reboots or the GPU driver is loaded again.
+// driverLoadID returns an ID that changes whenever the host reboots or the GPU driver is reloaded.
 func (m *Manager) driverLoadID() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoadID }
 
-// UnansweredFor returns for how long a call to the driver has had no answer. The device may have been broken since then.
+// UnansweredFor returns how long a driver call for the device has gone unanswered. The device may have been broken for
+// that long.
 func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.UnansweredFor(device) }
 
-// IsBroken reports whether no work is possible on a device: the device is broken, or it is a MIG slice of a broken GPU,
-// or the driver doesn't list the device any more. Time on a broken device isn't charged. So for a run that may start on
-// faulty GPUs (acceptsFaults), only a lost or unresponsive device counts as broken: otherwise the run could work for free
-// on a GPU with an old fault.
+// IsBroken reports whether a device can't do any work: it's broken, it's a MIG device on a broken GPU, or the driver no
+// longer lists it.
+//
+// Time on a broken device isn't billed. So if a run may start on faulty GPUs (acceptsFaults), only a lost or
+// unresponsive device counts as broken. Otherwise the run could work for free on a GPU with an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
 	if health.Severity.IsBroken() && (!acceptsFaults || gpu.Fault{Reason: health.Reason}.IsAbsence()) {

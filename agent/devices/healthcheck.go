@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// HealthCheck tests the free devices, for `berth admin node check`. Its errors go to the client of the API.
+// HealthCheck tests the free devices for `berth admin node check`. Its errors are shown to the API client.
 func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
 	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 	return list, m.host.Reports.Flush(ctx)
 }
 
-// whyNotTestable returns why a device can't be tested now; empty: the device can be tested.
+// whyNotTestable returns the reason that a device can't be tested right now, or "" if it can.
 func (t *tester) whyNotTestable(d *gpu.Info) string {
 	health := t.m.host.Checkpoint.Health(d.UUID)
 	switch {
@@ -80,7 +80,7 @@ func (t *tester) whyNotTestable(d *gpu.Info) string {
 	return ""
 }
 
-// runOnDevice returns a run that holds the device or was assigned to the device; empty: there is none.
+// runOnDevice returns a run that holds the device or has been placed on it, or "" if there is none.
 func (t *tester) runOnDevice(device string) string {
 	if holders := t.m.host.Checkpoint.DeviceHolders(device); len(holders) > 0 {
 		return holders[0]

@@ -11,8 +11,9 @@ import (
 	"berth/model"
 )
 
-// Update reads the devices, passes them to the runtime, and reports changes. If the driver doesn't answer, the devices of
-// the last answer stay valid, and Update returns nil; without an earlier answer, the result is an error.
+// Update lists the devices, passes them to the container runtime, and reports any changes. If the driver doesn't
+// answer, the previous inventory stays in effect and Update returns nil, nil. If there's no previous inventory, it
+// returns an error.
 func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil && m.reported == nil {
@@ -23,7 +24,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		return nil, nil
 	}
 
-	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
+	load := m.driverLoadID()
 	m.tester.setDriver(load + "/" + inventory.DriverVersion)
 	m.inventory.Store(&inventory)
 	for _, d := range inventory.Devices {
@@ -33,9 +34,9 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 			h.SetType(d.Type)
 		})
 	}
-
 	m.events.setListed()
 	m.noteSlowDriver(&inventory)
+
 	if m.reported == nil || !reflect.DeepEqual(*m.reported, inventory) {
 		if err := m.configure(ctx, &inventory); err != nil {
 			return nil, err
@@ -47,29 +48,28 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 	return &inventory, nil
 }
 
-// configure passes changed devices to the runtime, and reports them with their health.
+// configure passes a changed inventory to the container runtime, and reports it along with each device's health.
 func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error {
 	devices := make([]gpu.ContainerDevice, len(inventory.Devices))
 	for i, d := range inventory.Devices {
 		devices[i] = m.cfg.GPU.ContainerDevice(d)
 	}
-
 	if err := m.host.Runtime.SetDevices(ctx, devices); err != nil {
 		return fmt.Errorf("register GPUs with container runtime: %w", err)
 	}
 
 	m.configured.Store(true)
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
+
 	report := model.Report{Devices: inventory}
 	for _, d := range inventory.Devices {
 		report.Health = append(report.Health, m.host.Checkpoint.Health(d.UUID).Report(d.UUID))
 	}
-
 	m.host.Reports.Add(report)
 	return nil
 }
 
-// NUMANodes returns the known NUMA nodes of devices. A MIG device has the node of its GPU.
+// NUMANodes returns the NUMA nodes of the given devices, where known. A MIG device is on the same node as its GPU.
 func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	inventory := m.inventory.Load()
 	if inventory == nil {
@@ -87,7 +87,7 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	return slices.Compact(nodes)
 }
 
-// findDevice returns a device of the latest inventory; nil: the device isn't listed.
+// findDevice returns a device from the latest inventory, or nil if it isn't listed.
 func (m *Manager) findDevice(uuid string) *gpu.Info {
 	if inventory := m.inventory.Load(); inventory != nil {
 		if i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == uuid }); i >= 0 {
@@ -97,12 +97,12 @@ func (m *Manager) findDevice(uuid string) *gpu.Info {
 	return nil
 }
 
-// listedOf returns the given devices, without the devices that the latest inventory lacks.
+// listedOf returns those of the given devices that are in the latest inventory.
 func (m *Manager) listedOf(devices []string) []string {
 	return slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return m.findDevice(uuid) == nil })
 }
 
-// withSlices returns a device and, if the device is a GPU, the MIG devices of the GPU.
+// withSlices returns a device's UUID, followed by those of its MIG devices, if any.
 func (m *Manager) withSlices(device string) []string {
 	devices := []string{device}
 	if inventory := m.inventory.Load(); inventory != nil {
@@ -115,7 +115,7 @@ func (m *Manager) withSlices(device string) []string {
 	return devices
 }
 
-// nameOfGPU returns the name of a device for messages, with the UUID.
+// nameOfGPU describes a device for messages: by name and UUID if it's a known GPU, and otherwise by UUID alone.
 func (m *Manager) nameOfGPU(uuid string) string {
 	if inventory := m.inventory.Load(); inventory != nil {
 		for i := range inventory.Devices {

@@ -8,19 +8,19 @@ import (
 	"berth/internal/message"
 )
 
-// linkErrorHold is how long the notice about errors on links stays after the last error.
+// linkErrorHold is how long the notice about NVLink errors stays up after the last error.
 var linkErrorHold = flap.Rule{FirstHold: time.Hour}
 
-// linkErrorRates has the errors per second above which a counter causes a notice for operators. The limits are those of
-// DCGM's health check: any replay or recovery, and 100 wrong checksums.
+// linkErrorRates holds, for each counter, the number of errors per second above which operators get a notice. The
+// limits come from DCGM's health check: any replay or recovery, or 100 CRC errors.
 var linkErrorRates = map[gpu.Quantity]float64{gpu.NVLinkReplays: 0, gpu.NVLinkRecoveries: 0, gpu.NVLinkCRCErrors: 100}
 
-// linkErrors has the recent values of the error counters of one GPU. An increase is measured between the two stored
-// samples, "earlier" and "previous"; the present sample only confirms it.
+// linkErrors holds the recent values of one GPU's NVLink error counters. An increase is measured from earlier to
+// previous, and the current sample only confirms it.
 type linkErrors struct {
 	earlier, previous counterSample
 	history           flap.History
-	cleared           gpu.Epoch
+	cleared           gpu.Epoch // the last `berth admin device clear` before these samples
 }
 
 type counterSample struct {
@@ -28,9 +28,8 @@ type counterSample struct {
 	values map[gpu.Quantity]float64
 }
 
-// errorNotices returns a notice if the links of a GPU have had errors lately. An increase counts only if the next sample
-// confirms the increase. cleared identifies an operator's latest order to clear the faults of the GPU; a new order
-// discards the samples.
+// errorNotices records a sample of a GPU's counters, and returns a notice if its NVLinks have had errors recently.
+// cleared identifies the latest `berth admin device clear` for the GPU. A new one discards the earlier samples.
 func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gpu.Quantity]float64, inventory *gpu.Inventory, now time.Duration) []gpu.Notice {
 	if s.errors == nil {
 		s.errors = map[string]*linkErrors{}
@@ -54,7 +53,7 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	e.earlier = e.previous
 	e.previous = counterSample{now, values}
 
-	// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
+	// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
 	links, judged := inventory.NVLinks[device]
 	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {
 		return nil

@@ -10,24 +10,28 @@ import (
 	"berth/internal/message"
 )
 
-// linkStartTime is how long after a boot or a load of the driver all links of a host may be down, because a service
+// linkStartTime is how long after a boot or driver reload it's normal for all NVLinks to be down, because a service
 // still has to train (initialize) them.
 const linkStartTime = 5 * time.Minute
 
-// linksProperty needs one sample only: a link that is down causes a fault at once, because the next run must not get the
-// GPU.
+// linksProperty is the number of NVLinks that are up. A single low sample causes a fault, so that the next run doesn't
+// get the GPU.
 var linksProperty = property{name: "nvlinks", confirmations: 1}
 
-// linkState has what the agent has seen of the NVLinks since its start. expectedState.mu guards all fields.
+// linkState tracks the node's NVLinks since the agent started. It's guarded by expectedState.mu.
 type linkState struct {
-	driverLoadID string        // id that changes when the host reboots or the driver is loaded again
-	loadedAt     time.Duration // on the boot clock; 0: the driver was loaded before the agent started
-	starting     bool          // all links were down within linkStartTime, and haven't all come up since
-	haveBeenUp   bool          // all links have been up with this load of the driver
-	errors       map[string]*linkErrors
+	// driverLoadID changes when the host reboots or the driver is reloaded.
+	driverLoadID string
+	// loadedAt is when the driver was loaded, on the boot clock. It's zero if that was before the agent started.
+	loadedAt time.Duration
+	// starting is set if all links were down within linkStartTime of loadedAt, and haven't all come up since.
+	starting bool
+	// haveBeenUp is set once all links have been up under the current driver load.
+	haveBeenUp bool
+	errors     map[string]*linkErrors // keyed by GPU UUID
 }
 
-// checkLinks learns the number of NVLinks of each GPU, and stores a fault for each GPU that has fewer links up.
+// checkLinks learns how many NVLinks each GPU normally has, and stores a fault for each GPU that has fewer up.
 func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
@@ -37,7 +41,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 
-		// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
+		// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
 		links, judged := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 			e := expectedLinks(h, d, inventory)
@@ -68,9 +72,8 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	}
 }
 
-// expectedLinks returns what the agent has learnt about the links of a GPU. For a new GPU, the result comes from the
-// model and from the other GPUs of the model. If no link is up and the model requires none, no links are expected: the
-// card may just have no NVLink bridge.
+// expectedLinks returns how many NVLinks a GPU should have up. For a GPU that the agent hasn't seen before, it infers
+// the number from what the model requires and from the other GPUs of that model.
 func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inventory) checkpoint.Expectation {
 	e, known := h.Expected[linksProperty.name]
 	links := inventory.NVLinks[d.UUID]
@@ -88,6 +91,7 @@ func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inven
 	return checkpoint.Expectation{Normal: max(slices.Max(counts), float64(links.Required)), IsInferred: true}
 }
 
+// linkFault returns the fault for a GPU with too few NVLinks up, or the zero Fault if it has enough.
 func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault {
 	if !e.IsLow {
 		return gpu.Fault{}
@@ -107,7 +111,7 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 	}
 }
 
-// areLinksStarting reports whether the links that are down may still wait for their training.
+// areLinksStarting updates the linkState, and reports whether links that are down may just be waiting to be trained.
 func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) bool {
 	s := &m.expected.links
 	if load := m.driverLoadID(); load != s.driverLoadID {

@@ -11,15 +11,17 @@ import (
 	"berth/model"
 )
 
-// This file measures the runs whose GPU memory is limited, by a GPU fraction or by unified memory. See
-// model/gpu_memory_limit.go for the rules.
+// This file measures the runs that have a GPU memory limit, because they use a GPU fraction or unified memory. The
+// rules are in model/gpu_memory_limit.go.
 
-// CheckOveruse measures the runs, and reports those that are over a limit or still have the cluster's warning.
+// CheckOveruse measures each limited run's GPU memory. It reports the runs that are over a limit, and those that the
+// cluster is still warning about.
 func (m *Manager) CheckOveruse(ctx context.Context) {
 	inventory := m.inventory.Load()
 	if inventory == nil || len(m.limitedRuns(inventory)) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, samples.Interval)
 	defer cancel()
 	if processes, err := m.cfg.GPU.Processes(ctx); err == nil { // FindForeignUse logs the errors of this call
@@ -34,7 +36,7 @@ func (m *Manager) limitedRuns(inventory *gpu.Inventory) []*model.Assignment {
 	})
 }
 
-// firstGPUOf returns an empty description if the GPU is gone.
+// firstGPUOf returns a run's first GPU, or an empty Info if the GPU is no longer in the inventory.
 func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
 	if i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == a.Devices[0].UUID }); i >= 0 {
 		return &inventory.Devices[i]
@@ -42,7 +44,8 @@ func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
 	return &gpu.Info{}
 }
 
-// reportOveruse is CheckOveruse for a list of processes. It returns the runs that are above their fraction.
+// reportOveruse does the work of CheckOveruse for a given list of processes. It returns the runs that are using more
+// than their GPU fraction.
 func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) (overFraction []*model.Assignment) {
 	all := m.limitedRuns(inventory)
 	list := []model.RunGPUMemory{}
@@ -56,6 +59,7 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 			isIncomplete[a] = isIncomplete[a] || err != nil
 		}
 
+		// An incomplete measurement can show that a run is over its limit, but not that it's under.
 		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
 		if warning == nil && isIncomplete[a] {
 			continue
@@ -76,8 +80,8 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 	return overFraction
 }
 
-// sumMemoryByRun returns the memory that the processes of runs use on their GPUs. A sum is incomplete if the driver
-// doesn't know the size of a process.
+// sumMemoryByRun adds up the GPU memory that each run's processes use. A run's sum is incomplete if the driver doesn't
+// know the usage of one of them.
 func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Process) (usedMiB map[*model.Assignment]int64, isIncomplete map[*model.Assignment]bool) {
 	usedMiB = map[*model.Assignment]int64{}
 	isIncomplete = map[*model.Assignment]bool{}
@@ -91,19 +95,19 @@ func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Proces
 	return usedMiB, isIncomplete
 }
 
-// findRunOf returns the run whose id comes first in the path of a cgroup; nil: none. A later part of the path may be a
-// name that a program in the container has chosen.
+// findRunOf returns the run whose ID appears first in a cgroup path, or nil if there is none. Later parts of the path
+// can't be trusted, because a process in the container may have chosen them.
 func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
 	for _, a := range all {
 		if before, _, found := strings.Cut(cgroup, a.Run); found {
 			run = a
-			cgroup = before
+			cgroup = before // from here on, look only for an earlier match
 		}
 	}
 	return run
 }
 
-// findTakenFraction returns a fault if another run on the GPU of a new run is above its fraction.
+// findTakenFraction returns a fault if another run on a new run's GPU is using more than its fraction.
 func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment) gpu.Fault {
 	if !assignment.Resources.IsShared() || len(processes) == 0 {
 		return gpu.Fault{}

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Process is a process of the host.
+// Process describes a process on the host.
 type Process struct {
 	Command string
 	Cgroup  string // content of /proc/PID/cgroup
 }
 
-// readProcess reads a process from /proc.
+// readProcess reads a process from /proc, and reports whether it exists.
 func readProcess(pid int) (Process, bool) {
 	dir := fmt.Sprintf("/proc/%d/", pid)
 	cgroup, err := os.ReadFile(dir + "cgroup")

@@ -10,16 +10,16 @@ import (
 	"berth/model"
 )
 
-// reportProgramError tells the cluster about an event that a program on a GPU has caused: the runs on the GPU get the
-// message. Only the first of several errors in a row is reported, because the first error usually causes the others.
+// reportProgramError reports a GPU error caused by user code to the cluster, which shows it on the GPU's runs. Only the
+// first of a series of errors is reported, because it usually causes the rest.
 func (m *Manager) reportProgramError(event gpu.Event) {
 	var holders []string
 	for _, device := range m.withSlices(event.UUID) {
 		holders = append(holders, m.host.Checkpoint.DeviceHolders(device)...)
 	}
-
 	slices.Sort(holders)
 	holders = slices.Compact(holders)
+
 	message := event.ProgramError.Message
 	if len(holders) > 1 {
 		message += " (the GPU is shared, so another run may have caused this)"
@@ -48,23 +48,23 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	}
 }
 
-// A device is tested when repeatedRuns runs have had errors on it within repetitionWindow, without a successful run
-// between them.
+// A device is tested once repeatedRuns runs have had errors on it within repetitionWindow, with no successful run in
+// between.
 const (
 	repeatedRuns     = 3
 	repetitionWindow = 24 * time.Hour
 )
 
-// failedProgram is the latest run of a user with an error that faulty hardware can cause too.
+// failedProgram records a user's latest run with an error that faulty hardware could also have caused.
 type failedProgram struct {
 	user, run string
-	runs      int           // number of the user's runs with such an error; reset when a test is requested
+	runs      int           // how many of the user's runs have had the error since the last test was requested
 	at        time.Duration // on the boot clock
 }
 
-// judgeRepetition handles an error of a run that has a device for itself. After errors of several runs the device is
-// tested, and only the test can keep runs away, because anybody can write a faulty program. After errors of several
-// people, operators get a notice too, unless a desktop may have caused the errors.
+// judgeRepetition handles an error in a run that has the device to itself. If several runs have had the error, it
+// requests a test. Only the test can take the device out of service, because anybody can write a buggy program. If
+// several users have had the error, operators also get a notice, unless a desktop may be the cause.
 func (m *Manager) judgeRepetition(event gpu.Event, assignment *model.Assignment) {
 	failed := failedProgram{user: assignment.Owner, run: assignment.Run, at: m.host.Boottime()}
 	needsTest, people := m.events.addProgramError(deviceReason{event.UUID, event.IfRepeated.Reason}, failed)
@@ -76,8 +76,8 @@ func (m *Manager) judgeRepetition(event gpu.Event, assignment *model.Assignment)
 	}
 }
 
-// addProgramError remembers an error, and returns the number of people with such errors. needsTest is true for every
-// repeatedRuns-th run.
+// addProgramError records an error, and returns the number of users who have recently had the same one. needsTest is
+// true each time another repeatedRuns runs have had it.
 func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (needsTest bool, people int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,9 +91,9 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 		}
 		list = slices.Delete(list, i, i+1)
 	}
-
 	list = append(list, failed)
 	s.programErrors[key] = list
+
 	runs := 0
 	for _, p := range list {
 		runs += p.runs
@@ -107,11 +107,11 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	return runs >= repeatedRuns, len(list)
 }
 
-// forgetProgramErrors forgets the errors on the devices of a run that has succeeded, unless the run had such an error
-// itself.
+// forgetProgramErrors forgets the errors on a successful run's devices, except for those that the run had itself.
 func (s *eventState) forgetProgramErrors(run string, devices []model.DeviceAllocation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	maps.DeleteFunc(s.programErrors, func(key deviceReason, list []failedProgram) bool {
 		return slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return d.UUID == key.device }) &&
 			!slices.ContainsFunc(list, func(p failedProgram) bool { return p.run == run })

@@ -6,15 +6,15 @@ import (
 	"berth/gpu"
 )
 
-// A recovery action is the driver's recommendation after an error of a GPU, such as a reset, or none. Only newer drivers
-// have it. The action is a value in the samples of a GPU, so CheckNow makes the agent read it.
+// A recovery action is what the driver recommends after a GPU error, such as a reset or nothing at all. Only newer
+// drivers have them. The action is one of the values in a GPU's samples, so calling CheckNow makes the agent read it.
 
-// recoveryActionDelay is the time that the driver may need after an error to recommend a recovery action.
+// recoveryActionDelay is how long the driver may take after an error to recommend a recovery action.
 const recoveryActionDelay = 5 * time.Second
 
-// readRecoveryAction reads the recommended recovery action at once, and again after recoveryActionDelay, because the
-// driver may choose the action a moment after the event. Further events during this delay cause no additional read,
-// unless an event reports a new action.
+// readRecoveryAction reads the recommended recovery action right away, and again after recoveryActionDelay, because the
+// driver may not have chosen one yet. Further events during the delay don't cause another read, unless they announce a
+// new action.
 func (m *Manager) readRecoveryAction(event gpu.Event) {
 	planned := m.recoveryReadPlanned.Swap(true)
 	if !planned || event.HasNewAction {
@@ -28,8 +28,8 @@ func (m *Manager) readRecoveryAction(event gpu.Event) {
 	}
 }
 
-// hasRecoveryAction reports whether the driver has recommended a recovery action for the GPU of a device in the
-// latest measurements, or has said that no action is needed.
+// hasRecoveryAction reports whether the latest sample from a device's GPU includes a recovery action. A recommendation
+// to do nothing counts as one.
 func (m *Manager) hasRecoveryAction(device string) bool {
 	if inventory := m.inventory.Load(); inventory != nil {
 		device = inventory.GPUOf(device)

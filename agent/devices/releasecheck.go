@@ -14,11 +14,11 @@ import (
 	"berth/model"
 )
 
-// useTimeout limits CheckUnused.
+// useTimeout limits how long a check of the processes and memory on a device waits for the driver.
 const useTimeout = 5 * time.Second
 
-// CheckUnused returns an error while the driver shows a process of the run on one of its devices, or doesn't answer. If
-// the run has had a process (hasRun), the memory of the devices must be free too.
+// CheckUnused returns an error if the driver still shows one of a run's processes on its devices, or doesn't answer. If
+// the run's process ever started (hasRun), the devices' memory must be free too.
 func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.DeviceRelease, hasRun bool) error {
 	if len(releases) == 0 {
 		return nil
@@ -41,7 +41,6 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 			users = append(users, fmt.Sprintf("process %d (%s) on %s", p.PID, process.Command, m.nameOfGPU(p.UUID)))
 		}
 	}
-
 	if len(users) > 0 {
 		return errors.New("run finished, but the GPU driver still shows " + strings.Join(users, ", "))
 	}
@@ -60,18 +59,19 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 	return nil
 }
 
-// FaultError means that a fault of a device prevents its release.
+// FaultError means that a device can't be released because it has a fault.
 type FaultError struct{ message.Text }
 
 func (e FaultError) Error() string { return e.Message }
 
-// findLeftMemory returns a fault if the last run on a device has left memory in use. The check is skipped while another
-// run or a process outside of berth uses the device. If the driver doesn't answer, the latest measurement counts.
+// findLeftMemory returns a fault if the last run on a device leaked memory. It skips the check while another run or a
+// process outside of berth is using the device. If the driver didn't answer, it goes by the previous measurement.
 func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
 	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
-	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
+
+	load := m.driverLoadID()
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		use.recordLeftMemory(h, load)
 		if h.Memory.LeftMiB > 0 {

@@ -17,34 +17,33 @@ import (
 )
 
 const (
-	// repairRepeatInterval is the time after which the agent reports a result again if the cluster still sends the order,
-	// and tries again to start a systemd service that it has stopped for the reset of a GPU.
+	// repairRepeatInterval is how often the agent resends a step's result while the cluster keeps asking for that step.
+	// It's also how often the agent retries starting the services that it stopped for a GPU reset.
 	repairRepeatInterval = time.Minute
-	// settleTimeout is how long a repair waits until a GPU can be tested. After a boot, the driver and the fabric manager
-	// may need minutes.
+	// settleTimeout is how long a repair waits for a GPU to be ready for testing. After a boot, the driver and Fabric
+	// Manager can take minutes.
 	settleTimeout = 5 * time.Minute
-	// repairLoad is the duration of the stress test for a GPU that has failed such a test.
+	// repairLoad is how long to stress test a GPU that has failed a stress test before.
 	repairLoad = time.Minute
-	// shutdownTimeout is how long berthd may live on after systemd has accepted a reboot.
+	// shutdownTimeout is how long berthd waits to be shut down after systemd has accepted a reboot.
 	shutdownTimeout = 15 * time.Minute
 )
 
-// repairer carries out the steps of repairs that the cluster orders, one at a time. The cluster stores the progress, so
-// after a restart of the agent the current step begins again.
+// repairer executes the repair steps that the cluster requests, one at a time. The cluster tracks the progress, so if
+// the agent restarts, the current step simply starts over.
 type repairer struct {
 	m       *Manager
 	changed chan struct{} // wakes run
 
-	// Used by run only:
-	results       map[string]gpu.RepairResult // of the latest step, by the UUID of the GPU
-	startFailures int                         // of startServices, in a row
+	// Only the run goroutine uses these fields.
+	results       map[string]gpu.RepairResult // the latest step's result, keyed by GPU UUID
+	startFailures int                         // how many times in a row startServices has failed
 
 	mu     sync.Mutex
-	orders map[string]gpu.RepairOrder // by the UUID of the GPU
+	orders map[string]gpu.RepairOrder // keyed by GPU UUID
 }
 
-// SetRepairOrders passes the cluster's current orders to reset or test a GPU, or to reboot the host, by the UUID of the
-// GPU.
+// SetRepairOrders stores the cluster's current requests to reset a GPU, test it or reboot the host, keyed by GPU UUID.
 func (m *Manager) SetRepairOrders(orders map[string]gpu.RepairOrder) {
 	r := &m.repairer
 	r.mu.Lock()
@@ -61,13 +60,16 @@ func (r *repairer) currentOrders() map[string]gpu.RepairOrder {
 	return r.orders
 }
 
-// run carries out orders until ctx ends. Services that a crash has left stopped start first, also without a cluster.
+// run executes repair orders until ctx is done.
 func (r *repairer) run(ctx context.Context) {
 	r.results = map[string]gpu.RepairResult{}
 	for ctx.Err() == nil {
+		// First restart any services that a crash left stopped. This works even if the cluster is unreachable.
 		r.startServices(ctx)
+
 		for _, device := range slices.Sorted(maps.Keys(r.currentOrders())) {
-			// An order for an earlier boot must do nothing: otherwise the host would reboot again.
+			// Look the order up again, since the previous step may have taken a while. Ignore orders from an earlier
+			// boot, or the host would reboot again.
 			if order, ok := r.currentOrders()[device]; ok && order.BootID == r.m.host.BootID {
 				r.follow(ctx, device, &order)
 			}
@@ -76,7 +78,7 @@ func (r *repairer) run(ctx context.Context) {
 	}
 }
 
-// follow carries out the step of an order unless the step already has a result, and reports the result.
+// follow executes an order's step, unless it already has a result, and reports the result.
 func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairOrder) {
 	result := r.results[device]
 	// Epoch identifies one repair.
@@ -102,7 +104,8 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 		r.results[device] = result
 	}
 
-	r.m.tester.mu.Lock() // keeps the order of reports about the device
+	// Hold the same lock as updateHealth, so that reports about the device stay in order.
+	r.m.tester.mu.Lock()
 	defer r.m.tester.mu.Unlock()
 
 	report := r.m.host.Checkpoint.Health(device).Report(device)
@@ -110,7 +113,7 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 	r.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
 }
 
-// reset resets the GPUs of an order while the services that hold the GPUs are stopped.
+// reset resets an order's GPUs. It stops the services that have them open, and restarts those afterward.
 func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOrder) gpu.RepairResult {
 	m := r.m
 	if !retry.Poll(ctx, time.Second, settleTimeout, func() bool { return m.inventory.Load() != nil && m.host.Runs.WaitUntilSynced(ctx) == nil }) {
@@ -121,7 +124,9 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 	if len(gpus) == 0 {
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}
 	}
-	if err := m.tester.lock(ctx); err != nil { // a test would hold the GPUs
+
+	// Keep tests from running, since they would hold the GPUs open.
+	if err := m.tester.lock(ctx); err != nil {
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	defer m.tester.unlock()
@@ -129,9 +134,9 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 	if current := r.currentOrders()[device]; current.Epoch != order.Epoch {
 		return gpu.RepairResult{Failure: "repair was canceled before the reset"}
 	}
+
 	defer m.host.CheckNow()
 	defer r.startServices(context.WithoutCancel(ctx))
-
 	if result := r.stopOpeners(ctx, gpus, order); result.Failure != "" {
 		return result
 	}
@@ -148,7 +153,7 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 	return gpu.RepairResult{}
 }
 
-// reboot reboots the host. After a success, ctx ends before reboot returns.
+// reboot reboots the host. If that works, ctx is canceled before reboot returns, and the result is ignored.
 func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 	if err := r.m.cfg.Systemd.Reboot(ctx); err != nil {
 		return gpu.RepairResult{Failure: "can't reboot the node: " + err.Error()}
@@ -157,7 +162,8 @@ func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 	return gpu.RepairResult{Failure: "node is still up " + words.Duration(shutdownTimeout) + " after the reboot was requested"}
 }
 
-// test tests the GPUs of an order. The result is about device, the GPU under repair.
+// test tests an order's GPUs, and returns the result for device, the GPU under repair. It retries for up to
+// settleTimeout if the failure may be temporary.
 func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrder) (result gpu.RepairResult) {
 	retry.Poll(ctx, retry.MaxBackoff, settleTimeout, func() (final bool) {
 		var inventory *gpu.Inventory
@@ -170,7 +176,8 @@ func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrd
 	return result
 }
 
-// readHealth updates the health of all devices at once. Without an inventory, the result has the failure.
+// readHealth refreshes the health of all devices, and returns the inventory. If it fails, it returns a nil inventory
+// and a result that describes the failure.
 func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairResult) {
 	m := r.m
 	if m.host.Runs.WaitUntilSynced(ctx) != nil || !m.IsConfigured() {
@@ -204,7 +211,8 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
 	}
 
-	var own, all []string // own: the GPU under repair, or its MIG devices
+	// Collect all of the order's testable devices. own is the subset that belongs to the GPU under repair.
+	var own, all []string
 	for _, d := range inventory.Devices {
 		switch parent := inventory.GPUOf(d.UUID); {
 		case !slices.Contains(gpus, parent):
@@ -226,8 +234,8 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 	return r.runTest(ctx, own, all)
 }
 
-// runTest tests all devices, and returns the result for the devices in own. The test repeats the conditions under which
-// a device has failed before: a load, or copies to certain GPUs.
+// runTest tests all the devices, and returns the result for those in own. It recreates the conditions under which they
+// failed before, by adding load or the GPUs that copies failed to.
 func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, final bool) {
 	m := r.m
 	load := time.Duration(0)

@@ -13,47 +13,53 @@ import (
 	"berth/internal/retry"
 )
 
-// A sample has the values of one GPU at one time, and the findings that these values show: a fault, which keeps runs
-// away, and notices, which only inform operators. Some findings count only when several samples have confirmed them.
-// This file takes samples, periodically and before each start, and stores the findings as the health of devices.
+// This file samples the GPUs, both periodically and before each run starts, and stores what it finds as device health.
+// A sample holds one GPU's measurements at one time, along with the problems that they show: a fault, which blocks
+// runs, and notices, which only inform operators. Some problems count only after several samples have confirmed them.
 
-// noticesOfSamples is the source of the notices that samples show.
+// noticesOfSamples is the key in DeviceHealth.Notices for notices that come from samples.
 const noticesOfSamples = "sample"
 
-// freshSamplesTimeout limits how long a run waits for the samples before its start.
+// freshSamplesTimeout limits how long a run waits for fresh samples before it starts.
 const freshSamplesTimeout = 6 * time.Second
 
-// judge has the findings of all GPUs, and lets only one sample happen at a time.
+// judge holds the findings for all GPUs, and makes sure that only one round of samples is taken at a time.
 type judge struct {
-	slot           chan struct{} // held during a sample, so that the samples are judged in their order
-	begun          atomic.Uint64 // number of the latest sample
-	judged         uint64        // number of the latest sample that has succeeded; guarded by slot
-	waitingRuns    atomic.Int32  // runs that wait in checkFreshSamples
+	// slot is held while sampling, so that samples are evaluated in order.
+	slot chan struct{}
+	// begun is the sequence number of the latest round to start.
+	begun atomic.Uint64
+	// judged is the sequence number of the latest round to succeed. It's guarded by slot.
+	judged uint64
+	// waitingRuns counts the callers waiting in checkFreshSamples.
+	waitingRuns atomic.Int32
+	// recheckPlanned is set while an extra sample is scheduled to confirm a finding.
 	recheckPlanned atomic.Bool
 
 	mu   sync.Mutex
-	gpus map[string]judgedGPU // by UUID
+	gpus map[string]judgedGPU // keyed by UUID
 }
 
-// judgedGPU has the findings of a GPU since the latest load of the driver and the latest `berth admin device clear`.
+// judgedGPU holds a GPU's findings since the driver was last loaded or `berth admin device clear` was last run.
 type judgedGPU struct {
 	findings
-	load    string
+	load    string // the driver load ID
 	cleared gpu.Epoch
 }
 
-// forget deletes the history of a GPU's findings, so that the next good reading also ends a flapping finding.
+// forget deletes a GPU's history, so that the next good sample clears even a flapping finding.
 func (j *judge) forget(uuid string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	delete(j.gpus, uuid)
 }
 
-// CheckSamples updates the health of devices from samples that begin after the call. Concurrent calls share a sample.
+// CheckSamples updates device health from samples taken after the call starts. Concurrent calls may share samples.
 func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) error {
-	// The state of the NVLinks is in the inventory, so they are checked even if the sample fails. They are checked last,
-	// because the sample shows whether they only wait for NVIDIA's fabric manager.
+	// NVLink state comes from the inventory, so check it even if sampling fails. Check it last, because the samples
+	// show whether the links are only waiting for Fabric Manager.
 	defer m.checkLinks(inventory)
+
 	j := &m.judge
 	stale := j.begun.Load()
 	select {
@@ -63,10 +69,9 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 		return fmt.Errorf("read GPU metrics: %w", ctx.Err())
 	}
 
-	if j.judged > stale { // another call has made a fresh sample meanwhile
+	if j.judged > stale { // another call took fresh samples while this one was waiting
 		return nil
 	}
-
 	number := j.begun.Add(1)
 
 	// After an error event, the driver needs some seconds to recommend a recovery action. For events before the time
@@ -86,6 +91,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 		}
 	}
 
+	// Store them. MIG devices share their GPU's fault, but not its notices.
 	for _, d := range inventory.Devices {
 		r, isRead := samples[inventory.GPUOf(d.UUID)]
 		_, hasAction := r.Values[gpu.RecoveryAction]
@@ -104,7 +110,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	return nil
 }
 
-// judgeSample returns the steady fault and notices of a GPU after its next sample.
+// judgeSample adds a sample to a GPU's findings, and returns the resulting stable fault and notices.
 func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 	j := &m.judge
 	stored := m.host.Checkpoint.Health(r.UUID)

@@ -15,10 +15,10 @@ import (
 	"berth/model"
 )
 
-// The driver refuses to reset a GPU that a process has open (an opener), such as a monitoring service. A repair stops
-// such systemd services if the operator has allowed that, and starts them again after the reset.
+// The driver refuses to reset a GPU while any process, such as a monitoring service, has it open. This file calls those
+// processes openers. If the operator allows it, a repair stops their systemd services and restarts them afterward.
 
-// Systemd controls the services of the host; systemd.Systemctl implements it.
+// Systemd controls the host's services. It's implemented by systemd.Systemctl.
 type Systemd interface {
 	MainProcess(ctx context.Context, service string) (pid int, err error)
 	WithDependents(ctx context.Context, units []string) ([]string, error)
@@ -28,14 +28,15 @@ type Systemd interface {
 }
 
 const (
-	// openerTimeout is how long a reset waits for processes that berth can't stop. Monitoring scripts open a GPU for a moment.
+	// openerTimeout is how long a reset waits for processes that berth can't stop. They may be monitoring scripts,
+	// which open a GPU only briefly.
 	openerTimeout = 5 * time.Second
-	// maxStartFailures ends the attempts to start a service that doesn't work any more.
+	// maxStartFailures is how many times the agent tries to restart a service before giving up.
 	maxStartFailures = 30
 )
 
-// stopOpeners stops the services that have opened the GPUs, if the operator's repair order allows their stop. The result
-// has a failure if something still prevents a reset. The caller must call startServices also after a failure.
+// stopOpeners stops the services that have the GPUs open, if the repair order allows it. It returns a failure if
+// something still prevents a reset. The caller must call startServices afterward, even after a failure.
 func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) gpu.RepairResult {
 	var services []string
 	var result gpu.RepairResult
@@ -43,7 +44,6 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		services, result = r.findServices(ctx, gpus, order)
 		return result.Failure == ""
 	})
-
 	if result.Failure != "" || len(services) == 0 {
 		return result
 	}
@@ -78,9 +78,7 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 	return gpu.RepairResult{}
 }
 
-// findServices returns the services that have opened the GPUs. The result has a failure if another process has opened a
-// GPU. Any user can start a process in a service such as cron or ssh, and must not cause the stop of that service in
-// this way. So a service is returned only if its main process has opened a GPU, or if the order names the service.
+// findServices returns the services that have the GPUs open. It returns a failure if any opener can't be stopped.
 func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) (services []string, result gpu.RepairResult) {
 	pids, err := r.m.cfg.GPU.FindOpeners(gpus)
 	if err != nil {
@@ -124,7 +122,7 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 	return services, gpu.RepairResult{}
 }
 
-// isOfHolder reports whether a process belongs to a container that hasn't released one of the GPUs or of their MIG devices.
+// isOfHolder reports whether a process is in a container that still holds one of the GPUs or their MIG devices.
 func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
 	for _, g := range gpus {
 		for _, device := range r.m.withSlices(g.UUID) {
@@ -137,22 +135,22 @@ func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
 }
 
 // protectedServices matches the services that a repair never stops: those that berthd or the runs on other GPUs need,
-// and the services to which each user can pass an open file.
+// and those that any user can pass an open file to.
 var protectedServices = regexp.MustCompile(
 	`^(berthd|berth-guard|berth-containerd|containerd|nvidia-fabricmanager|nvidia-imex|dbus|dbus-broker|systemd-.*)\.service$`)
 
-// isStoppable reports whether an operator can allow the stop of a unit.
+// isStoppable reports whether a repair can stop a unit, given an operator's permission.
 func (r *repairer) isStoppable(unit string) bool {
 	return gpu.IsServiceName(unit) && unit != r.ownService() && !protectedServices.MatchString(unit)
 }
 
-// ownService returns berthd's systemd service; empty: berthd doesn't run as a service.
+// ownService returns the name of berthd's systemd service, or "" if berthd isn't running as one.
 func (r *repairer) ownService() string {
 	self, _ := r.m.cfg.ProcessOf(os.Getpid())
 	return systemd.ServiceOf(self.Cgroup)
 }
 
-// startServices starts the services that stopOpeners has stopped, even if the agent has restarted since then.
+// startServices restarts the services that stopOpeners stopped, even if the agent has restarted since then.
 func (r *repairer) startServices(ctx context.Context) {
 	stopped := r.m.host.Checkpoint.StoppedServices()
 	if len(stopped) == 0 {

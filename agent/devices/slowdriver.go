@@ -9,7 +9,7 @@ import (
 	"berth/internal/message"
 )
 
-// noteSlowDriver gives all GPUs a notice (a message for operators that blocks no run) while the driver is slow.
+// noteSlowDriver puts a notice on every GPU while the driver is slow, and removes it afterward. It doesn't block runs.
 func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	var notices []gpu.Notice
 	if m.cfg.GPU.Status().IsSlow {
@@ -28,8 +28,8 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	}
 }
 
-// processesUnlessSlow returns the processes on the devices. The list is empty if the driver works, but is too slow: then
-// the start of a run and the release of its GPUs must not wait for the driver.
+// processesUnlessSlow returns the processes on all devices. If the driver works but is too slow, it returns an empty
+// list, so that starting a run and releasing its GPUs don't have to wait.
 func (m *Manager) processesUnlessSlow(ctx context.Context) ([]gpu.Process, error) {
 	processes, err := m.cfg.GPU.Processes(ctx)
 	if errors.Is(err, gpu.ErrSlow) {

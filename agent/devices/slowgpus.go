@@ -12,7 +12,7 @@ import (
 	"berth/internal/message"
 )
 
-// slowRatio is the share of the expected speed below which a GPU is slow. Equal GPUs differ by about a tenth.
+// slowRatio is the fraction of the expected speed below which a GPU counts as slow. Identical GPUs differ by about 10%.
 const slowRatio = 0.65
 
 // findSlowGPUs returns a message for each GPU that is slow. A GPU that seems slow is measured again alone, because GPUs
@@ -40,12 +40,13 @@ func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Health
 // virtualModel matches the names of virtual GPUs, which end with their memory and series, such as NVIDIA A10-4Q.
 var virtualModel = regexp.MustCompile(`-\d+[ABCQ]$`)
 
-// isSharedOutsideOfBerth reports whether a desktop or another virtual machine may have taken a part of the GPU's time.
+// isSharedOutsideOfBerth reports whether a desktop or another virtual machine may have taken some of the GPU's time.
 func (t *tester) isSharedOutsideOfBerth(ctx context.Context, uuid string) bool {
 	if d := t.m.findDevice(uuid); d != nil && virtualModel.MatchString(d.Model) {
 		return true
 	}
-	processes, _ := t.m.cfg.GPU.Processes(ctx) // without an answer, the speed counts
+
+	processes, _ := t.m.cfg.GPU.Processes(ctx) // if this fails, assume that the GPU isn't shared
 	return slices.ContainsFunc(processes, func(p gpu.Process) bool {
 		process, exists := t.m.cfg.ProcessOf(p.PID)
 		return p.UUID == uuid && exists && !t.m.ownsCgroup(process.Cgroup)
@@ -56,8 +57,8 @@ func speedsOf(r gpu.HealthCheck) checkpoint.Speeds {
 	return checkpoint.Speeds{r.Compute, r.ToDevice, r.FromDevice}
 }
 
-// describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
-// is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
+// describeSlowness compares a GPU's result with its own best and with other GPUs of its type. It returns an empty text
+// unless the GPU is slow. MIG devices are never called slow, because they share their GPU's link and power.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthCheck) message.Text {
 	d := t.m.findDevice(uuid)
 	own := t.m.host.Checkpoint.Health(uuid).Test
@@ -89,9 +90,8 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 	return message.Text{}
 }
 
-// usualSpeed returns what the best results of the other GPUs of the same type let expect; 0: nothing. kind is an index
-// of checkpoint.Speeds. The slots of a healthy host differ in lanes and generation, so copies are compared only with the
-// slowest of several GPUs that have the same lanes.
+// usualSpeed returns the speed to expect from a GPU, based on the best results of comparable ones. It returns zero if
+// there aren't enough of them. kind is an index into checkpoint.Speeds.
 func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.HealthCheck) int64 {
 	var speeds []int64
 	for _, other := range t.m.inventory.Load().Devices {
@@ -106,13 +106,13 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Health
 	case kind == 0 && len(speeds) > 0:
 		return speeds[len(speeds)/2]
 	case len(speeds) > 1:
+		// Even a healthy host's slots differ in width and generation, so compare copies with the slowest of several.
 		return speeds[0]
 	}
 	return 0
 }
 
-// areComparable reports whether two healthy GPUs have the same speed of a kind. The speed of computing depends on the power
-// limit, and the speed of copies on the slot. The slots of a workstation differ in more than their lanes.
+// areComparable reports whether two healthy GPUs should be equally fast at the given kind of work.
 func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
 	x, _ := t.m.host.Samples.Latest(a.UUID)
 	y, _ := t.m.host.Samples.Latest(b.UUID)

@@ -9,9 +9,9 @@ import (
 	"berth/model"
 )
 
-// CheckBeforeStart returns the first fault of the GPUs of a run that hasn't started, and reports the fault: the driver or
-// its files are missing, a process outside of berth uses the GPU, memory is in use, or fresh samples show a fault. Memory
-// of other runs on a shared GPU counts only if it is above their share.
+// CheckBeforeStart checks the GPUs of a run that's about to start. It reports and returns the first fault that it
+// finds: a missing driver or driver files, a process outside of berth, leaked memory, or a fault in fresh samples. On a
+// shared GPU, another run's memory counts only if it exceeds that run's fraction.
 func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assignment) (gpu.Fault, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil {
@@ -32,7 +32,6 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		m.checkFreshSamples(ctx, &inventory, assignment.HasDevice)
 	}
 
-	// load identifies the present boot of the host and the latest loading of the driver.
 	load := m.driverLoadID()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
@@ -42,14 +41,14 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 
 		fault := inventory.Faults[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(fault, load) })
+
 		if fault == (gpu.Fault{}) && uses != nil {
 			use := uses[d.UUID]
-			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 {
+			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 { // the memory in use may belong to other runs
 				use.memory = memoryUnknown
 			}
 			fault = m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 		}
-
 		if fault == (gpu.Fault{}) {
 			fault = m.findHardwareFault(assignment, d.UUID)
 		}
@@ -62,9 +61,8 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 	return gpu.Fault{}, nil
 }
 
-// findHardwareFault returns a fault of a device that the cluster may not have known when the cluster placed the run
-// there. A fault doesn't count if it affects only work with other GPUs and the run has a single GPU, or if the policies
-// of both the host and the run allow faulty GPUs.
+// findHardwareFault returns a device's fault if it should keep the run from starting. The cluster may not have known
+// about the fault when it placed the run.
 func (m *Manager) findHardwareFault(assignment *model.Assignment, device string) gpu.Fault {
 	fault := m.host.Checkpoint.Health(device).WorstFault()
 	unaffected := fault.Severity == gpu.SingleGPUOnly && len(assignment.Devices) == 1 && assignment.Gang == nil

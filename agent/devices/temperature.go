@@ -8,13 +8,16 @@ import (
 	"berth/internal/retry"
 )
 
-// thermals are what the driver has measured on a device during a test.
+// thermals summarizes a device's temperature and throttling during a test.
 type thermals struct {
-	highest  int    // °C; 0: unknown
-	slowdown string // why the driver has lowered the clocks; empty: it hasn't, or only to keep the power limit
+	// highest is the peak temperature in °C, or zero if it's unknown.
+	highest int
+	// slowdown says why the driver lowered the clocks. It's empty if the driver didn't, or did so only to stay within
+	// the power limit.
+	slowdown string
 }
 
-// watchTemperature returns the measurements of devices from now until ctx ends.
+// watchTemperature watches devices until ctx is done, and returns each one's thermals.
 func (t *tester) watchTemperature(ctx context.Context, devices []string) map[string]thermals {
 	all := map[string]thermals{}
 	for isLast := false; !isLast; isLast = ctx.Err() != nil {
@@ -27,6 +30,7 @@ func (t *tester) watchTemperature(ctx context.Context, devices []string) map[str
 	return all
 }
 
+// with returns h updated with the values of a sample.
 func (h thermals) with(values map[gpu.Quantity]float64) thermals {
 	h.highest = max(h.highest, int(values[gpu.Temperature]))
 	switch mask := uint64(values[gpu.ThrottleReasons]); {

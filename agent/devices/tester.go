@@ -18,39 +18,47 @@ import (
 	"berth/runtime"
 )
 
-// HealthChecker runs berth's own test of GPUs; verifier.HealthChecker implements it.
+// HealthChecker runs berth's GPU test. It's implemented by healthcheck.Checker.
 type HealthChecker interface {
 	Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (map[string]gpu.HealthCheck, error)
 	RemoveLeftover(ctx context.Context, list []runtime.Container) ([]runtime.Container, error)
 }
 
-// tester runs berth's own test of GPUs: a container that computes on the GPUs and copies data between them. One test
-// runs at a time, for an operator, for a repair, or automatically. A test reserves its devices like a run, and its
-// results become part of their health. testDevices has the steps.
+// tester runs berth's GPU test, a container that computes on the GPUs and copies data between them. Only one test runs
+// at a time, whether it's automatic, part of a repair, or started by an operator. A test reserves its devices just like
+// a run, and its results become part of their health. The steps are in testDevices.
 type tester struct {
 	m        *Manager
-	busy     chan struct{} // full during a test
-	wake     chan struct{} // wakes run
-	isManual atomic.Bool   // an operator's test runs or waits
+	busy     chan struct{} // held during a test
+	wake     chan struct{} // wakes up the run loop
+	isManual atomic.Bool   // set while an operator's test is running or waiting
 
-	mu            sync.Mutex // also held during each change of the health of a device
-	driverLoadID  string     // identifies the present boot and load of the driver; a change makes tests due
-	configured    bool       // the runtime knows the devices of the latest inventory
-	orders        map[string]delayedOrder
-	endedRuns     map[string]string             // failed runs whose processes have exited, each with one of the devices that it may still hold
-	retests       map[string]backoff            // by device; a run that works resets the delay
-	cooldownUntil map[failureKind]time.Duration // until this time on the boot clock, failed runs cause no test
-	pause         backoff                       // of all automatic tests, after a test that couldn't run
+	// mu guards the fields below. It's also held during every change to a device's health.
+	mu sync.Mutex
+	// driverLoadID identifies the current boot and driver load. When it changes, every device is due for a test.
+	driverLoadID string
+	// configured is set once the container runtime knows about the devices in the latest inventory.
+	configured bool
+	// orders holds the cluster's requests for tests, keyed by device.
+	orders map[string]delayedOrder
+	// endedRuns holds the failed runs whose processes have exited. Each maps to one device that it may still hold.
+	endedRuns map[string]string
+	// retests holds each device's delay before its next retest. A successful run resets it.
+	retests map[string]backoff
+	// cooldownUntil holds the time on the boot clock until which failed runs don't trigger a test.
+	cooldownUntil map[failureKind]time.Duration
+	// pause delays all automatic tests after one that couldn't run.
+	pause backoff
 }
 
-// testInProgress is the value of checkpoint.TestHistory.DriverLoadID during a test. A request for a test empties that
-// field, so a request that arrives during the test is noticed and causes another test.
+// testInProgress is the value of checkpoint.TestHistory.DriverLoadID during a test. Requesting a test clears that
+// field, so a request that arrives in the middle of one isn't lost.
 const testInProgress = "running"
 
-// unusedTimeout limits the wait until the driver shows nothing of a test any more.
+// unusedTimeout limits how long to wait for a container's processes and memory to disappear from its devices.
 const unusedTimeout = 10 * time.Second
 
-// lock waits for the end of another test.
+// lock waits for any running test to finish, and keeps others from starting until unlock is called.
 func (t *tester) lock(ctx context.Context) error {
 	select {
 	case t.busy <- struct{}{}:
@@ -62,7 +70,7 @@ func (t *tester) lock(ctx context.Context) error {
 
 func (t *tester) unlock() { <-t.busy }
 
-// RemoveLeftoverTest removes the container of an earlier daemon's test, and returns all containers of runs.
+// RemoveLeftoverTest removes a test container left behind by an earlier berthd, and returns the rest of list.
 func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
 	if m.cfg.HealthChecker == nil {
 		return list, nil
@@ -70,13 +78,13 @@ func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Contain
 	return m.cfg.HealthChecker.RemoveLeftover(ctx, list)
 }
 
-// testNow tests devices that no run holds, also on a host without automatic tests, and stores and returns the results.
-// testNow waits for the end of another test. A device that a run holds has no result.
+// testNow waits for any running test to finish, and then calls testDevices. It works even if automatic tests are off.
 func (m *Manager) testNow(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
 	inventory := m.inventory.Load()
 	if m.cfg.HealthChecker == nil || inventory == nil {
 		return nil, errors.New("GPUs haven't been detected yet")
 	}
+
 	if err := m.tester.lock(ctx); err != nil {
 		return nil, err
 	}
@@ -84,8 +92,9 @@ func (m *Manager) testNow(ctx context.Context, devices []string, load time.Durat
 	return m.tester.testDevices(ctx, devices, load)
 }
 
-// testDevices tests devices and stores the results. load is the duration of the stress test; 0: none. Devices that a
-// run holds have no result. No run starts on the tested devices until the end of the test. The caller has called lock.
+// testDevices tests devices, and stores and returns the results. It skips devices that a run holds, and keeps runs off
+// the others until it returns. load is how long to stress them, or zero for no stress test. The caller must have called
+// lock.
 func (t *tester) testDevices(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
 	reserved := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return !t.reserve(uuid) })
 	if len(reserved) == 0 {
@@ -93,6 +102,7 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	}
 	defer t.release()
 
+	// Run the test, and watch the temperatures in the meantime.
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	watched := make(chan map[string]thermals, 1)
 	go func() { watched <- t.watchTemperature(watchCtx, reserved) }()
@@ -103,16 +113,18 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 		return nil, err
 	}
 
-	// If copies between two GPUs have failed, these steps find out whether the host or one of the GPUs is at fault.
+	// If copies between two GPUs failed, work out whether the host or one of the GPUs is at fault.
 	t.findFaultyPeer(ctx, reserved, results)
 	t.m.excuseBlockedCopies(results)
 	t.excusePeers(results)
+
 	slowness := t.findSlowGPUs(ctx, results)
 	t.awaitUnusedDevices(ctx, results)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 
+	// Tests are working, so reset the backoff for tests that couldn't run.
 	t.mu.Lock()
 	t.pause = backoff{}
 	t.mu.Unlock()
@@ -129,24 +141,25 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	return results, nil
 }
 
-// runTest runs the test on reserved devices.
+// runTest runs the test container on devices that are already reserved.
 func (t *tester) runTest(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
 	return t.m.cfg.HealthChecker.Run(ctx, devices, t.m.NUMANodes(devices), load)
 }
 
-// reserve keeps runs off a device until release. The result is false if a run uses the device.
+// reserve keeps runs off a device until release is called. It returns false if a run is using the device.
 func (t *tester) reserve(device string) bool {
 	t.mu.Lock()
 	d := t.m.findDevice(device)
 	reserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] != "" })
 	t.mu.Unlock()
+
 	if reserved {
 		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoadID = testInProgress })
 	}
 	return reserved
 }
 
-// release lets runs use all devices of a test again.
+// release makes all of the test's devices available to runs again.
 func (t *tester) release() {
 	t.m.host.Checkpoint.ReleaseDevices(healthcheck.ContainerID)
 	for _, d := range t.m.inventory.Load().Devices {
@@ -154,8 +167,8 @@ func (t *tester) release() {
 	}
 }
 
-// awaitUnusedDevices waits until the driver shows no process and no memory of the test on the devices that have passed.
-// The check before the next run finds anything that stays.
+// awaitUnusedDevices waits for the test's processes and memory to disappear from the devices that passed. Anything that
+// remains is caught by the check before the next run.
 func (t *tester) awaitUnusedDevices(ctx context.Context, results map[string]gpu.HealthCheck) {
 	var releases []model.DeviceRelease
 	for uuid, result := range results {
@@ -166,11 +179,13 @@ func (t *tester) awaitUnusedDevices(ctx context.Context, results map[string]gpu.
 	t.awaitUnused(ctx, healthcheck.ContainerID, releases)
 }
 
-// awaitUnused reports whether the processes and the memory of a container have left some devices within unusedTimeout.
+// awaitUnused waits up to unusedTimeout for a container's processes and memory to disappear from the given devices, and
+// reports whether they did.
 func (t *tester) awaitUnused(ctx context.Context, container string, releases []model.DeviceRelease) bool {
 	return retry.Poll(ctx, retry.MinBackoff, unusedTimeout, func() bool { return t.m.CheckUnused(ctx, container, releases, true /* hasRun */) == nil })
 }
 
+// joinNotes joins the notes that aren't empty.
 func joinNotes(notes ...string) string {
 	return strings.Join(slices.DeleteFunc(notes, func(n string) bool { return n == "" }), "; ")
 }

@@ -7,14 +7,13 @@ import (
 	"berth/internal/retry"
 )
 
-// delayedOrder is an order of the cluster that takes effect at a time on the boot clock. The epoch, a position in the
-// Raft log, tells a new order from a repeated one.
+// delayedOrder is a request from the cluster to test a device at a later time.
 type delayedOrder struct {
-	epoch gpu.Epoch
-	at    time.Duration
+	epoch gpu.Epoch     // the request's position in the Raft log, which tells a new one from a repeat
+	at    time.Duration // when it takes effect, on the boot clock
 }
 
-// setOrders stores the cluster's orders to test devices. A delay counts from the arrival of its order.
+// setOrders stores the cluster's requests to test devices. Each request's delay starts when it first arrives.
 func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	if !t.isAutomatic() {
 		return

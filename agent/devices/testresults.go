@@ -13,17 +13,16 @@ import (
 	"berth/model"
 )
 
-// berth's test checks each GPU alone, and then copies data between the GPUs. The other GPU of a copy is called the peer.
-// A failed copy shows in the results of both GPUs, so this file also finds out which of them is at fault.
+// berth's test first checks each GPU by itself, and then copies data between them. The other GPU in a copy is called
+// the peer. A failed copy shows up in the results of both GPUs, so this file also works out which one is at fault.
 
-// storeResult stores and reports the result of one device of a test. slowness says that the GPU is too slow; empty: it
-// isn't.
+// storeResult stores and reports one device's test result. slowness is empty unless the GPU was too slow.
 func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, slowness message.Text) {
 	result := results[device]
 	fault := t.faultOf(device, results)
 
-	// If copies to some peers have failed earlier, only a test with one of these peers can show that they work again.
-	// Without such a peer (lacksPeer), a passed test doesn't end the fault.
+	// If copies to some peers failed earlier, only a test that includes one of those peers can show that they work
+	// again. Passing without one doesn't clear the fault.
 	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
 	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
 		r, tested := results[peer]
@@ -31,14 +30,15 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	})
 
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
-		// test.
+		// If another test was requested during this one, testInProgress is gone. Leave that request in place.
 		if h.Test.DriverLoadID == testInProgress {
 			h.Test.DriverLoadID = t.driverLoadID
 			result.Order = h.Test.Order
 		}
 
+		// End the retest delay, but keep its count, so that the next one is longer.
 		t.retests[device] = backoff{count: t.retests[device].count}
+
 		if result.IsInconclusive {
 			setUntested(h, result.Failure)
 			return
@@ -50,7 +50,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
 
-		h.SetNotices(checkpoint.TestNotices) // removes the notices of the previous test
+		h.SetNotices(checkpoint.TestNotices) // remove the previous test's notices
 		if slowness.Message != "" {
 			h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonSlow, Text: slowness})
 		}
@@ -60,7 +60,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 		}
 	})
 
-	t.mu.Lock() // keeps the order of reports about the device
+	// Hold the same lock as updateHealth, so that reports about the device stay in order.
+	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	report := t.m.host.Checkpoint.Health(device).Report(device)
@@ -68,7 +69,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
 }
 
-// faultOf returns the fault that the result of a device shows; the zero value: the device has passed.
+// faultOf returns the fault that a device's test result shows, or the zero Fault if it passed.
 func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.Fault {
 	r := results[device]
 	if r.Failure == "" {
@@ -103,8 +104,8 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 	return f
 }
 
-// findFaultyPeer repeats the test together with another GPU if copies between two GPUs have failed. Two GPUs alone can't
-// show which GPU is at fault.
+// findFaultyPeer handles a test of exactly two GPUs in which the copies failed. That can't show which of them is at
+// fault, so it repeats the test with a third GPU, if one is available, and updates results.
 func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.HealthCheck) {
 	pair := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return len(results[uuid].FailedPeers) == 0 })
 	if len(devices) != 2 || len(pair) != 2 || t.m.historyOf(gpuPair{pair[0], pair[1]}).IsBlocked {

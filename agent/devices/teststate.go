@@ -8,23 +8,23 @@ import (
 	"berth/gpu"
 )
 
-// testState is the place of a device in the life cycle of automatic tests:
+// testState is where a device is in the cycle of automatic tests:
 //
 //	testDone → testDue → testRunning → testDone
 //
-// A boot, a load of the driver and DeviceHealth.RequestTest each make a test due. The state is computed and not stored,
-// so it is right after a crash too.
+// A reboot, a driver reload and DeviceHealth.RequestTest each make a test due. The state is computed rather than
+// stored, so it's still correct after a crash.
 type testState int
 
 const (
-	// testBlocked means that no automatic test can start: the device is unavailable, or has a fault that a short test
-	// can't end. A request for a test stays, but no run waits for the test.
+	// testBlocked means that no automatic test can start, because the device is unavailable or has a fault that a short
+	// test can't clear. A requested test stays pending, but runs don't wait for it.
 	testBlocked testState = iota
-	// testDone means that no test is requested. If the latest test has found something, planRetest repeats it.
+	// testDone means that no test is requested. If the last test found a problem, planRetest repeats it.
 	testDone
-	// testDue means that a test starts as soon as possible. Runs wait, and the health of the device is "checking".
+	// testDue means that a test will start as soon as possible. Runs wait, and the device is reported as "checking".
 	testDue
-	// testRunning means that a test holds the device. Runs wait, and the health of the device is "checking".
+	// testRunning means that a test holds the device. Runs wait, and the device is reported as "checking".
 	testRunning
 )
 
@@ -32,11 +32,13 @@ func (s testState) delaysRuns() bool {
 	return s == testDue || s == testRunning
 }
 
-// testFacts is what the testState of a device depends on, apart from the health of the device.
+// testFacts holds everything besides a device's health that determines its testState.
 type testFacts struct {
-	reserved  bool // by a test
-	available bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
-	// driverLoadID identifies the present boot and load of the driver. A test counts only while this value stays the same.
+	// reserved is set if a test holds the device.
+	reserved bool
+	// available is set if automatic tests are on and not paused, and the device is real, usable and not in use.
+	available bool
+	// driverLoadID identifies the current boot and driver load. Tests from any other one don't count.
 	driverLoadID string
 }
 
@@ -53,20 +55,21 @@ func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 	return testDue
 }
 
-// stateOf returns the present state of a device. The caller holds t.mu.
+// stateOf returns a device's current state. The caller must hold t.mu.
 func (t *tester) stateOf(device string) testState {
 	health := t.m.host.Checkpoint.Health(device)
 	return t.factsOf(device).state(&health)
 }
 
-// factsOf reads the checkpoint (the agent's state file), so it must not be called from a function that is updating a
-// device's health there. The caller holds t.mu.
+// factsOf returns a device's testFacts. It locks the checkpoint, so calling it from inside a health update would
+// deadlock. The caller must hold t.mu.
 func (t *tester) factsOf(device string) testFacts {
 	f := testFacts{reserved: t.isReserved(device), driverLoadID: t.driverLoadID}
 	d := t.m.findDevice(device)
 	if d == nil || !t.isAutomatic() {
 		return f
 	}
+
 	paused := t.m.host.Boottime() < t.pause.until
 	f.available = !paused && !d.Simulated && d.Unusable == "" && t.isFree(d)
 	return f
@@ -76,15 +79,16 @@ func (t *tester) isReserved(device string) bool {
 	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), healthcheck.ContainerID)
 }
 
-// isFree reports whether no program of a run can use a device, its GPU or its MIG slices. The slices of one GPU are
-// isolated from each other. The caller holds t.mu.
+// isFree reports whether no run can have a process on a device, its parent GPU or its MIG devices. Sibling MIG devices
+// don't matter, because they're isolated from each other. The caller must hold t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
 	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
 		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != healthcheck.ContainerID && t.endedRuns[run] == "" })
 	})
 }
 
-// isIdle reports whether an automatic test can use a device without delaying a placed run. The caller holds t.mu.
+// isIdle reports whether an automatic test can use a device without delaying a run that has been placed on it. The
+// caller must hold t.mu.
 func (t *tester) isIdle(device string) bool {
 	state := t.stateOf(device)
 	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""

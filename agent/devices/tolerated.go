@@ -10,13 +10,13 @@ import (
 	"berth/gpu"
 )
 
-// A tolerated process is a process of the host that may use a GPU beside runs. A GPU has a desktop if a tolerated process
-// draws there.
+// A tolerated process is a host process that may use a GPU alongside runs. A GPU is said to have a desktop if a
+// tolerated process uses it for graphics.
 
 // SetTolerated replaces Config.Tolerate.
 func (m *Manager) SetTolerated(commands []string) { m.tolerated.Store(&commands) }
 
-// isTolerated reports whether a process may use a device beside runs.
+// isTolerated reports whether a process may use a device alongside runs.
 func (m *Manager) isTolerated(p gpu.Process, process Process) bool {
 	switch {
 	case m.ownsCgroup(process.Cgroup), m.cfg.CgroupParent != "" && strings.Contains(process.Cgroup, ":"+m.cfg.CgroupParent+"/"):
@@ -29,9 +29,10 @@ func (m *Manager) isTolerated(p gpu.Process, process Process) bool {
 	return p.IsGraphics || isNamed(process, gpu.HostPrograms())
 }
 
-// maxCommandName is the length to which the kernel cuts the name of a process.
+// maxCommandName is the length that the kernel truncates process names to.
 const maxCommandName = 15
 
+// isNamed reports whether a process has one of the given names.
 func isNamed(process Process, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return name[:min(len(name), maxCommandName)] == process.Command })
 }
@@ -41,10 +42,10 @@ func (m *Manager) isExclusive(device string) bool {
 	return (&gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfSamples]}).IsExclusive()
 }
 
-// smallDesktopMiB is the memory that a desktop may need on any GPU.
+// smallDesktopMiB is how much memory a desktop may need on any GPU.
 const smallDesktopMiB = 4096
 
-// largeDesktopMiB returns the amount of a device's memory above which a desktop is no likely cause.
+// largeDesktopMiB returns the most memory that a desktop is likely to use on a device.
 func (m *Manager) largeDesktopMiB(device string) int64 {
 	if d := m.findDevice(device); d != nil {
 		return max(smallDesktopMiB, d.MemoryMiB/2)
@@ -52,12 +53,13 @@ func (m *Manager) largeDesktopMiB(device string) int64 {
 	return smallDesktopMiB
 }
 
-// hasDesktop reports whether the latest periodic check has found a desktop on a device.
+// hasDesktop reports whether the last periodic check found a desktop on a device.
 func (m *Manager) hasDesktop(device string) bool { return m.host.Checkpoint.Health(device).HasDesktop }
 
-// isMemoryOfDesktop reports whether a desktop or a screen explains the memory in use on a device.
+// isMemoryOfDesktop reports whether a desktop or an attached display explains a device's memory usage.
 func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
-	if m.hasDesktop(device) && !use.hasDesktop { // the desktop is just ending, or a slow driver hasn't listed the processes
+	// If the desktop seems to have just vanished, it's still exiting, or a slow driver didn't list its processes.
+	if m.hasDesktop(device) && !use.hasDesktop {
 		return true
 	}
 	limit := smallDesktopMiB + use.toleratedMiB // the driver counts gigabytes of windows and screens for no process
@@ -67,27 +69,30 @@ func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	return (use.hasDesktop || use.hasDisplay) && (use.memory == memoryUnknown || use.memory == memoryMeasured && use.memoryMiB <= limit)
 }
 
-// unusualInName matches what isn't shown of the name of a process, which can have any bytes.
+// unusualInName matches the characters to mask when showing a process name, which can contain arbitrary bytes.
 var unusualInName = regexp.MustCompile(`[^\w .:+-]`)
 
-// storeTolerated stores and reports the tolerated processes of a device. The report has no PIDs and no amounts, because each
-// change is an entry in the Raft log.
+// storeTolerated stores and reports the names of a device's tolerated processes. It leaves out PIDs and memory usage,
+// because every change adds an entry to the Raft log.
 func (m *Manager) storeTolerated(device string, use deviceUse) {
 	var names []string
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(use.tolerated))) {
 		names = append(names, unusualInName.ReplaceAllString(name, "?"))
 	}
+
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		h.Tolerated = names[:min(len(names), gpu.MaxTolerated)]
 		h.HasDesktop = use.hasDesktop
 	})
 }
 
-// IsUsedByDesktopOnly reports whether a device has a desktop and only tolerated processes, so that no run causes its load.
+// IsUsedByDesktopOnly reports whether a device has a desktop and only tolerated processes, which means that none of its
+// load comes from a run.
 func (m *Manager) IsUsedByDesktopOnly(ctx context.Context, device string) bool {
 	if !m.hasDesktop(device) {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, useTimeout)
 	defer cancel()
 	processes, err := m.cfg.GPU.Processes(ctx)

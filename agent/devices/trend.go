@@ -7,29 +7,30 @@ import (
 	"berth/gpu/flap"
 )
 
-// A value is steady after steadyTime and steadySamples without a change. A higher value becomes the normal value only
-// when it is steady.
+// A value is steady once it has stayed the same for both steadyTime and steadySamples. A higher value becomes the new
+// normal only when it's steady.
 const (
 	steadyTime    = 5 * time.Minute
 	steadySamples = 3
 )
 
-// lowValueHold is for how long a value must be normal again until berth stops reporting it as low.
+// lowValueHold is how long a value must be back to normal before it's no longer reported as low.
 var lowValueHold = flap.Rule{FirstHold: time.Minute}
 
-// property is a measured value of a GPU that should not fall.
+// property describes a GPU measurement that shouldn't decrease.
 type property struct {
 	name          string  // key in checkpoint.DeviceHealth.Expected
-	tolerance     float64 // share by which a value may be below the normal value
-	confirmations int     // number of equal low values in a row that make a finding
+	tolerance     float64 // fraction by which a value may fall below normal
+	confirmations int     // how many equal low values in a row it takes to report one
 }
 
-// trend has the recent values of one property of one GPU. Times are on the boot clock.
+// trend tracks the recent values of one property on one GPU.
 type trend struct {
 	value   float64
-	samples int           // in a row with this value
-	since   time.Duration // of the first of these samples
-	lows    flap.History  // since the start of berthd, a repair, or a change of the normal value
+	samples int           // how many samples in a row have had this value
+	since   time.Duration // when the first of them was taken, on the boot clock
+	// lows is the history of low values since berthd started, the GPU was repaired, or the normal value changed.
+	lows flap.History
 }
 
 func (t *trend) add(value float64, now time.Duration) {
@@ -41,9 +42,8 @@ func (t *trend) add(value float64, now time.Duration) {
 	t.samples++
 }
 
-// judge compares the latest value with the normal value e.Normal, and returns the new expectation. Confirmed low values
-// begin a finding (e.IsLow), which callers show as a fault or a notice. A value becomes the normal value if it is higher
-// and steady, or if an operator has accepted it.
+// judge compares the latest value with e.Normal, and returns the updated expectation. A confirmed low value sets IsLow,
+// which callers show as a fault or notice.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	steady := t.samples >= steadySamples && now-t.since >= steadyTime
 	isLow := t.value < e.Normal*(1-p.tolerance)
@@ -71,7 +71,6 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	if !e.IsLow || confirmed && t.value < e.Low || steady { // e.Low is in a message, so it must change rarely
 		e.Low = t.value
 	}
-
 	e.IsLow = true
 	e.IsRepaired = false
 	return e

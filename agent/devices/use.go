@@ -14,13 +14,15 @@ import (
 	"berth/internal/words"
 )
 
-// deviceUse is the use of a device by programs that belong to no run of this agent.
+// deviceUse describes how a device is being used by anything other than the agent's runs.
 type deviceUse struct {
-	foreign   string // a process outside of berth, for messages; empty: none
-	memoryMiB int64  // memory in use, without that of tolerated processes
+	// foreign describes a process outside of berth that's using the device. It's empty if there is none.
+	foreign string
+	// memoryMiB is the memory in use, not counting tolerated processes.
+	memoryMiB int64
 	memory    memoryState
 
-	tolerated              []string // names of processes
+	tolerated              []string // process names
 	toleratedMiB           int64
 	hasDesktop, hasDisplay bool
 }
@@ -29,18 +31,18 @@ type deviceUse struct {
 type memoryState int
 
 const (
-	memoryUnknown    memoryState = iota // not measured, or the amount may include the memory of a run
-	memoryUnanswered                    // the call to the driver has failed or was too slow
-	memoryOfDesktop                     // the amount changes by itself, and shows no leak
+	memoryUnknown    memoryState = iota // it wasn't measured, or may include a run's memory
+	memoryUnanswered                    // the driver call failed or took too long
+	memoryOfDesktop                     // a desktop makes it fluctuate, so it can't reveal a leak
 	memoryMeasured
 
-	// The periodic check gives each idle device one of these states.
-	memorySteady   // measured, and the previous check has found no other amount
-	memoryDoubtful // not measured, or changing: the device keeps its earlier health
+	// The periodic check narrows each idle device down to one of these states.
+	memorySteady   // it was measured, and the previous check didn't find a different amount
+	memoryDoubtful // it wasn't measured or is changing, so the device keeps its current health
 )
 
-// FindForeignUse marks devices unhealthy that a process outside of berth uses, or whose memory is in use although
-// no run holds the device. FindForeignUse doesn't touch these processes.
+// FindForeignUse marks a device as unhealthy if a process outside of berth is using it, or if its memory is in use
+// although no run holds it. It never touches the processes themselves.
 func (m *Manager) FindForeignUse(ctx context.Context) error {
 	inventory := m.inventory.Load()
 	if inventory == nil || len(inventory.Devices) == 0 {
@@ -56,9 +58,11 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	}
 
 	uses := m.readDeviceUse(ctx, inventory, processes)
+
 	m.idleMu.Lock()
 	defer m.idleMu.Unlock()
 
+	// Compare each idle device's memory with the previous check. Only an amount that holds steady counts as a leak.
 	earlier := m.idleMemory
 	m.idleMemory = map[string]int64{}
 	for i := range inventory.Devices {
@@ -71,6 +75,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 
 		switch {
 		case use.memory == memoryOfDesktop:
+			// There's nothing to compare.
 		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasMemoryOfItsOwn(inventory, d):
 			use.memory = memoryUnknown
 		case use.memory != memoryMeasured:
@@ -89,7 +94,8 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	return nil
 }
 
-// readDeviceUse returns the use of each listed device. The memory is unknown if the driver doesn't answer.
+// readDeviceUse returns the use of each device, keyed by UUID. If the driver doesn't answer, their memory state is
+// memoryUnanswered.
 func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) map[string]deviceUse {
 	uses := m.readUsedMemory(ctx, inventory)
 	for _, p := range processes {
@@ -107,7 +113,7 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 	return uses
 }
 
-// withProcess adds a process to the use of its device.
+// withProcess returns use updated with one more process.
 func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) deviceUse {
 	tolerated := m.isTolerated(p, process)
 	if tolerated {
@@ -126,19 +132,19 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 		use.toleratedMiB += p.UsedMiB
 		use.memoryMiB = max(0, use.memoryMiB-p.UsedMiB) // processes can share memory
 	case use.foreign == "":
-		// The text has no number that changes with time, because the node reports each new text to the cluster.
+		// Leave out numbers that change over time, because every new text is reported to the cluster.
 		use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
 	}
 	return use
 }
 
-// ownsCgroup reports whether a cgroup belongs to a container of berth.
+// ownsCgroup reports whether a cgroup belongs to one of berth's containers.
 func (m *Manager) ownsCgroup(cgroup string) bool {
 	return strings.Contains(cgroup, healthcheck.ContainerID) || m.host.Runs.OwnsCgroup(cgroup)
 }
 
-// readUsedMemory returns the memory in use on each listed device. The lower of two measurements counts, so that one wrong
-// value doesn't prevent the start of a run.
+// readUsedMemory returns each device's memory usage. It takes the lower of two measurements, so that one bad value
+// doesn't keep a run from starting.
 func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) map[string]deviceUse {
 	uses := map[string]deviceUse{}
 	list, err := m.cfg.GPU.UsedMemory(ctx)
@@ -152,7 +158,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 		return uses
 	}
 
-	again, _ := m.cfg.GPU.UsedMemory(ctx) // after an error, the first measurement counts
+	again, _ := m.cfg.GPU.UsedMemory(ctx) // if this fails, the first measurement will do
 	for _, use := range append(list, again...) {
 		if first, ok := uses[use.UUID]; ok && first.memoryMiB <= use.UsedMiB {
 			continue
@@ -165,15 +171,15 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 	return uses
 }
 
-// hasMemoryOfItsOwn reports whether only programs on the device use the memory of the device. The memory of a GPU
-// includes the memory of its MIG devices.
+// hasMemoryOfItsOwn reports whether a device's memory usage reflects only its own processes. That isn't so for a GPU
+// with MIG devices, because it includes their memory.
 func hasMemoryOfItsOwn(inventory *gpu.Inventory, d *gpu.Info) bool {
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
 	return !hasSlices && d.Unusable == "" && !d.Simulated
 }
 
-// judgeUse stores and returns the fault of a device that is in use, but not by a run: a process outside of berth uses the
-// device, or an earlier program has left memory in use. The zero value means that neither is the case.
+// judgeUse stores and returns a fault if a process outside of berth is using a device, or an earlier process has leaked
+// memory on it. Otherwise it clears that fault and returns the zero Fault.
 func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
 	load := m.driverLoadID()
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
@@ -195,14 +201,14 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 	return fault
 }
 
-// recordLeftMemory stores a measurement in h, and reports whether an earlier program has left memory in use.
+// recordLeftMemory stores the measurement in h, and reports whether an earlier process has leaked memory.
 func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:
 		isNormal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
 		return !isNormal
 	case memoryOfDesktop:
-		h.Memory = checkpoint.IdleMemory{} // the normal amount is learnt again when the desktop has ended
+		h.Memory = checkpoint.IdleMemory{} // learn the normal amount again once the desktop is gone
 	case memoryDoubtful:
 		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
 	}
@@ -211,7 +217,7 @@ func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID str
 
 const reasonMemoryInUse = "memory_in_use"
 
-// newMemoryFault returns the fault of a device without programs, of which usedMiB of memory are in use instead of
+// newMemoryFault returns the fault for a device that has no processes, but uses usedMiB of memory instead of its normal
 // idleMiB.
 func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 	return gpu.Fault{
@@ -225,7 +231,7 @@ func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 	}
 }
 
-// nameWithUUID returns the name of a device of this host for messages. index is the index of the device's GPU.
+// nameWithUUID describes a device for messages. index is the index of its GPU, or negative if that's unknown.
 func nameWithUUID(index int, uuid string) string {
 	if index < 0 || strings.HasPrefix(uuid, "MIG-") {
 		return uuid
