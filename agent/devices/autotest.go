@@ -30,10 +30,12 @@ const (
 // run tests the devices that need it until ctx is done.
 func (t *tester) run(ctx context.Context) {
 	for t.isAutomatic() && ctx.Err() == nil {
-		if t.m.host.Runs.WaitUntilSynced(ctx) != nil { // a device may belong to a container that isn't known yet
+		// Until the agent knows its runs, a device that looks free may belong to a container.
+		if err := t.m.host.Runs.WaitUntilSynced(ctx); err != nil {
 			continue
 		}
-		if !t.testNext(ctx) {
+
+		if tested := t.testNext(ctx); !tested {
 			retry.Sleep(ctx, planInterval, t.wake)
 		}
 	}
@@ -50,7 +52,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 		t.refresh(inventory.Devices[i].UUID)
 	}
 
-	if t.lock(ctx) != nil {
+	if err := t.lock(ctx); err != nil {
 		return false
 	}
 	defer t.unlock()
@@ -85,7 +87,12 @@ func (t *tester) chooseDevices() (requested []string) {
 		health := t.m.host.Checkpoint.Health(d.UUID)
 		if t.stateOf(d.UUID).delaysRuns() {
 			requested = append(requested, d.UUID)
-		} else if devices := t.planRetest(d.UUID, &health); repeated == nil {
+			continue
+		}
+
+		// Only the first retest runs now, but every device needs its delay started.
+		devices := t.planRetest(d.UUID, &health)
+		if repeated == nil {
 			repeated = devices
 		}
 	}
@@ -104,7 +111,8 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 		return nil
 	}
 
-	delay, now := t.retests[device], t.m.host.Boottime()
+	now := t.m.host.Boottime()
+	delay := t.retests[device]
 	if delay.until == 0 {
 		delay.begin(now)
 		t.retests[device] = delay
@@ -114,12 +122,13 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 	}
 
 	peers := t.m.listedOf(h.Test.FailedPeers)
+	if len(peers) == 0 {
+		return []string{device}
+	}
 	if i := slices.IndexFunc(peers, t.isIdle); i >= 0 {
 		return []string{device, peers[i]}
-	} else if len(peers) > 0 {
-		return nil
 	}
-	return []string{device}
+	return nil
 }
 
 // giveUp pauses automatic tests after one that couldn't run. Runs may use the devices in the meantime, because the
@@ -162,7 +171,9 @@ type backoff struct {
 
 // begin starts the next delay.
 func (b *backoff) begin(now time.Duration) {
-	b.until = now + min(minRetestDelay<<min(b.count, 10), maxRetestDelay)
+	const maxDoublings = 10 // keeps the shift from overflowing
+	delay := minRetestDelay << min(b.count, maxDoublings)
+	b.until = now + min(delay, maxRetestDelay)
 	b.count++
 }
 
@@ -187,7 +198,10 @@ func (t *tester) resume() {
 }
 
 // refresh recomputes whether a device is waiting for a test.
-func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {}) }
+func (t *tester) refresh(device string) {
+	// updateHealth does the work, by way of withTests.
+	t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {})
+}
 
 // withTests wraps a function that changes a device's health. The wrapper also requests a test if a fault has cleared or
 // the cluster has asked for one, and updates AwaitedTest. The caller must hold t.mu until the wrapper has run.
@@ -207,7 +221,7 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 		}
 
 		h.AwaitedTest = gpu.Fault{}
-		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
+		if facts.state(h).delaysRuns() && h.WorstFault() == (gpu.Fault{}) {
 			h.AwaitedTest = whileChecking
 		}
 	}

@@ -26,11 +26,14 @@ func pairsOf(devices []string) (pairs []gpuPair) {
 
 // wholeGPUs returns the UUIDs of all devices in the inventory except MIG devices.
 func (m *Manager) wholeGPUs() (gpus []string) {
-	if inventory := m.inventory.Load(); inventory != nil {
-		for _, d := range inventory.Devices {
-			if d.Parent == "" {
-				gpus = append(gpus, d.UUID)
-			}
+	inventory := m.inventory.Load()
+	if inventory == nil {
+		return nil
+	}
+
+	for _, d := range inventory.Devices {
+		if d.Parent == "" {
+			gpus = append(gpus, d.UUID)
 		}
 	}
 	return gpus
@@ -51,13 +54,16 @@ func (m *Manager) hasBlockedPair() bool {
 
 // MustAvoidDirectCopies reports whether the host may block direct copies between a run's devices.
 func (m *Manager) MustAvoidDirectCopies(devices []string) bool {
-	return slices.ContainsFunc(pairsOf(devices), func(p gpuPair) bool { return !m.historyOf(p).Works }) && m.hasBlockedPair()
+	hasUnprovenPair := slices.ContainsFunc(pairsOf(devices), func(p gpuPair) bool { return !m.historyOf(p).Works })
+	return hasUnprovenPair && m.hasBlockedPair()
 }
 
 // excuseBlockedCopies finds the pairs that the host blocks, and removes their failures from a test's results.
 func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 	m.storePairs(results)
-	if failed := m.findFailedPairs(results); m.isHostAtFault(failed) {
+
+	failed := m.findFailedPairs(results)
+	if m.isHostAtFault(failed) {
 		for _, p := range failed {
 			m.blockPair(p)
 		}
@@ -66,13 +72,17 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 		m.setBlockedNotice("")
 	}
 
-	for uuid, r := range results {
-		others := slices.DeleteFunc(slices.Clone(r.FailedPeers), func(peer string) bool { return m.historyOf(gpuPair{uuid, peer}).IsBlocked })
-		if len(others) == 0 && len(r.FailedPeers) > 0 {
-			r.Failure, r.Note = "", joinNotes(r.Note, "GPU peer-to-peer copies fail on this node, so runs default to "+gpu.NoDirectCopiesVariable+"=1")
+	for uuid, result := range results {
+		remaining := slices.DeleteFunc(slices.Clone(result.FailedPeers), func(peer string) bool {
+			return m.historyOf(gpuPair{uuid, peer}).IsBlocked
+		})
+		if len(remaining) == 0 && len(result.FailedPeers) > 0 {
+			result.Failure = ""
+			result.Note = joinNotes(result.Note,
+				"GPU peer-to-peer copies fail on this node, so runs default to "+gpu.NoDirectCopiesVariable+"=1")
 		}
-		r.FailedPeers = others
-		results[uuid] = r
+		result.FailedPeers = remaining
+		results[uuid] = result
 	}
 }
 
@@ -86,8 +96,8 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) {
 			for peer := range results {
 				works := slices.Contains(r.WorkingPeers, peer)
-				hasFailed := gpuPair{uuid, peer}.hasFailedIn(results)
-				if works || hasFailed && !h.Test.Peers[peer].IsBlocked {
+				failed := gpuPair{uuid, peer}.hasFailedIn(results)
+				if works || (failed && !h.Test.Peers[peer].IsBlocked) {
 					h.Test.SetPeer(peer, checkpoint.Peer{Works: works, IsStaged: slices.Contains(r.StagedPeers, peer)})
 				}
 			}
@@ -100,8 +110,12 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair {
 	var failed, earlier []gpuPair
 	for _, p := range pairsOf(m.wholeGPUs()) {
-		switch history := m.historyOf(p); {
-		case history.Works || history.IsBlocked:
+		history := m.historyOf(p)
+		if history.Works || history.IsBlocked {
+			continue
+		}
+
+		switch {
 		case p.hasFailedIn(results):
 			failed = append(failed, p)
 		case m.hasFailedWith(p.a, p.b) || m.hasFailedWith(p.b, p.a):
@@ -117,22 +131,26 @@ func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair 
 
 // pathKind describes the route that a copy takes between two GPUs.
 type pathKind struct {
-	staged, isNVLink bool
-	pcie             gpu.PCIeLink // of a direct copy without NVLink
+	staged   bool // through host memory
+	isNVLink bool
+	pcie     gpu.PCIeLink // set for a direct copy over PCIe
 }
 
 func (m *Manager) pathOf(p gpuPair) pathKind {
-	links := m.inventory.Load().Links
-	switch i := slices.IndexFunc(links, func(l gpu.Link) bool { return l.A == min(p.a, p.b) && l.B == max(p.a, p.b) }); {
-	case m.historyOf(p).IsStaged:
+	if m.historyOf(p).IsStaged {
 		return pathKind{staged: true}
-	case i < 0:
-		return pathKind{}
-	case links[i].NVLink > 0:
-		return pathKind{isNVLink: true}
-	default:
-		return pathKind{pcie: links[i].PCIe}
 	}
+
+	for _, link := range m.inventory.Load().Links {
+		if link.A != min(p.a, p.b) || link.B != max(p.a, p.b) {
+			continue
+		}
+		if link.NVLink > 0 {
+			return pathKind{isNVLink: true}
+		}
+		return pathKind{pcie: link.PCIe}
+	}
+	return pathKind{}
 }
 
 // isHostAtFault reports whether failures follow the host's topology: at least one of them isn't on NVLink, and no other
@@ -144,8 +162,10 @@ func (m *Manager) isHostAtFault(failed []gpuPair) bool {
 			works[m.pathOf(p)] = true
 		}
 	}
-	return slices.ContainsFunc(failed, func(p gpuPair) bool { return !m.pathOf(p).isNVLink }) &&
-		!slices.ContainsFunc(failed, func(p gpuPair) bool { return works[m.pathOf(p)] })
+
+	failsOverPCIe := slices.ContainsFunc(failed, func(p gpuPair) bool { return !m.pathOf(p).isNVLink })
+	samePathWorks := slices.ContainsFunc(failed, func(p gpuPair) bool { return works[m.pathOf(p)] })
+	return failsOverPCIe && !samePathWorks
 }
 
 func (m *Manager) blockPair(p gpuPair) {
@@ -179,8 +199,11 @@ func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHeal
 		m.setBlockedNotice("")
 
 	case gpu.ReasonPeerCopiesFail:
-		for _, p := range pairsOf(append([]string{device}, before.Test.FailedPeers...)) {
-			if (p.a == device || m.hasFailedWith(p.a, p.b)) && m.hasFailedWith(p.b, p.a) {
+		// Accept only pairs that fail on both sides. If the test has blamed one of the cards, that card is broken.
+		involved := append([]string{device}, before.Test.FailedPeers...)
+		for _, p := range pairsOf(involved) {
+			failsOnA := p.a == device || m.hasFailedWith(p.a, p.b) // device's own failures were just cleared
+			if failsOnA && m.hasFailedWith(p.b, p.a) {
 				m.blockPair(p)
 			}
 		}

@@ -38,8 +38,9 @@ type eventState struct {
 type deviceReason struct{ device, reason string }
 
 func (s *eventState) init(file *checkpoint.File) {
-	s.listed, s.loadsAtStart = make(chan struct{}), file.EventLoads()
+	s.listed = make(chan struct{})
 	s.setListed = sync.OnceFunc(func() { close(s.listed) })
+	s.loadsAtStart = file.EventLoads()
 	s.undecidedAt = map[deviceReason]time.Duration{}
 	s.programErrors = map[deviceReason][]failedProgram{}
 }
@@ -73,11 +74,16 @@ func (m *Manager) handleEvent(event gpu.Event) {
 	if event.ProgramError != (gpu.Fault{}) && !event.IsOld && !event.IsDuplicate {
 		m.reportProgramError(event)
 	}
-	if event.IsHardwareError() && (!event.IsOld || !m.isRepairedSinceStart(event.UUID)) {
-		m.storeEventFault(event)
-		m.storeEventNotice(event.UUID, event.Notice)
-		m.readRecoveryAction(event)
+	if !event.IsHardwareError() {
+		return
 	}
+	if event.IsOld && m.isRepairedSinceStart(event.UUID) {
+		return
+	}
+
+	m.storeEventFault(event)
+	m.storeEventNotice(event.UUID, event.Notice)
+	m.readRecoveryAction(event)
 }
 
 // isRepairedSinceStart reports whether a device had a fault from an event when the agent started, and that fault has
@@ -111,7 +117,8 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	load := m.driverLoadID()
 	now := m.host.Boottime()
 	hasAction := m.hasRecoveryAction(event.UUID)
-	if key := (deviceReason{event.UUID, event.Fault.Reason}); hasAction && !event.IsFinal {
+	if hasAction && !event.IsFinal {
+		key := deviceReason{event.UUID, event.Fault.Reason}
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
 			return
 		}
@@ -123,9 +130,10 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 			if event.IsFinal { // the cause is outside the device, so no recovery action can fix it
 				h.SetFinalEvent(fault, load)
-			} else { // an old event arrives before the first sample, which may have a recovery action
-				h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)
+				return
 			}
+			// Old events arrive before the first sample, so it isn't known yet whether there's a recovery action.
+			h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)
 		})
 	}
 }
@@ -135,7 +143,9 @@ func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 	if notice == (gpu.Notice{}) {
 		return
 	}
-	device, load := m.inventory.Load().GPUOf(device), m.driverLoadID()
+
+	device = m.inventory.Load().GPUOf(device)
+	load := m.driverLoadID()
 	notice.Text = notice.Advise("To dismiss this notice: `berth admin device clear %s`", device)
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.AddEventNotice(notice, load) })
 }

@@ -65,7 +65,7 @@ var settings = []setting{{
 	quantity: gpu.ECCMode,
 	reason:   "ecc_turned_off",
 	subject:  "ECC",
-	format:   func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
+	format:   formatOnOff,
 	advice:   "Memory errors will go undetected. Enable ECC and reboot the node",
 }, {
 	// This is the link's maximum width. A link that's narrower than its slot gets gpu.ReasonPCIeNarrow instead.
@@ -78,13 +78,21 @@ var settings = []setting{{
 	isIndividual: true,
 }}
 
-// isPowerLimitIntended reports whether an operator has set the power limit, or a laptop moves power between its processor and
-// its GPU.
-func isPowerLimitIntended(d *gpu.Info, r gpu.Sample) bool {
-	requested, known := r.Values[gpu.RequestedPowerLimit]
-	return d.IsWorkstationCard() || known && r.Values[gpu.PowerLimit] >= requested
+func formatOnOff(mode float64) string {
+	if mode == 0 {
+		return "off"
+	}
+	return "on"
 }
 
+// isPowerLimitIntended reports whether the power limit is expected to vary or be low: either an operator has set it, or
+// the GPU may be in a laptop, which shifts power between its CPU and GPU.
+func isPowerLimitIntended(d *gpu.Info, sample gpu.Sample) bool {
+	requested, known := sample.Values[gpu.RequestedPowerLimit]
+	return d.IsWorkstationCard() || (known && sample.Values[gpu.PowerLimit] >= requested)
+}
+
+// notice returns the notice for a GPU on which the setting is too low.
 func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 	comparison := "but used to be"
 	if e.IsInferred {
@@ -105,8 +113,8 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 	now := m.host.Boottime()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		r, isRead := samples[d.UUID]
-		if !isRead || d.Parent != "" {
+		sample, sampled := samples[d.UUID]
+		if !sampled || d.Parent != "" {
 			continue
 		}
 
@@ -115,12 +123,16 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 			var notices []gpu.Notice
 			for j := range settings {
 				s := &settings[j]
-				needsSample = m.judgeSetting(h, s, d, inventory, samples) || needsSample
+				if wantsAnother := m.judgeSetting(h, s, d, inventory, samples); wantsAnother {
+					needsSample = true
+				}
 				if e := h.Expected[s.name]; e.IsLow {
 					notices = append(notices, s.notice(d.UUID, e))
 				}
 			}
-			h.SetNotices("expected", append(notices, m.expected.links.errorNotices(d.UUID, h.Cleared, r.Values, inventory, now)...)...)
+
+			linkNotices := m.expected.links.errorNotices(d.UUID, h.Cleared, sample.Values, inventory, now)
+			h.SetNotices("expected", append(notices, linkNotices...)...)
 		})
 
 		if needsSample {
@@ -134,8 +146,8 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 func (m *Manager) judgeSetting(
 	h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, samples map[string]gpu.Sample,
 ) (needsSample bool) {
-	value, isRead := samples[d.UUID].Values[s.quantity]
-	if !isRead {
+	value, sampled := samples[d.UUID].Values[s.quantity]
+	if !sampled {
 		return false
 	}
 
@@ -147,34 +159,41 @@ func (m *Manager) judgeSetting(
 		return false
 	}
 
-	t := m.expected.trendOf(d.UUID, &s.property)
+	recent := m.expected.trendOf(d.UUID, &s.property)
 	now := m.host.Boottime()
-	isFirst := t.samples == 0
-	t.add(value, now)
+	firstSample := recent.samples == 0
+	recent.add(value, now)
+
 	e, known := h.Expected[s.name]
 	if !known {
-		if t.samples < s.confirmations {
-			return isFirst
+		if recent.samples < s.confirmations {
+			return firstSample
 		}
-		// The median ignores a single GPU with a wrong or a raised value.
+
+		// Start from the median of comparable GPUs, which ignores a single one with a wrong or raised value.
+		compareWithOthers := !s.isIndividual && !d.IsWorkstationCard()
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
 			v, ok := samples[uuid].Values[s.quantity]
-			return v, ok && (uuid == d.UUID || !s.isIndividual && !d.IsWorkstationCard())
+			return v, ok && (uuid == d.UUID || compareWithOthers)
 		})
 		e = checkpoint.Expectation{Normal: values[len(values)/2], IsInferred: true}
 	}
 
-	h.SetExpectation(s.name, t.judge(e, &s.property, now))
+	e = recent.judge(e, &s.property, now)
+	h.SetExpectation(s.name, e)
 	return false
 }
 
 // valuesOfModel calls valueOf for every GPU of a model, and returns the known values in ascending order.
-func valuesOfModel(inventory *gpu.Inventory, model string, valueOf func(uuid string) (float64, bool)) (values []float64) {
+func valuesOfModel(inventory *gpu.Inventory, model string, valueOf func(uuid string) (float64, bool)) []float64 {
+	var values []float64
 	for i := range inventory.Devices {
-		if d := &inventory.Devices[i]; d.Model == model && d.Parent == "" {
-			if value, known := valueOf(d.UUID); known {
-				values = append(values, value)
-			}
+		d := &inventory.Devices[i]
+		if d.Model != model || d.Parent != "" {
+			continue
+		}
+		if value, known := valueOf(d.UUID); known {
+			values = append(values, value)
 		}
 	}
 	slices.Sort(values)

@@ -35,13 +35,14 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 		m.CheckOveruse(ctx)
 	}
 
+	// Poll until no fault is waiting for the driver to recommend a recovery action.
+	isUndecided := func(d model.DeviceAllocation) bool { return m.host.Checkpoint.Health(d.UUID).Undecided != "" }
 	for ctx.Err() == nil {
 		if err := m.readFaults(ctx, devices); err != nil {
 			m.warn("can't check GPUs after failed run", err, "run", end.Run)
 			return
 		}
-		// Undecided is set while the severity of an error still depends on a recommendation from the driver.
-		if !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return m.host.Checkpoint.Health(d.UUID).Undecided != "" }) {
+		if !slices.ContainsFunc(devices, isUndecided) {
 			return
 		}
 		retry.Sleep(ctx, time.Second, nil)
@@ -92,11 +93,18 @@ type failureKind struct {
 // processes must have exited.
 func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *model.Assignment) {
 	t := &m.tester
-	switch {
-	case !t.isAutomatic() || len(a.Devices) == 0:
-	case end.Phase == model.PhaseSucceeded || end.LivedMS >= gpu.QuickFailureTime.Milliseconds():
+	if !t.isAutomatic() || len(a.Devices) == 0 {
+		return
+	}
+
+	if end.Phase == model.PhaseSucceeded || end.LivedMS >= gpu.QuickFailureTime.Milliseconds() {
 		t.noteWorkingRun(a.Devices)
-	case end.Phase == model.PhaseFailed && model.IsProcessFailure(end.Reason) && !end.OOM && a.Desired != model.RunDesiredStopped && !t.isInCooldown(a.Devices):
+		return
+	}
+
+	processFailed := end.Phase == model.PhaseFailed && model.IsProcessFailure(end.Reason)
+	hasOtherCause := end.OOM || a.Desired == model.RunDesiredStopped
+	if processFailed && !hasOtherCause && !t.isInCooldown(a.Devices) {
 		t.testAfterFailure(ctx, a)
 	}
 }
@@ -120,24 +128,32 @@ func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 
 	now := t.m.host.Boottime()
 	maps.DeleteFunc(t.cooldownUntil, func(_ failureKind, until time.Duration) bool { return until <= now })
-	return !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool {
-		return t.cooldownUntil[failureKind{d.UUID, len(devices) > 1}] == 0
-	})
+
+	for _, d := range devices {
+		kind := failureKind{device: d.UUID, hasPeers: len(devices) > 1}
+		if t.cooldownUntil[kind] == 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // testAfterFailure requests a test of a failed run's devices, and starts their cooldown. A GPU that's shared with other
 // runs is tested once they've finished.
 func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
-	began := t.m.host.Boottime()
+	start := t.m.host.Boottime()
 	var releases []model.DeviceRelease
 	for _, d := range a.Devices {
 		releases = append(releases, model.DeviceRelease{Device: d.UUID})
 		t.m.updateHealth(d.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
 
-	if t.awaitUnused(ctx, a.Run, releases) {
+	// Once the run has left the devices, the test can start. Wait for its result, unless the run won't be retried.
+	if unused := t.awaitUnused(ctx, a.Run, releases); unused {
 		t.addEndedRun(a)
-		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool { return t.m.AwaitsTest(a.Devices) == "" || a.IsNeverRetried })
+		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool {
+			return t.m.AwaitsTest(a.Devices) == "" || a.IsNeverRetried
+		})
 	}
 
 	for _, d := range a.Devices {
@@ -148,8 +164,11 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	defer t.mu.Unlock()
 
 	now := t.m.host.Boottime()
+	elapsed := min(now-start, testResultTimeout)
+	cooldown := max(minCooldown, cooldownFactor*elapsed)
 	for _, d := range a.Devices {
-		t.cooldownUntil[failureKind{d.UUID, len(a.Devices) > 1}] = now + max(minCooldown, cooldownFactor*min(now-began, testResultTimeout))
+		kind := failureKind{device: d.UUID, hasPeers: len(a.Devices) > 1}
+		t.cooldownUntil[kind] = now + cooldown
 	}
 }
 
@@ -158,6 +177,9 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 func (t *tester) addEndedRun(a *model.Assignment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.endedRuns, func(run, device string) bool { return !slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), run) })
+
+	maps.DeleteFunc(t.endedRuns, func(run, device string) bool {
+		return !slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), run)
+	})
 	t.endedRuns[a.Run] = a.Devices[0].UUID
 }

@@ -1,7 +1,6 @@
 package devices
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -72,18 +71,18 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 }
 
 // add updates the findings from a new sample. Set urgent if a run is waiting to start.
-func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
+func (all findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
 		seen[value.Reason] = value
-		all[value.Reason] = cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
+		if all[value.Reason] == nil {
+			all[value.Reason] = &finding{isNotice: isNotice}
+		}
 	}
-
-	if r.Fault != (gpu.Fault{}) {
-		note(r.Fault, false /* isNotice */)
+	if sample.Fault != (gpu.Fault{}) {
+		note(sample.Fault, false /* isNotice */)
 	}
-
-	for _, n := range r.Notices {
+	for _, n := range sample.Notices {
 		note(gpu.Fault{Reason: n.Reason, Text: n.Text}, true /* isNotice */)
 	}
 
@@ -91,11 +90,12 @@ func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 		all[reason].see(value, now, urgent)
 	}
 
-	// A sample has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
-	mayHide := r.Fault != gpu.Fault{} && all[r.Fault.Reason].reported == gpu.Fault{}
+	// Update the findings that the sample doesn't show. A sample carries only one fault, so an unconfirmed fault may be
+	// hiding a milder one that's still there.
+	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && all[sample.Fault.Reason].reported == gpu.Fault{}
 	for reason, f := range all {
-		mayBeHidden := mayHide && !f.isNotice && f.reported.Severity == gpu.Worn
-		if _, isSeen := seen[reason]; !isSeen && !mayBeHidden {
+		mayBeHidden := hasUnconfirmedFault && !f.isNotice && f.reported.Severity == gpu.Worn
+		if _, ok := seen[reason]; !ok && !mayBeHidden {
 			f.miss(now)
 		}
 	}
@@ -107,10 +107,11 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	if f.samples == 1 {
 		f.since = now
 	}
-
 	f.lastSeen = now
+
 	reported := f.reported != gpu.Fault{}
-	if !reported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(urgent && !f.isNotice) {
+	quick := urgent && !f.isNotice
+	if !reported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(quick) {
 		return
 	}
 
@@ -138,7 +139,7 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 // mayFabricBeStarting reports whether it's too early to treat a fabric that's down as a fault, because the host has
 // just booted or the finding is new and unconfirmed.
 func (f *finding) mayFabricBeStarting(now time.Duration) bool {
-	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping()
+	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* quick */) && !f.isFlapping()
 	return now < fabricStartTime || isNew
 }
 
@@ -151,9 +152,13 @@ func (f *finding) miss(now time.Duration) {
 	}
 }
 
-func (f *finding) isConfirmed(isQuick bool) bool {
-	lasted := f.lastSeen - f.since
-	return f.samples >= confirmSamples && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
+// isConfirmed reports whether the finding has been seen often enough, and for long enough, to be reported.
+func (f *finding) isConfirmed(quick bool) bool {
+	needed := confirmTime
+	if quick {
+		needed = quickConfirmTime
+	}
+	return f.samples >= confirmSamples && f.lastSeen-f.since >= needed
 }
 
 // rule returns the finding's rule for flapping. A recovery action requested by the driver is never held. That fault
@@ -192,7 +197,8 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 // hasUnconfirmed reports whether the latest sample shows a finding that matches isWanted and still needs confirmation.
 func (all findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
 	for _, f := range all {
-		if f.samples > 0 && (f.reported == gpu.Fault{} || f.reported == fabricStarting) && isWanted(f) {
+		unconfirmed := f.reported == gpu.Fault{} || f.reported == fabricStarting
+		if f.samples > 0 && unconfirmed && isWanted(f) {
 			return true
 		}
 	}

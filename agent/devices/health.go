@@ -20,16 +20,17 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	if err != nil {
 		m.warn("failed to save device health", err, "device", device)
 	}
-
-	if report != nil {
-		level := slog.LevelWarn
-		if report.Reason == "" || report.Reason == gpu.ReasonChecking {
-			level = slog.LevelInfo
-		}
-		m.host.Log.Log(context.Background(), level, "device health changed", "device",
-			device, "health", report.Health, "reason", report.Reason, "message", report.Message)
-		m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
+	if report == nil {
+		return
 	}
+
+	level := slog.LevelWarn
+	if report.Reason == "" || report.Reason == gpu.ReasonChecking {
+		level = slog.LevelInfo
+	}
+	m.host.Log.Log(context.Background(), level, "device health changed",
+		"device", device, "health", report.Health, "reason", report.Reason, "message", report.Message)
+	m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
 }
 
 // driverLoadID returns an ID that changes whenever the host reboots or the GPU driver is reloaded.
@@ -46,7 +47,8 @@ func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.
 // unresponsive device counts as broken. Otherwise the run could work for free on a GPU with an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
-	if health.Severity.IsBroken() && (!acceptsFaults || gpu.Fault{Reason: health.Reason}.IsAbsence()) {
+	absent := gpu.Fault{Reason: health.Reason}.IsAbsence()
+	if health.Severity.IsBroken() && (!acceptsFaults || absent) {
 		return true
 	}
 

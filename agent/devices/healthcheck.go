@@ -9,7 +9,9 @@ import (
 )
 
 // HealthCheck tests the free devices for `berth admin node check`. Its errors are shown to the API client.
-func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+func (m *Manager) HealthCheck(
+	ctx context.Context, request model.HealthCheckRequest,
+) ([]model.DeviceHealthCheck, error) {
 	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil {
 		return nil, err
 	}
@@ -19,7 +21,8 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 		return nil, model.Errorf(model.CodeUnavailable, "node %s hasn't detected its GPUs yet", m.host.Name).
 			Advise("Try again when `berth admin node ls` shows it as ready")
 	}
-	if m.tester.isManual.Swap(true) {
+
+	if alreadyRunning := m.tester.isManual.Swap(true); alreadyRunning {
 		return nil, model.Errorf(model.CodeConflict, "a GPU health check is already running on node %s", m.host.Name).
 			Advise("Try again when it finishes")
 	}
@@ -30,7 +33,6 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 	}
 	defer m.tester.unlock()
 
-	load := time.Duration(max(0, min(request.LoadSeconds, model.MaxHealthCheckLoad))) * time.Second
 	list := make([]model.DeviceHealthCheck, len(inventory.Devices))
 	var free []string
 	for i := range inventory.Devices {
@@ -45,7 +47,8 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 		}
 	}
 
-	results, err := m.tester.testDevices(ctx, free, load)
+	loadSeconds := max(0, min(request.LoadSeconds, model.MaxHealthCheckLoad))
+	results, err := m.tester.testDevices(ctx, free, time.Duration(loadSeconds)*time.Second)
 	if err != nil {
 		return nil, model.Errorf(model.CodeConflict, "can't run a GPU health check on node %s: %v", m.host.Name, err)
 	}

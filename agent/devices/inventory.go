@@ -57,8 +57,8 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	if err := m.host.Runtime.SetDevices(ctx, devices); err != nil {
 		return fmt.Errorf("register GPUs with container runtime: %w", err)
 	}
-
 	m.configured.Store(true)
+
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
 
 	report := model.Report{Devices: inventory}
@@ -78,7 +78,8 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 
 	isUsed := func(device string) bool { return slices.Contains(devices, device) }
 	for i := range inventory.Devices {
-		if d := &inventory.Devices[i]; d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withSlices(d.UUID), isUsed) {
+		d := &inventory.Devices[i]
+		if d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withSlices(d.UUID), isUsed) {
 			nodes = append(nodes, d.NUMANode)
 		}
 	}
@@ -89,12 +90,16 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 
 // findDevice returns a device from the latest inventory, or nil if it isn't listed.
 func (m *Manager) findDevice(uuid string) *gpu.Info {
-	if inventory := m.inventory.Load(); inventory != nil {
-		if i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == uuid }); i >= 0 {
-			return &inventory.Devices[i]
-		}
+	inventory := m.inventory.Load()
+	if inventory == nil {
+		return nil
 	}
-	return nil
+
+	i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == uuid })
+	if i < 0 {
+		return nil
+	}
+	return &inventory.Devices[i]
 }
 
 // listedOf returns those of the given devices that are in the latest inventory.
@@ -105,11 +110,14 @@ func (m *Manager) listedOf(devices []string) []string {
 // withSlices returns a device's UUID, followed by those of its MIG devices, if any.
 func (m *Manager) withSlices(device string) []string {
 	devices := []string{device}
-	if inventory := m.inventory.Load(); inventory != nil {
-		for i := range inventory.Devices {
-			if d := &inventory.Devices[i]; d.Parent == device {
-				devices = append(devices, d.UUID)
-			}
+	inventory := m.inventory.Load()
+	if inventory == nil {
+		return devices
+	}
+
+	for i := range inventory.Devices {
+		if d := &inventory.Devices[i]; d.Parent == device {
+			devices = append(devices, d.UUID)
 		}
 	}
 	return devices
@@ -117,12 +125,9 @@ func (m *Manager) withSlices(device string) []string {
 
 // nameOfGPU describes a device for messages: by name and UUID if it's a known GPU, and otherwise by UUID alone.
 func (m *Manager) nameOfGPU(uuid string) string {
-	if inventory := m.inventory.Load(); inventory != nil {
-		for i := range inventory.Devices {
-			if d := &inventory.Devices[i]; d.UUID == uuid && d.Parent == "" {
-				return d.NameOn(m.host.Name) + ", " + uuid
-			}
-		}
+	d := m.findDevice(uuid)
+	if d == nil || d.Parent != "" {
+		return uuid
 	}
-	return uuid
+	return d.NameOn(m.host.Name) + ", " + uuid
 }

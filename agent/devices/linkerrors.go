@@ -13,7 +13,11 @@ var linkErrorHold = flap.Rule{FirstHold: time.Hour}
 
 // linkErrorRates holds, for each counter, the number of errors per second above which operators get a notice. The
 // limits come from DCGM's health check: any replay or recovery, or 100 CRC errors.
-var linkErrorRates = map[gpu.Quantity]float64{gpu.NVLinkReplays: 0, gpu.NVLinkRecoveries: 0, gpu.NVLinkCRCErrors: 100}
+var linkErrorRates = map[gpu.Quantity]float64{
+	gpu.NVLinkReplays:    0,
+	gpu.NVLinkRecoveries: 0,
+	gpu.NVLinkCRCErrors:  100,
+}
 
 // linkErrors holds the recent values of one GPU's NVLink error counters. An increase is measured from earlier to
 // previous, and the current sample only confirms it.
@@ -30,7 +34,9 @@ type counterSample struct {
 
 // errorNotices records a sample of a GPU's counters, and returns a notice if its NVLinks have had errors recently.
 // cleared identifies the latest `berth admin device clear` for the GPU. A new one discards the earlier samples.
-func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gpu.Quantity]float64, inventory *gpu.Inventory, now time.Duration) []gpu.Notice {
+func (s *linkState) errorNotices(
+	device string, cleared gpu.Epoch, values map[gpu.Quantity]float64, inventory *gpu.Inventory, now time.Duration,
+) []gpu.Notice {
 	if s.errors == nil {
 		s.errors = map[string]*linkErrors{}
 	}
@@ -42,20 +48,22 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	}
 
 	hasErrors := false
-	for q, rate := range linkErrorRates {
-		base, hasBase := e.earlier.values[q]
-		increase := min(e.previous.values[q], values[q]) - base
-		if hasBase && increase > rate*max(1, (e.previous.at-e.earlier.at).Seconds()) {
+	seconds := max(1, (e.previous.at - e.earlier.at).Seconds())
+	for counter, maxRate := range linkErrorRates {
+		base, hasBase := e.earlier.values[counter]
+		confirmed := min(e.previous.values[counter], values[counter])
+		if hasBase && confirmed-base > maxRate*seconds {
 			hasErrors = true
 		}
 	}
 
 	e.earlier = e.previous
-	e.previous = counterSample{now, values}
+	e.previous = counterSample{at: now, values: values}
+	hasRecentErrors := e.history.Observe(linkErrorHold, bootMoment(now), hasErrors)
 
 	// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
-	links, judged := inventory.NVLinks[device]
-	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {
+	links, linksMatter := inventory.NVLinks[device]
+	if !hasRecentErrors || !linksMatter {
 		return nil
 	}
 

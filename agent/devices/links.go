@@ -42,7 +42,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 		d := &inventory.Devices[i]
 
 		// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
-		links, judged := inventory.NVLinks[d.UUID]
+		links, linksMatter := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 			e := expectedLinks(h, d, inventory)
 			if h.Links.Reason == gpu.ReasonLinksStarting {
@@ -50,8 +50,9 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			}
 
 			switch {
-			case links.IsUnknown || h.Driver != gpu.Fault{}: // the last finding stays
-			case !judged:
+			case links.IsUnknown || h.Driver != gpu.Fault{}:
+				// There's no reliable reading, so keep the last result.
+			case !linksMatter:
 				h.Links = gpu.Fault{}
 			case starting && float64(links.Up) < e.Normal:
 				h.Links = gpu.Fault{
@@ -60,9 +61,9 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 					Text:     message.New("NVLinks are still coming up, which can take a few minutes after the driver loads"),
 				}
 			default:
-				t := m.expected.trendOf(d.UUID, &linksProperty)
-				t.add(float64(links.Up), now)
-				e = t.judge(e, &linksProperty, now)
+				recent := m.expected.trendOf(d.UUID, &linksProperty)
+				recent.add(float64(links.Up), now)
+				e = recent.judge(e, &linksProperty, now)
 				if _, known := h.Expected[linksProperty.name]; known || e.Normal > 0 {
 					h.SetExpectation(linksProperty.name, e)
 				}
@@ -75,19 +76,24 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 // expectedLinks returns how many NVLinks a GPU should have up. For a GPU that the agent hasn't seen before, it infers
 // the number from what the model requires and from the other GPUs of that model.
 func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inventory) checkpoint.Expectation {
-	e, known := h.Expected[linksProperty.name]
-	links := inventory.NVLinks[d.UUID]
-	if known || links.Up == 0 && links.Required == 0 {
+	if e, known := h.Expected[linksProperty.name]; known {
 		return e
 	}
 
-	// The host has only some GPUs of a board, as a virtual machine may. Their numbers of links differ, so they aren't
-	// compared.
+	// If no link is up and the model requires none, the card may simply have no NVLink bridge.
+	links := inventory.NVLinks[d.UUID]
+	if links.Up == 0 && links.Required == 0 {
+		return checkpoint.Expectation{}
+	}
+
+	// A virtual machine may have only some of a board's GPUs. Their link counts then differ, so don't compare them.
 	if links.IsPartOfMesh {
 		return checkpoint.Expectation{Normal: float64(max(links.Up, links.Required)), IsInferred: true}
 	}
 
-	counts := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) { return float64(inventory.NVLinks[uuid].Up), true })
+	counts := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
+		return float64(inventory.NVLinks[uuid].Up), true
+	})
 	return checkpoint.Expectation{Normal: max(slices.Max(counts), float64(links.Required)), IsInferred: true}
 }
 
@@ -122,25 +128,36 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		s.haveBeenUp = false
 	}
 
-	isAnyUp := false
+	anyUp := false
 	anyMissing := false
-	hostBlocked := true
+	allBlocked := true // every GPU has a fault that stops all programs
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		if links, judged := inventory.NVLinks[d.UUID]; judged {
-			h := m.host.Checkpoint.Health(d.UUID)
-			isAnyUp = isAnyUp || links.Up > 0
-			anyMissing = anyMissing || float64(links.Up) < expectedLinks(&h, d, inventory).Normal
-			hostBlocked = hostBlocked && h.Sample.StopsAllPrograms()
+		links, linksMatter := inventory.NVLinks[d.UUID]
+		if !linksMatter {
+			continue
 		}
+
+		h := m.host.Checkpoint.Health(d.UUID)
+		anyUp = anyUp || links.Up > 0
+		anyMissing = anyMissing || float64(links.Up) < expectedLinks(&h, d, inventory).Normal
+		allBlocked = allBlocked && h.Sample.StopsAllPrograms()
 	}
 
-	if len(inventory.NVLinks) > 0 && hostBlocked && !isAnyUp { // the service that trains the links may not run yet
+	// The service that trains the links may not be running yet, so restart the clock.
+	if len(inventory.NVLinks) > 0 && allBlocked && !anyUp {
 		s.loadedAt = now
 		s.haveBeenUp = false
 	}
 
-	s.haveBeenUp = s.haveBeenUp || isAnyUp && !anyMissing
-	s.starting = (s.starting || !isAnyUp) && !s.haveBeenUp && now < s.loadedAt+linkStartTime
+	if anyUp && !anyMissing {
+		s.haveBeenUp = true
+	}
+	switch {
+	case s.haveBeenUp || now >= s.loadedAt+linkStartTime:
+		s.starting = false
+	case !anyUp:
+		s.starting = true
+	}
 	return s.starting
 }

@@ -24,9 +24,12 @@ func (m *Manager) CheckOveruse(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, samples.Interval)
 	defer cancel()
-	if processes, err := m.cfg.GPU.Processes(ctx); err == nil { // FindForeignUse logs the errors of this call
-		m.reportOveruse(ctx, inventory, processes)
+
+	processes, err := m.cfg.GPU.Processes(ctx)
+	if err != nil {
+		return // FindForeignUse makes the same call, and its errors are logged
 	}
+	m.reportOveruse(ctx, inventory, processes)
 }
 
 // limitedRuns returns the runs whose GPU memory is limited.
@@ -46,22 +49,27 @@ func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
 
 // reportOveruse does the work of CheckOveruse for a given list of processes. It returns the runs that are using more
 // than their GPU fraction.
-func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) (overFraction []*model.Assignment) {
-	all := m.limitedRuns(inventory)
+func (m *Manager) reportOveruse(
+	ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process,
+) (overFraction []*model.Assignment) {
+	runs := m.limitedRuns(inventory)
+	usedMiB, incomplete := m.sumMemoryByRun(runs, processes)
+
 	list := []model.RunGPUMemory{}
-	usedMiB, isIncomplete := m.sumMemoryByRun(all, processes)
-	for _, a := range all {
+	for _, a := range runs {
 		d := firstGPUOf(inventory, a)
 		used := model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
 		if d.UnifiedMemory {
 			usage, err := m.host.Runtime.Usage(ctx, a.Run)
+			if err != nil {
+				incomplete[a] = true
+			}
 			used.ContainerMiB = usage.Memory >> 20
-			isIncomplete[a] = isIncomplete[a] || err != nil
 		}
 
 		// An incomplete measurement can show that a run is over its limit, but not that it's under.
 		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
-		if warning == nil && isIncomplete[a] {
+		if warning == nil && incomplete[a] {
 			continue
 		}
 
@@ -82,23 +90,30 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 
 // sumMemoryByRun adds up the GPU memory that each run's processes use. A run's sum is incomplete if the driver doesn't
 // know the usage of one of them.
-func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Process) (usedMiB map[*model.Assignment]int64, isIncomplete map[*model.Assignment]bool) {
+func (m *Manager) sumMemoryByRun(
+	runs []*model.Assignment, processes []gpu.Process,
+) (usedMiB map[*model.Assignment]int64, incomplete map[*model.Assignment]bool) {
 	usedMiB = map[*model.Assignment]int64{}
-	isIncomplete = map[*model.Assignment]bool{}
+	incomplete = map[*model.Assignment]bool{}
 	for _, p := range processes {
-		process, _ := m.cfg.ProcessOf(p.PID)
-		if a := findRunOf(process.Cgroup, all); a != nil && a.HasDevice(p.UUID) {
-			usedMiB[a] += p.UsedMiB
-			isIncomplete[a] = isIncomplete[a] || p.UsedMiB <= 0
+		process, _ := m.cfg.ProcessOf(p.PID) // a process that has exited matches no run
+		a := findRunOf(process.Cgroup, runs)
+		if a == nil || !a.HasDevice(p.UUID) {
+			continue
+		}
+
+		usedMiB[a] += p.UsedMiB
+		if p.UsedMiB <= 0 {
+			incomplete[a] = true
 		}
 	}
-	return usedMiB, isIncomplete
+	return usedMiB, incomplete
 }
 
 // findRunOf returns the run whose ID appears first in a cgroup path, or nil if there is none. Later parts of the path
 // can't be trusted, because a process in the container may have chosen them.
-func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
-	for _, a := range all {
+func findRunOf(cgroup string, runs []*model.Assignment) (run *model.Assignment) {
+	for _, a := range runs {
 		if before, _, found := strings.Cut(cgroup, a.Run); found {
 			run = a
 			cgroup = before // from here on, look only for an earlier match
@@ -108,12 +123,15 @@ func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
 }
 
 // findTakenFraction returns a fault if another run on a new run's GPU is using more than its fraction.
-func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment) gpu.Fault {
+func (m *Manager) findTakenFraction(
+	ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment,
+) gpu.Fault {
 	if !assignment.Resources.IsShared() || len(processes) == 0 {
 		return gpu.Fault{}
 	}
 
-	for _, a := range m.reportOveruse(ctx, inventory, processes) {
+	overFraction := m.reportOveruse(ctx, inventory, processes)
+	for _, a := range overFraction {
 		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
 			return gpu.Fault{
 				Reason: model.ReasonGPUMemoryTaken,

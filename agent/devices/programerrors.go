@@ -43,8 +43,13 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 			text += "; affected device: " + m.nameOfGPU(event.UUID)
 		}
 
-		m.host.Reports.Add(model.Report{ProgramErrors: []model.RunProgramError{
-			{Run: run, Epoch: assignment.Epoch, Reason: event.ProgramError.Reason, Message: text}}})
+		report := model.RunProgramError{
+			Run:     run,
+			Epoch:   assignment.Epoch,
+			Reason:  event.ProgramError.Reason,
+			Message: text,
+		}
+		m.host.Reports.Add(model.Report{ProgramErrors: []model.RunProgramError{report}})
 	}
 }
 
@@ -82,12 +87,16 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	list := slices.DeleteFunc(s.programErrors[key], func(p failedProgram) bool { return failed.at-p.at > repetitionWindow })
+	list := slices.DeleteFunc(s.programErrors[key], func(p failedProgram) bool {
+		return failed.at-p.at > repetitionWindow
+	})
+
+	// Replace the user's previous entry, and carry its count over.
 	failed.runs = 1
 	if i := slices.IndexFunc(list, func(p failedProgram) bool { return p.user == failed.user }); i >= 0 {
-		failed.runs += list[i].runs
-		if list[i].run == failed.run { // each run counts once
-			failed.runs--
+		failed.runs = list[i].runs
+		if list[i].run != failed.run { // each run counts only once
+			failed.runs++
 		}
 		list = slices.Delete(list, i, i+1)
 	}
@@ -98,13 +107,15 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	for _, p := range list {
 		runs += p.runs
 	}
-
-	if runs >= repeatedRuns {
-		for i := range list {
-			list[i].runs = 0
-		}
+	if runs < repeatedRuns {
+		return false, len(list)
 	}
-	return runs >= repeatedRuns, len(list)
+
+	// Start counting again for the next test.
+	for i := range list {
+		list[i].runs = 0
+	}
+	return true, len(list)
 }
 
 // forgetProgramErrors forgets the errors on a successful run's devices, except for those that the run had itself.
@@ -113,7 +124,8 @@ func (s *eventState) forgetProgramErrors(run string, devices []model.DeviceAlloc
 	defer s.mu.Unlock()
 
 	maps.DeleteFunc(s.programErrors, func(key deviceReason, list []failedProgram) bool {
-		return slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return d.UUID == key.device }) &&
-			!slices.ContainsFunc(list, func(p failedProgram) bool { return p.run == run })
+		usedDevice := slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return d.UUID == key.device })
+		hadError := slices.ContainsFunc(list, func(p failedProgram) bool { return p.run == run })
+		return usedDevice && !hadError
 	})
 }

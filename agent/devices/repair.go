@@ -48,10 +48,15 @@ func (m *Manager) SetRepairOrders(orders map[string]gpu.RepairOrder) {
 	r := &m.repairer
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !maps.EqualFunc(r.orders, orders, func(a, b gpu.RepairOrder) bool { return a.Epoch == b.Epoch && a.Step == b.Step && a.BootID == b.BootID }) {
+
+	if !maps.EqualFunc(r.orders, orders, isSameStep) {
 		retry.Notify(r.changed)
 	}
 	r.orders = orders
+}
+
+func isSameStep(a, b gpu.RepairOrder) bool {
+	return a.Epoch == b.Epoch && a.Step == b.Step && a.BootID == b.BootID
 }
 
 func (r *repairer) currentOrders() map[string]gpu.RepairOrder {
@@ -81,8 +86,8 @@ func (r *repairer) run(ctx context.Context) {
 // follow executes an order's step, unless it already has a result, and reports the result.
 func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairOrder) {
 	result := r.results[device]
-	// Epoch identifies one repair.
-	if result.Epoch != order.Epoch || result.Step != order.Step {
+	done := result.Epoch == order.Epoch && result.Step == order.Step // the epoch identifies the repair
+	if !done {
 		r.m.host.Log.Info("starting repair step", "device", device, "step", order.Step, "by", order.By)
 		switch order.Step {
 		case gpu.RepairResetting:
@@ -116,11 +121,19 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 // reset resets an order's GPUs. It stops the services that have them open, and restarts those afterward.
 func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOrder) gpu.RepairResult {
 	m := r.m
-	if !retry.Poll(ctx, time.Second, settleTimeout, func() bool { return m.inventory.Load() != nil && m.host.Runs.WaitUntilSynced(ctx) == nil }) {
+	ready := retry.Poll(ctx, time.Second, settleTimeout, func() bool {
+		return m.inventory.Load() != nil && m.host.Runs.WaitUntilSynced(ctx) == nil
+	})
+	if !ready {
 		return gpu.RepairResult{Failure: "node couldn't list its GPUs and containers", MayNeedReboot: true}
 	}
 
-	gpus := slices.DeleteFunc(slices.Clone(m.inventory.Load().Devices), func(d gpu.Info) bool { return !slices.Contains(order.GPUs, d.UUID) })
+	var gpus []gpu.Info
+	for _, d := range m.inventory.Load().Devices {
+		if slices.Contains(order.GPUs, d.UUID) {
+			gpus = append(gpus, d)
+		}
+	}
 	if len(gpus) == 0 {
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}
 	}
@@ -159,15 +172,18 @@ func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 		return gpu.RepairResult{Failure: "can't reboot the node: " + err.Error()}
 	}
 	retry.Sleep(ctx, shutdownTimeout, nil)
-	return gpu.RepairResult{Failure: "node is still up " + words.Duration(shutdownTimeout) + " after the reboot was requested"}
+	return gpu.RepairResult{
+		Failure: "node is still up " + words.Duration(shutdownTimeout) + " after the reboot was requested",
+	}
 }
 
 // test tests an order's GPUs, and returns the result for device, the GPU under repair. It retries for up to
 // settleTimeout if the failure may be temporary.
 func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrder) (result gpu.RepairResult) {
 	retry.Poll(ctx, retry.MaxBackoff, settleTimeout, func() (final bool) {
-		var inventory *gpu.Inventory
-		if inventory, result = r.readHealth(ctx); inventory == nil {
+		inventory, failure := r.readHealth(ctx)
+		if inventory == nil {
+			result = failure
 			return false
 		}
 		result, final = r.tryTest(ctx, inventory, device, order.GPUs)
@@ -180,29 +196,45 @@ func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrd
 // and a result that describes the failure.
 func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairResult) {
 	m := r.m
-	if m.host.Runs.WaitUntilSynced(ctx) != nil || !m.IsConfigured() {
+	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil || !m.IsConfigured() {
 		return nil, gpu.RepairResult{Failure: "node couldn't list its GPUs and containers"}
 	}
 
 	inventory, err := m.cfg.GPU.Inventory(ctx)
-	if err == nil {
-		for _, d := range inventory.Devices {
-			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], m.driverLoadID()) })
-		}
-		err = cmp.Or(m.CheckSamples(ctx, &inventory), m.FindForeignUse(ctx))
+	if err != nil {
+		return nil, queryFailure(err)
+	}
+	for _, d := range inventory.Devices {
+		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
+			h.SetDriver(inventory.Faults[d.UUID], m.driverLoadID())
+		})
 	}
 
-	if err != nil {
-		return nil, gpu.RepairResult{Failure: fmt.Sprintf("can't query the GPU: %v", err), MayNeedReboot: true}
+	// The two checks are independent, so run both even if the first one fails.
+	samplesErr := m.CheckSamples(ctx, &inventory)
+	useErr := m.FindForeignUse(ctx)
+	if samplesErr != nil {
+		return nil, queryFailure(samplesErr)
+	}
+	if useErr != nil {
+		return nil, queryFailure(useErr)
 	}
 	return &inventory, gpu.RepairResult{}
 }
 
-// tryTest tests the GPUs and their MIG devices once. final is false if the cause of a failure may end by itself.
-func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device string, gpus []string) (result gpu.RepairResult, final bool) {
+func queryFailure(err error) gpu.RepairResult {
+	return gpu.RepairResult{Failure: fmt.Sprintf("can't query the GPU: %v", err), MayNeedReboot: true}
+}
+
+// tryTest tests the GPUs and their MIG devices once. final is false if the test failed for a reason that may go away by
+// itself.
+func (r *repairer) tryTest(
+	ctx context.Context, inventory *gpu.Inventory, device string, gpus []string,
+) (result gpu.RepairResult, final bool) {
 	m := r.m
 	if inventory.GPUIndex(device) < 0 {
-		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
+		final = len(inventory.Devices) > 0 // an empty list may mean that the driver is still starting
+		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, final
 	}
 
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
@@ -214,8 +246,12 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 	// Collect all of the order's testable devices. own is the subset that belongs to the GPU under repair.
 	var own, all []string
 	for _, d := range inventory.Devices {
-		switch parent := inventory.GPUOf(d.UUID); {
-		case !slices.Contains(gpus, parent):
+		parent := inventory.GPUOf(d.UUID)
+		if !slices.Contains(gpus, parent) {
+			continue
+		}
+
+		switch {
 		case d.Simulated:
 			result.Untested = "GPU is simulated"
 		case d.Unusable != "" || m.cfg.HealthChecker == nil:
@@ -247,21 +283,25 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 		}
 	}
 
-	results, err := m.testNow(ctx, slices.Compact(slices.Sorted(slices.Values(all))), load)
+	slices.Sort(all)
+	results, err := m.testNow(ctx, slices.Compact(all), load)
 	if err != nil {
 		return gpu.RepairResult{Failure: "can't start the health check: " + err.Error()}, false
 	}
 
 	for _, uuid := range own {
-		switch v, tested := results[uuid]; {
+		check, tested := results[uuid]
+		switch {
 		case !tested:
 			return gpu.RepairResult{Failure: "a finished run hasn't released the GPU", MayNeedReboot: true}, false
-		case v.IsInconclusive:
-			return gpu.RepairResult{Failure: "health check was inconclusive: " + v.Failure}, true
-		case v.Failure != "":
-			return gpu.RepairResult{Failure: "health check failed: " + v.Failure, MayNeedReboot: true}, true
+		case check.IsInconclusive:
+			return gpu.RepairResult{Failure: "health check was inconclusive: " + check.Failure}, true
+		case check.Failure != "":
+			return gpu.RepairResult{Failure: "health check failed: " + check.Failure, MayNeedReboot: true}, true
 		case m.host.Checkpoint.Health(uuid).HealthCheck != gpu.Fault{}:
-			return gpu.RepairResult{Failure: "can't retest failed peer-to-peer copies while the other GPU is busy or faulty"}, true
+			return gpu.RepairResult{
+				Failure: "can't retest failed peer-to-peer copies while the other GPU is busy or faulty",
+			}, true
 		}
 	}
 	return gpu.RepairResult{}, true

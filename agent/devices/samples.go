@@ -74,35 +74,36 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	}
 	number := j.begun.Add(1)
 
-	// After an error event, the driver needs some seconds to recommend a recovery action. For events before the time
-	// settled, the recommendation in this reading is final.
-	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
+	// The driver needs a few seconds after an event to recommend a recovery action, so these samples are conclusive
+	// only for events up to settledMS.
+	settledMS := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
 	list, err := m.cfg.GPU.Samples(ctx)
 	if err != nil {
 		return fmt.Errorf("read GPU metrics: %w", err)
 	}
-
 	j.judged = number
+
+	// Replace each whole GPU's raw findings with stable ones.
 	samples := map[string]gpu.Sample{}
-	for _, r := range list {
-		if inventory.GPUOf(r.UUID) == r.UUID {
-			r.Fault, r.Notices = m.judgeSample(&r)
-			samples[r.UUID] = r
+	for _, sample := range list {
+		if inventory.GPUOf(sample.UUID) == sample.UUID {
+			sample.Fault, sample.Notices = m.judgeSample(&sample)
+			samples[sample.UUID] = sample
 		}
 	}
 
 	// Store them. MIG devices share their GPU's fault, but not its notices.
 	for _, d := range inventory.Devices {
-		r, isRead := samples[inventory.GPUOf(d.UUID)]
-		_, hasAction := r.Values[gpu.RecoveryAction]
+		sample, sampled := samples[inventory.GPUOf(d.UUID)]
+		_, hasAction := sample.Values[gpu.RecoveryAction]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
-			if isRead {
-				h.Sample = r.Fault
+			if sampled {
+				h.Sample = sample.Fault
 			}
-			if isRead && d.Parent == "" {
-				h.SetNotices(noticesOfSamples, r.Notices...)
+			if sampled && d.Parent == "" {
+				h.SetNotices(noticesOfSamples, sample.Notices...)
 			}
-			h.Decide(hasAction, settled)
+			h.Decide(hasAction, settledMS)
 		})
 	}
 
@@ -111,33 +112,47 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 }
 
 // judgeSample adds a sample to a GPU's findings, and returns the resulting stable fault and notices.
-func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
+func (m *Manager) judgeSample(sample *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 	j := &m.judge
-	stored := m.host.Checkpoint.Health(r.UUID)
+	stored := m.host.Checkpoint.Health(sample.UUID)
 	load := m.driverLoadID()
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	g, known := j.gpus[r.UUID]
+	g, known := j.gpus[sample.UUID]
 	if !known || g.load != load || g.cleared != stored.Cleared {
-		g = judgedGPU{newFindings(stored.Sample, stored.Notices[noticesOfSamples]), load, stored.Cleared}
-		j.gpus[r.UUID] = g
+		g = judgedGPU{
+			findings: newFindings(stored.Sample, stored.Notices[noticesOfSamples]),
+			load:     load,
+			cleared:  stored.Cleared,
+		}
+		j.gpus[sample.UUID] = g
 	}
 
-	g.add(r, m.host.Boottime(), j.waitingRuns.Load() > 0)
-	if g.hasUnconfirmed(func(*finding) bool { return true }) && !j.recheckPlanned.Swap(true) {
-		time.AfterFunc(confirmTime/(confirmSamples-1), func() {
-			j.recheckPlanned.Store(false)
-			m.host.CheckNow()
-		})
+	urgent := j.waitingRuns.Load() > 0
+	g.add(sample, m.host.Boottime(), urgent)
+	if g.hasUnconfirmed(func(*finding) bool { return true }) {
+		m.planRecheck()
 	}
 	return g.result()
 }
 
-// checkFreshSamples updates the health of devices before the start of a program. If a wanted device shows a fault that
-// isn't confirmed, checkFreshSamples reads again until the fault is confirmed or gone. Without an answer of the driver, the
-// known health stays.
+// planRecheck schedules an extra sample to confirm a finding, unless one is already scheduled.
+func (m *Manager) planRecheck() {
+	if alreadyPlanned := m.judge.recheckPlanned.Swap(true); alreadyPlanned {
+		return
+	}
+
+	const interval = confirmTime / (confirmSamples - 1)
+	time.AfterFunc(interval, func() {
+		m.judge.recheckPlanned.Store(false)
+		m.host.CheckNow()
+	})
+}
+
+// checkFreshSamples updates device health right before a run or test starts. If a wanted device shows an unconfirmed
+// fault, it keeps sampling until the fault is confirmed or gone. If the driver doesn't answer, nothing changes.
 func (m *Manager) checkFreshSamples(ctx context.Context, inventory *gpu.Inventory, isWanted func(device string) bool) {
 	ctx, cancel := context.WithTimeout(ctx, freshSamplesTimeout)
 	defer cancel()
@@ -145,10 +160,11 @@ func (m *Manager) checkFreshSamples(ctx context.Context, inventory *gpu.Inventor
 	m.judge.waitingRuns.Add(1)
 	defer m.judge.waitingRuns.Add(-1)
 
+	isFault := func(f *finding) bool { return !f.isNotice && f.reported != fabricStarting }
 	isInDoubt := func(d gpu.Info) bool {
 		m.judge.mu.Lock()
 		defer m.judge.mu.Unlock()
-		return isWanted(d.UUID) && m.judge.gpus[inventory.GPUOf(d.UUID)].hasUnconfirmed(func(f *finding) bool { return !f.isNotice && f.reported != fabricStarting })
+		return isWanted(d.UUID) && m.judge.gpus[inventory.GPUOf(d.UUID)].hasUnconfirmed(isFault)
 	}
 
 	for ctx.Err() == nil {

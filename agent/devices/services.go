@@ -53,7 +53,8 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	if i := slices.IndexFunc(units, func(unit string) bool { return !r.isStoppable(unit) }); i >= 0 {
-		return gpu.RepairResult{Failure: fmt.Sprintf("GPU is in use by %s, which can't be stopped without also stopping %s. Remove the systemd dependency",
+		return gpu.RepairResult{Failure: fmt.Sprintf(
+			"GPU is in use by %s, which can't be stopped without also stopping %s. Remove the systemd dependency",
 			strings.Join(services, ", "), units[i])}
 	}
 
@@ -64,9 +65,9 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		}
 	}
 
-	// The names are on the disk before the stop, so that the services start again after a crash.
-	file := r.m.host.Checkpoint
-	if err := file.SetStoppedServices(append(file.StoppedServices(), units...)); err != nil {
+	// Save the names before stopping anything, so that the services are restarted even after a crash.
+	stopped := append(r.m.host.Checkpoint.StoppedServices(), units...)
+	if err := r.m.host.Checkpoint.SetStoppedServices(stopped); err != nil {
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 
@@ -79,7 +80,9 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 }
 
 // findServices returns the services that have the GPUs open. It returns a failure if any opener can't be stopped.
-func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) (services []string, result gpu.RepairResult) {
+func (r *repairer) findServices(
+	ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder,
+) (services []string, result gpu.RepairResult) {
 	pids, err := r.m.cfg.GPU.FindOpeners(gpus)
 	if err != nil {
 		return nil, gpu.RepairResult{Failure: "can't list the node's processes: " + err.Error()}
@@ -87,37 +90,52 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 
 	for _, pid := range pids {
 		process, exists := r.m.cfg.ProcessOf(pid)
-		switch service := systemd.ServiceOf(process.Cgroup); {
-		case !exists || slices.Contains(services, service):
-		case r.isOfHolder(process, gpus) || service != "" && service == r.ownService():
+		service := systemd.ServiceOf(process.Cgroup)
+		if !exists || slices.Contains(services, service) {
+			continue
+		}
+
+		startedByBerth := r.isOfHolder(process, gpus) || (service != "" && service == r.ownService())
+		if startedByBerth {
 			return nil, gpu.RepairResult{
 				Failure:       fmt.Sprintf("process %d (started by berth) still has the GPU open", pid),
 				MayNeedReboot: true,
 			}
-		// A process of another run is ignored. It can't open this GPU, so it has only opened a file with the same name
-		// as the GPU's device node.
-		case r.m.ownsCgroup(process.Cgroup):
-		case !r.isStoppable(service) && slices.ContainsFunc(gpus, func(g gpu.Info) bool { return r.m.hasDesktop(g.UUID) }):
-			return nil, gpu.RepairResult{
-				MayNeedReboot: true,
-				Failure: fmt.Sprintf(
-					"can't reset a GPU that's running a desktop: process %d (%s) has it open. "+
-						"Log out and run systemctl stop display-manager", pid, process.Command),
-			}
-		case !r.isStoppable(service):
-			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
-				"process %d (%s) has the GPU open and isn't a service that berth can stop. Stop it manually", pid, process.Command)}
-		default:
-			main, err := r.m.cfg.Systemd.MainProcess(ctx, service)
-			if err != nil {
-				return nil, gpu.RepairResult{Failure: err.Error()}
-			}
-			if !slices.Contains(pids, main) && !slices.Contains(order.StopServices, service) {
-				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open and isn't the main process of %s. "+
-					"Stop the process, or stop the service with --stop", pid, process.Command, service)}
-			}
-			services = append(services, service)
 		}
+
+		// Ignore processes in other runs. They can't open this GPU, so they must have opened some other file with the
+		// same name as its device node.
+		if r.m.ownsCgroup(process.Cgroup) {
+			continue
+		}
+
+		if !r.isStoppable(service) {
+			hasDesktop := slices.ContainsFunc(gpus, func(g gpu.Info) bool { return r.m.hasDesktop(g.UUID) })
+			if hasDesktop {
+				return nil, gpu.RepairResult{
+					MayNeedReboot: true,
+					Failure: fmt.Sprintf(
+						"can't reset a GPU that's running a desktop: process %d (%s) has it open. "+
+							"Log out and run systemctl stop display-manager", pid, process.Command),
+				}
+			}
+			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
+				"process %d (%s) has the GPU open and isn't a service that berth can stop. Stop it manually",
+				pid, process.Command)}
+		}
+
+		// Any user can start a process inside a service like cron or ssh, and that must not get the service stopped. So
+		// stop a service only if its main process has a GPU open, or if the order names it.
+		mainPID, err := r.m.cfg.Systemd.MainProcess(ctx, service)
+		if err != nil {
+			return nil, gpu.RepairResult{Failure: err.Error()}
+		}
+		if !slices.Contains(pids, mainPID) && !slices.Contains(order.StopServices, service) {
+			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
+				"process %d (%s) has the GPU open and isn't the main process of %s. "+
+					"Stop the process, or stop the service with --stop", pid, process.Command, service)}
+		}
+		services = append(services, service)
 	}
 	return services, gpu.RepairResult{}
 }
@@ -126,8 +144,10 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
 	for _, g := range gpus {
 		for _, device := range r.m.withSlices(g.UUID) {
-			if slices.ContainsFunc(r.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return strings.Contains(process.Cgroup, run) }) {
-				return true
+			for _, run := range r.m.host.Checkpoint.DeviceHolders(device) {
+				if strings.Contains(process.Cgroup, run) {
+					return true
+				}
 			}
 		}
 	}
@@ -158,11 +178,13 @@ func (r *repairer) startServices(ctx context.Context) {
 	}
 
 	if err := r.m.cfg.Systemd.Start(ctx, stopped); err != nil {
-		if r.startFailures++; r.startFailures < maxStartFailures || ctx.Err() != nil {
+		r.startFailures++
+		if r.startFailures < maxStartFailures || ctx.Err() != nil {
 			r.m.warn("failed to restart services after GPU reset; will retry", err, "services", stopped)
 			return
 		}
-		r.m.host.Log.Error("failed to restart services after GPU reset; start them manually", "services", stopped, "error", err)
+		r.m.host.Log.Error("failed to restart services after GPU reset; start them manually",
+			"services", stopped, "error", err)
 	}
 
 	if err := r.m.host.Checkpoint.SetStoppedServices(nil); err != nil {

@@ -15,24 +15,32 @@ import (
 // slowRatio is the fraction of the expected speed below which a GPU counts as slow. Identical GPUs differ by about 10%.
 const slowRatio = 0.65
 
-// findSlowGPUs returns a message for each GPU that is slow. A GPU that seems slow is measured again alone, because GPUs
-// share PCIe switches, and because only the test of a single GPU runs on the NUMA node of the GPU.
+// computeSpeed is the index of the compute speed in checkpoint.Speeds. The other two are copy speeds.
+const computeSpeed = 0
+
+// findSlowGPUs returns a message for each slow GPU. A GPU that seems slow is first measured again by itself, because
+// GPUs share PCIe switches, and only a single-GPU test runs on the GPU's own NUMA node. results is updated with the
+// better of the two measurements.
 func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.HealthCheck) map[string]message.Text {
 	messages := map[string]message.Text{}
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
-		if t.describeSlowness(uuid, results).Message == "" || t.isSharedOutsideOfBerth(ctx, uuid) {
+		seemsSlow := t.describeSlowness(uuid, results).Message != ""
+		if !seemsSlow || t.isSharedOutsideOfBerth(ctx, uuid) {
 			continue
 		}
 
-		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
-			r := results[uuid]
-			again := alone[uuid]
-			r.Compute = max(r.Compute, again.Compute)
-			r.ToDevice = max(r.ToDevice, again.ToDevice)
-			r.FromDevice = max(r.FromDevice, again.FromDevice)
-			results[uuid] = r
-			messages[uuid] = t.describeSlowness(uuid, results)
+		alone, err := t.runTest(ctx, []string{uuid}, 0)
+		if err != nil {
+			continue // don't call a GPU slow without confirmation
 		}
+
+		best := results[uuid]
+		again := alone[uuid]
+		best.Compute = max(best.Compute, again.Compute)
+		best.ToDevice = max(best.ToDevice, again.ToDevice)
+		best.FromDevice = max(best.FromDevice, again.FromDevice)
+		results[uuid] = best
+		messages[uuid] = t.describeSlowness(uuid, results)
 	}
 	return messages
 }
@@ -61,31 +69,36 @@ func speedsOf(r gpu.HealthCheck) checkpoint.Speeds {
 // unless the GPU is slow. MIG devices are never called slow, because they share their GPU's link and power.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthCheck) message.Text {
 	d := t.m.findDevice(uuid)
-	own := t.m.host.Checkpoint.Health(uuid).Test
 	if d == nil || d.Parent != "" {
 		return message.Text{}
 	}
 
-	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
-	for i, speed := range speedsOf(results[uuid]) {
-		expected := own.Best[i]
-		than := "its previous speed"
-		// IsSpeedAccepted: an operator has declared it normal that this GPU is slower than the others.
-		if usual := t.usualSpeed(d, i, results); !own.IsSpeedAccepted && usual > expected {
+	history := t.m.host.Checkpoint.Health(uuid).Test
+	for kind, speed := range speedsOf(results[uuid]) {
+		// Expect the GPU to keep up with the others too, unless an operator has accepted that it doesn't.
+		expected := history.Best[kind]
+		baseline := "its previous speed"
+		usual := t.usualSpeed(d, kind, results)
+		if !history.IsSpeedAccepted && usual > expected {
 			expected = usual
-			than = "the speed of other GPUs of this type"
+			baseline = "the speed of other GPUs of this type"
 		}
 
-		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
-			work := "running"
-			advice := "Check its cooling, clocks and power limit"
-			if i > 0 {
-				work = "transferring data"
-				advice = "Check that it's seated properly and its PCIe link is at full width"
-			}
-			return message.New("GPU is %s at about %.0f%% of %s", work, 10*max(1, math.Round(10*ratio)), than).
-				AdviseFromTable(advice).Advise("If this is expected: `berth admin device clear %s`", uuid)
+		ratio := float64(speed) / float64(expected)
+		slow := speed > 0 && ratio < slowRatio
+		if !slow {
+			continue
 		}
+
+		work := "running"
+		advice := "Check its cooling, clocks and power limit"
+		if kind != computeSpeed {
+			work = "transferring data"
+			advice = "Check that it's seated properly and its PCIe link is at full width"
+		}
+		percent := 10 * max(1, math.Round(10*ratio)) // rounded to 10%, and never 0%
+		return message.New("GPU is %s at about %.0f%% of %s", work, percent, baseline).
+			AdviseFromTable(advice).Advise("If this is expected: `berth admin device clear %s`", uuid)
 	}
 	return message.Text{}
 }
@@ -95,15 +108,16 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.HealthCheck) int64 {
 	var speeds []int64
 	for _, other := range t.m.inventory.Load().Devices {
-		best := max(t.m.host.Checkpoint.Health(other.UUID).Test.Best[kind], speedsOf(results[other.UUID])[kind])
+		earlier := t.m.host.Checkpoint.Health(other.UUID).Test.Best[kind]
+		best := max(earlier, speedsOf(results[other.UUID])[kind])
 		if t.areComparable(d, &other, kind) && other.UUID != d.UUID && best > 0 {
 			speeds = append(speeds, best)
 		}
 	}
-
 	slices.Sort(speeds)
+
 	switch {
-	case kind == 0 && len(speeds) > 0:
+	case kind == computeSpeed && len(speeds) > 0:
 		return speeds[len(speeds)/2]
 	case len(speeds) > 1:
 		// Even a healthy host's slots differ in width and generation, so compare copies with the slowest of several.
@@ -114,10 +128,19 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Health
 
 // areComparable reports whether two healthy GPUs should be equally fast at the given kind of work.
 func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
-	x, _ := t.m.host.Samples.Latest(a.UUID)
-	y, _ := t.m.host.Samples.Latest(b.UUID)
-	if kind == 0 {
-		return a.Type == b.Type && x[gpu.PowerLimit] == y[gpu.PowerLimit]
+	if a.Type != b.Type {
+		return false
 	}
-	return a.Type == b.Type && x[gpu.PCIeWidth] == y[gpu.PCIeWidth] && x[gpu.PCIeMaxWidth] == y[gpu.PCIeMaxWidth] && !a.IsWorkstationCard()
+
+	// Compute speed depends on the power limit.
+	valuesA, _ := t.m.host.Samples.Latest(a.UUID)
+	valuesB, _ := t.m.host.Samples.Latest(b.UUID)
+	if kind == computeSpeed {
+		return valuesA[gpu.PowerLimit] == valuesB[gpu.PowerLimit]
+	}
+
+	// Copy speed depends on the slot. A workstation's slots differ in more than their width, so they never compare.
+	sameWidth := valuesA[gpu.PCIeWidth] == valuesB[gpu.PCIeWidth]
+	sameMaxWidth := valuesA[gpu.PCIeMaxWidth] == valuesB[gpu.PCIeMaxWidth]
+	return sameWidth && sameMaxWidth && !a.IsWorkstationCard()
 }

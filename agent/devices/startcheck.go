@@ -18,9 +18,12 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		return gpu.Fault{}, err
 	}
 
+	// If the inventory already shows a fault, the driver may not answer any other query, so don't ask.
+	hasDriverFault := slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool {
+		return inventory.Faults[d.UUID] != gpu.Fault{}
+	})
 	var uses map[string]deviceUse
-	// With a fault in the inventory, the driver may not answer any other question.
-	if !slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool { return inventory.Faults[d.UUID] != gpu.Fault{} }) {
+	if !hasDriverFault {
 		processes, err := m.processesUnlessSlow(ctx)
 		if err != nil {
 			return gpu.Fault{}, err
@@ -65,10 +68,14 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 // about the fault when it placed the run.
 func (m *Manager) findHardwareFault(assignment *model.Assignment, device string) gpu.Fault {
 	fault := m.host.Checkpoint.Health(device).WorstFault()
-	unaffected := fault.Severity == gpu.SingleGPUOnly && len(assignment.Devices) == 1 && assignment.Gang == nil
 	if fault.StopsAllPrograms() {
 		return fault
 	}
+
+	// A run with one GPU can ignore faults that only affect multi-GPU work. Any run can ignore faults if both its own
+	// policy and the node's allow faulty GPUs.
+	singleGPU := len(assignment.Devices) == 1 && assignment.Gang == nil
+	unaffected := fault.Severity == gpu.SingleGPUOnly && singleGPU
 	if fault.Severity == "" || unaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
 		return gpu.Fault{}
 	}

@@ -20,20 +20,26 @@ type thermals struct {
 // watchTemperature watches devices until ctx is done, and returns each one's thermals.
 func (t *tester) watchTemperature(ctx context.Context, devices []string) map[string]thermals {
 	all := map[string]thermals{}
-	for isLast := false; !isLast; isLast = ctx.Err() != nil {
+	for {
 		retry.Sleep(ctx, samples.Interval, nil)
 		for _, uuid := range devices {
 			values, _ := t.m.host.Samples.Latest(uuid)
 			all[uuid] = all[uuid].with(values)
 		}
+
+		// Check only now, so that even a short test gets one reading.
+		if ctx.Err() != nil {
+			return all
+		}
 	}
-	return all
 }
 
 // with returns h updated with the values of a sample.
 func (h thermals) with(values map[gpu.Quantity]float64) thermals {
 	h.highest = max(h.highest, int(values[gpu.Temperature]))
-	switch mask := uint64(values[gpu.ThrottleReasons]); {
+
+	mask := uint64(values[gpu.ThrottleReasons])
+	switch {
 	case mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardwareHeat) != 0:
 		h.slowdown = "GPU was thermally throttled (check the cooling)"
 	case mask&gpu.ThrottledByPowerSupply != 0:

@@ -79,9 +79,10 @@ func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Contain
 }
 
 // testNow waits for any running test to finish, and then calls testDevices. It works even if automatic tests are off.
-func (m *Manager) testNow(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
-	inventory := m.inventory.Load()
-	if m.cfg.HealthChecker == nil || inventory == nil {
+func (m *Manager) testNow(
+	ctx context.Context, devices []string, load time.Duration,
+) (map[string]gpu.HealthCheck, error) {
+	if m.cfg.HealthChecker == nil || m.inventory.Load() == nil {
 		return nil, errors.New("GPUs haven't been detected yet")
 	}
 
@@ -95,8 +96,15 @@ func (m *Manager) testNow(ctx context.Context, devices []string, load time.Durat
 // testDevices tests devices, and stores and returns the results. It skips devices that a run holds, and keeps runs off
 // the others until it returns. load is how long to stress them, or zero for no stress test. The caller must have called
 // lock.
-func (t *tester) testDevices(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
-	reserved := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return !t.reserve(uuid) })
+func (t *tester) testDevices(
+	ctx context.Context, devices []string, load time.Duration,
+) (map[string]gpu.HealthCheck, error) {
+	var reserved []string
+	for _, uuid := range devices {
+		if ok := t.reserve(uuid); ok {
+			reserved = append(reserved, uuid)
+		}
+	}
 	if len(reserved) == 0 {
 		return nil, nil
 	}
@@ -132,7 +140,8 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
 		result := results[uuid]
 		if load > 0 {
-			result.Temperature, result.Note = temperatures[uuid].highest, joinNotes(result.Note, temperatures[uuid].slowdown)
+			result.Temperature = temperatures[uuid].highest
+			result.Note = joinNotes(result.Note, temperatures[uuid].slowdown)
 		}
 		result.Note = joinNotes(result.Note, slowness[uuid].Message)
 		results[uuid] = result
@@ -142,15 +151,21 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 }
 
 // runTest runs the test container on devices that are already reserved.
-func (t *tester) runTest(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
+func (t *tester) runTest(
+	ctx context.Context, devices []string, load time.Duration,
+) (map[string]gpu.HealthCheck, error) {
 	return t.m.cfg.HealthChecker.Run(ctx, devices, t.m.NUMANodes(devices), load)
 }
 
 // reserve keeps runs off a device until release is called. It returns false if a run is using the device.
 func (t *tester) reserve(device string) bool {
+	hasEnded := func(run string) bool { return t.endedRuns[run] != "" }
+
+	reserved := false
 	t.mu.Lock()
-	d := t.m.findDevice(device)
-	reserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] != "" })
+	if d := t.m.findDevice(device); d != nil && t.isFree(d) {
+		reserved = t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, hasEnded)
+	}
 	t.mu.Unlock()
 
 	if reserved {
@@ -182,7 +197,9 @@ func (t *tester) awaitUnusedDevices(ctx context.Context, results map[string]gpu.
 // awaitUnused waits up to unusedTimeout for a container's processes and memory to disappear from the given devices, and
 // reports whether they did.
 func (t *tester) awaitUnused(ctx context.Context, container string, releases []model.DeviceRelease) bool {
-	return retry.Poll(ctx, retry.MinBackoff, unusedTimeout, func() bool { return t.m.CheckUnused(ctx, container, releases, true /* hasRun */) == nil })
+	return retry.Poll(ctx, retry.MinBackoff, unusedTimeout, func() bool {
+		return t.m.CheckUnused(ctx, container, releases, true /* hasRun */) == nil
+	})
 }
 
 // joinNotes joins the notes that aren't empty.

@@ -23,11 +23,14 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	known := t.orders
 	t.orders = map[string]delayedOrder{}
 	for device, order := range orders {
-		t.orders[device] = known[device]
-		if known[device].epoch != order.Epoch {
-			t.orders[device] = delayedOrder{order.Epoch, t.m.host.Boottime() + time.Duration(order.DelaySeconds)*time.Second}
-			retry.Notify(t.wake)
+		if known[device].epoch == order.Epoch {
+			t.orders[device] = known[device]
+			continue
 		}
+
+		delay := time.Duration(order.DelaySeconds) * time.Second
+		t.orders[device] = delayedOrder{epoch: order.Epoch, at: t.m.host.Boottime() + delay}
+		retry.Notify(t.wake)
 	}
 	t.mu.Unlock()
 

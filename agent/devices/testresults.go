@@ -71,44 +71,64 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 
 // faultOf returns the fault that a device's test result shows, or the zero Fault if it passed.
 func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.Fault {
-	r := results[device]
-	if r.Failure == "" {
+	result := results[device]
+	if result.Failure == "" {
 		return gpu.Fault{}
 	}
 
-	f := gpu.Fault{Reason: gpu.ReasonHealthCheckFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
-	f.Text = message.New("health check failed: %s", r.Failure)
-	if len(r.FailedPeers) > 0 {
-		var peers []string
-		for _, peer := range r.FailedPeers {
-			peers = append(peers, fmt.Sprint(t.m.inventory.Load().GPUIndex(peer)))
+	fault := gpu.Fault{
+		Reason:   gpu.ReasonHealthCheckFailed,
+		Severity: gpu.Broken,
+		CanClear: t.isAutomatic(),
+		Text:     message.New("health check failed: %s", result.Failure),
+	}
+
+	// If only copies to other GPUs failed, the device still works by itself.
+	if len(result.FailedPeers) > 0 {
+		var indexes []string
+		for _, peer := range result.FailedPeers {
+			index := t.m.inventory.Load().GPUIndex(peer)
+			indexes = append(indexes, fmt.Sprint(index))
 		}
-		f.Reason = gpu.ReasonPeerCopiesFail
-		f.Severity = gpu.SingleGPUOnly
-		f.Text = message.New("health check failed when paired with GPU %s: %s", strings.Join(peers, ", "), r.Failure).
+		peers := strings.Join(indexes, ", ")
+
+		fault.Reason = gpu.ReasonPeerCopiesFail
+		fault.Severity = gpu.SingleGPUOnly
+		fault.Text = message.New("health check failed when paired with GPU %s: %s", peers, result.Failure).
 			Advise("Single-GPU runs can still use it")
 	}
 
-	if t.isAutomatic() && r.LoadSeconds == 0 {
-		f.Text = f.Advise("The check will be retried automatically. To run it now: `berth admin node check %s`", t.m.host.Name)
+	// Tell the operator how to test the device again.
+	if t.isAutomatic() && result.LoadSeconds == 0 {
+		fault.Text = fault.Advise("The check will be retried automatically. To run it now: `berth admin node check %s`",
+			t.m.host.Name)
 	} else {
-		f.Text = f.Advise("To check it again: `berth admin node check %s`", t.m.host.Name)
+		fault.Text = fault.Advise("To check it again: `berth admin node check %s`", t.m.host.Name)
 	}
 
-	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
-		f.Text = f.Advise("To allow multi-GPU runs anyway (with %s=1): `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
-	} else if f.CanClear {
-		f.Text = f.Advise("If this is a false alarm, set health_check = false in [gpu], restart berthd, "+
+	// Tell the operator how to override the result.
+	failsBothWays := slices.ContainsFunc(result.FailedPeers, func(peer string) bool {
+		return slices.Contains(results[peer].FailedPeers, device)
+	})
+	if failsBothWays {
+		fault.Text = fault.Advise("To allow multi-GPU runs anyway (with %s=1): `berth admin device clear %s`",
+			gpu.NoDirectCopiesVariable, device)
+	} else if fault.CanClear {
+		fault.Text = fault.Advise("If this is a false alarm, set health_check = false in [gpu], restart berthd, "+
 			"and run `berth admin device clear %s`", device)
 	}
-	return f
+	return fault
 }
 
 // findFaultyPeer handles a test of exactly two GPUs in which the copies failed. That can't show which of them is at
 // fault, so it repeats the test with a third GPU, if one is available, and updates results.
 func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.HealthCheck) {
-	pair := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return len(results[uuid].FailedPeers) == 0 })
-	if len(devices) != 2 || len(pair) != 2 || t.m.historyOf(gpuPair{pair[0], pair[1]}).IsBlocked {
+	if len(devices) != 2 {
+		return
+	}
+	pair := gpuPair{devices[0], devices[1]}
+	bothFailed := len(results[pair.a].FailedPeers) > 0 && len(results[pair.b].FailedPeers) > 0
+	if !bothFailed || t.m.historyOf(pair).IsBlocked {
 		return
 	}
 
@@ -116,24 +136,36 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 		t.mu.Lock()
 		idle := t.isIdle(d.UUID)
 		t.mu.Unlock()
-		if idle && d.Parent == "" && t.m.host.Checkpoint.Health(d.UUID).WorstFault() == (gpu.Fault{}) && t.reserve(d.UUID) {
-			if repeated, err := t.runTest(ctx, append(pair, d.UUID), 0); err == nil {
-				maps.Copy(results, repeated)
-			}
-			return
+
+		usable := idle && d.Parent == "" && t.m.host.Checkpoint.Health(d.UUID).WorstFault() == gpu.Fault{}
+		if !usable {
+			continue
 		}
+		if reserved := t.reserve(d.UUID); !reserved {
+			continue
+		}
+
+		repeated, err := t.runTest(ctx, []string{pair.a, pair.b, d.UUID}, 0)
+		if err != nil {
+			return // the original results stand
+		}
+		maps.Copy(results, repeated)
+		return
 	}
 }
 
-// excusePeers removes failed copies from the result of a GPU if only its peers have had failed copies in earlier
-// tests. Then the peers are at fault.
+// excusePeers clears a GPU's failed copies if it had none in earlier tests, but every peer that it failed with did. In
+// that case, the peers are at fault.
 func (t *tester) excusePeers(results map[string]gpu.HealthCheck) {
-	isNew := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
-	for uuid, r := range results {
-		if len(r.FailedPeers) > 0 && isNew(uuid) && !slices.ContainsFunc(r.FailedPeers, isNew) {
-			r.Failure = ""
-			r.FailedPeers = nil
-			results[uuid] = r
+	hasCleanRecord := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
+	for uuid, result := range results {
+		if len(result.FailedPeers) == 0 {
+			continue
+		}
+		if hasCleanRecord(uuid) && !slices.ContainsFunc(result.FailedPeers, hasCleanRecord) {
+			result.Failure = ""
+			result.FailedPeers = nil
+			results[uuid] = result
 		}
 	}
 }

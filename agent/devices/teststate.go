@@ -46,8 +46,9 @@ func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 	switch {
 	case f.reserved:
 		return testRunning
-	// h.Foreign: a process outside of berth uses the device, or an earlier program has left memory in use.
-	case !f.available || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
+	case !f.available:
+		return testBlocked
+	case h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
 		return testBlocked
 	case h.Test.DriverLoadID == f.driverLoadID:
 		return testDone
@@ -82,9 +83,15 @@ func (t *tester) isReserved(device string) bool {
 // isFree reports whether no run can have a process on a device, its parent GPU or its MIG devices. Sibling MIG devices
 // don't matter, because they're isolated from each other. The caller must hold t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
-	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
-		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != healthcheck.ContainerID && t.endedRuns[run] == "" })
-	})
+	related := append(t.m.withSlices(d.UUID), d.Parent)
+	for _, device := range related {
+		for _, run := range t.m.host.Checkpoint.DeviceHolders(device) {
+			if run != healthcheck.ContainerID && t.endedRuns[run] == "" {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // isIdle reports whether an automatic test can use a device without delaying a run that has been placed on it. The

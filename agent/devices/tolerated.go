@@ -18,13 +18,20 @@ func (m *Manager) SetTolerated(commands []string) { m.tolerated.Store(&commands)
 
 // isTolerated reports whether a process may use a device alongside runs.
 func (m *Manager) isTolerated(p gpu.Process, process Process) bool {
-	switch {
-	case m.ownsCgroup(process.Cgroup), m.cfg.CgroupParent != "" && strings.Contains(process.Cgroup, ":"+m.cfg.CgroupParent+"/"):
-		return false // a program in a container can draw, and can take any name
-	case isNamed(process, *m.tolerated.Load()):
+	// Never tolerate a process in a container, since it can take any name and use graphics at will.
+	underCgroupParent := m.cfg.CgroupParent != "" && strings.Contains(process.Cgroup, ":"+m.cfg.CgroupParent+"/")
+	if m.ownsCgroup(process.Cgroup) || underCgroupParent {
+		return false
+	}
+
+	if isNamed(process, *m.tolerated.Load()) {
 		return true
-	case p.IsCompute && (p.UsedMiB > m.largeDesktopMiB(p.UUID) || m.isExclusive(p.UUID)):
-		return false // the process leaves no room for a run, like a simulation with a window
+	}
+
+	// A compute process that would crowd out a run doesn't count as a desktop, even if it has a window, as a simulation
+	// might.
+	if p.IsCompute && (p.UsedMiB > m.largeDesktopMiB(p.UUID) || m.isExclusive(p.UUID)) {
+		return false
 	}
 	return p.IsGraphics || isNamed(process, gpu.HostPrograms())
 }
@@ -34,12 +41,16 @@ const maxCommandName = 15
 
 // isNamed reports whether a process has one of the given names.
 func isNamed(process Process, names []string) bool {
-	return slices.ContainsFunc(names, func(name string) bool { return name[:min(len(name), maxCommandName)] == process.Command })
+	return slices.ContainsFunc(names, func(name string) bool {
+		truncated := name[:min(len(name), maxCommandName)]
+		return truncated == process.Command
+	})
 }
 
 // isExclusive reports whether only one process at a time can compute on a device.
 func (m *Manager) isExclusive(device string) bool {
-	return (&gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfSamples]}).IsExclusive()
+	d := gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfSamples]}
+	return d.IsExclusive()
 }
 
 // smallDesktopMiB is how much memory a desktop may need on any GPU.
@@ -62,11 +73,16 @@ func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	if m.hasDesktop(device) && !use.hasDesktop {
 		return true
 	}
-	limit := smallDesktopMiB + use.toleratedMiB // the driver counts gigabytes of windows and screens for no process
+	if !use.hasDesktop && !use.hasDisplay {
+		return false
+	}
+
+	// Windows and displays can take gigabytes that the driver doesn't attribute to any process.
+	limit := smallDesktopMiB + use.toleratedMiB
 	if use.hasDisplay {
 		limit = max(limit, m.largeDesktopMiB(device))
 	}
-	return (use.hasDesktop || use.hasDisplay) && (use.memory == memoryUnknown || use.memory == memoryMeasured && use.memoryMiB <= limit)
+	return use.memory == memoryUnknown || (use.memory == memoryMeasured && use.memoryMiB <= limit)
 }
 
 // unusualInName matches the characters to mask when showing a process name, which can contain arbitrary bytes.
@@ -75,8 +91,9 @@ var unusualInName = regexp.MustCompile(`[^\w .:+-]`)
 // storeTolerated stores and reports the names of a device's tolerated processes. It leaves out PIDs and memory usage,
 // because every change adds an entry to the Raft log.
 func (m *Manager) storeTolerated(device string, use deviceUse) {
+	sorted := slices.Sorted(slices.Values(use.tolerated))
 	var names []string
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(use.tolerated))) {
+	for _, name := range slices.Compact(sorted) {
 		names = append(names, unusualInName.ReplaceAllString(name, "?"))
 	}
 
@@ -96,8 +113,15 @@ func (m *Manager) IsUsedByDesktopOnly(ctx context.Context, device string) bool {
 	ctx, cancel := context.WithTimeout(ctx, useTimeout)
 	defer cancel()
 	processes, err := m.cfg.GPU.Processes(ctx)
-	return err == nil && !slices.ContainsFunc(processes, func(p gpu.Process) bool {
+	if err != nil {
+		return false
+	}
+
+	for _, p := range processes {
 		process, exists := m.cfg.ProcessOf(p.PID)
-		return p.UUID == device && (!exists || !m.isTolerated(p, process))
-	})
+		if p.UUID == device && (!exists || !m.isTolerated(p, process)) {
+			return false
+		}
+	}
+	return true
 }

@@ -46,9 +46,11 @@ func (t *trend) add(value float64, now time.Duration) {
 // which callers show as a fault or notice.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	steady := t.samples >= steadySamples && now-t.since >= steadyTime
-	isLow := t.value < e.Normal*(1-p.tolerance)
-	hasImproved := t.value > e.Normal && steady && !e.IsLow
-	if hasImproved || isLow && e.IsAccepted {
+	low := t.value < e.Normal*(1-p.tolerance)
+
+	// The value becomes the new normal if it's higher and steady, or if an operator has accepted it.
+	improved := t.value > e.Normal && steady && !e.IsLow
+	if improved || (low && e.IsAccepted) {
 		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
 	}
@@ -56,19 +58,22 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	if e.IsRepaired {
 		t.lows = flap.History{}
 	}
-
 	confirmed := t.samples >= p.confirmations
-	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || confirmed))
+	reportable := low && (e.IsLow || confirmed)
+	held := t.lows.Observe(lowValueHold, bootMoment(now), reportable)
+
 	switch {
-	case !isLow && (!isFinding || !e.IsLow): // there is no finding, or it ends now
-		return checkpoint.Expectation{Normal: e.Normal}
-	case !isLow: // the finding stays until the end of lowValueHold
+	case !low && e.IsLow && held: // back to normal, but not yet for lowValueHold
 		return e
-	case !e.IsLow && !confirmed: // too few low values for a new finding
+	case !low:
+		return checkpoint.Expectation{Normal: e.Normal}
+	case !reportable: // too few low values so far
 		return e
 	}
 
-	if !e.IsLow || confirmed && t.value < e.Low || steady { // e.Low is in a message, so it must change rarely
+	// e.Low appears in a message, so change it only rarely.
+	worsened := confirmed && t.value < e.Low
+	if !e.IsLow || worsened || steady {
 		e.Low = t.value
 	}
 	e.IsLow = true

@@ -96,7 +96,9 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 
 // readDeviceUse returns the use of each device, keyed by UUID. If the driver doesn't answer, their memory state is
 // memoryUnanswered.
-func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) map[string]deviceUse {
+func (m *Manager) readDeviceUse(
+	ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process,
+) map[string]deviceUse {
 	uses := m.readUsedMemory(ctx, inventory)
 	for _, p := range processes {
 		if process, exists := m.cfg.ProcessOf(p.PID); exists {
@@ -122,9 +124,8 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 	}
 
 	switch {
-	// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
-	// earlier programs have left.
-	case m.ownsCgroup(process.Cgroup), tolerated && p.UsedMiB <= 0:
+	case m.ownsCgroup(process.Cgroup) || (tolerated && p.UsedMiB <= 0):
+		// The total includes a run's process or a tolerated one of unknown size, so it can't reveal a leak.
 		if use.memory == memoryMeasured {
 			use.memory = memoryUnknown
 		}
@@ -183,15 +184,22 @@ func hasMemoryOfItsOwn(inventory *gpu.Inventory, d *gpu.Info) bool {
 func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
 	load := m.driverLoadID()
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
-		switch {
-		case use.foreign != "":
+		if use.foreign != "" {
 			fault = gpu.Fault{
 				Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s is using %s outside of berth", use.foreign, nameWithUUID(index, d.UUID)).
 					Advise("Stop the process, or add its name to gpu.tolerate in the node's berthd.toml"),
 			}
-		case !use.recordLeftMemory(h, load): // the device is free
-		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
+			h.Foreign = fault
+			return
+		}
+
+		leaked := use.recordLeftMemory(h, load)
+		switch {
+		case !leaked:
+			fault = gpu.Fault{}
+		case h.Foreign.Reason == reasonMemoryInUse:
+			// Keep the first message, because every new text is reported to the cluster.
 			fault = h.Foreign
 		default:
 			fault = newMemoryFault(index, d.UUID, use.memoryMiB, h.Memory.MiB)
@@ -205,8 +213,8 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:
-		isNormal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
-		return !isNormal
+		normal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
+		return !normal
 	case memoryOfDesktop:
 		h.Memory = checkpoint.IdleMemory{} // learn the normal amount again once the desktop is gone
 	case memoryDoubtful:
@@ -227,7 +235,8 @@ func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 		Text: message.New("%s of memory is in use on %s, but no process is using the GPU",
 			words.Size(usedMiB), nameWithUUID(index, uuid)).
 			Advise("Normal idle usage is %s. To reset the GPU: `berth admin device repair %s/%d`. "+
-				"If this is expected: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid),
+				"If this is expected: `berth admin device clear %s`",
+				words.Size(idleMiB), gpu.NodePlaceholder, index, uuid),
 	}
 }
 
