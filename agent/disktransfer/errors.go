@@ -12,14 +12,15 @@ import (
 	"berth/runtime"
 )
 
-// errStream marks the errors of the connection to the server, after which another call may succeed.
+// errStream wraps errors on the connection to the server. They're worth retrying.
 var errStream = errors.New("connection closed")
 
+// unavailable returns an API error that makes the server try again.
 func (s *Service) unavailable(why any) error {
 	return model.Errorf(model.CodeUnavailable, "node %s can't transfer the volume right now: %v", s.cfg.Node, why)
 }
 
-// explain returns the API error of a call, whose code tells the server whether to try again.
+// explain converts err to an API error, whose code tells the server whether to try again.
 func (s *Service) explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -53,7 +54,7 @@ func readUntilDone(ctx context.Context, from io.Reader) io.Reader {
 	return out
 }
 
-// streamWriter writes nothing after the end of ctx, so that no stream is completed after an interrupted pause.
+// streamWriter refuses to write once ctx is done. That way, a backup whose pause was cut short never looks complete.
 type streamWriter struct {
 	ctx context.Context
 	to  io.Writer

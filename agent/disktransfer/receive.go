@@ -46,8 +46,10 @@ func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.Receive
 	if err != nil {
 		return model.ReceiveStatus{}, err
 	}
+
+	// A volume shows up before it's durable, so it isn't complete while ReceiveDisk is still running.
 	volume, err := s.cfg.Volumes.Inspect(ctx, file)
-	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 { // a volume is listed before it is durable
+	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 {
 		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
 	}
 	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: err == nil}, s.explain(ctx, err)

@@ -13,13 +13,13 @@ import (
 	"berth/runtime"
 )
 
-// A move waits for the last user of its volume. After lockTimeout the server calls again.
+// A move waits up to lockTimeout for its volume to be unlocked. After that it fails, and the server tries again.
 const (
 	lockTimeout  = 5 * time.Second
 	lockInterval = 50 * time.Millisecond
 )
 
-// ErrMoving is the error for users of a volume that moves away.
+// ErrMoving is returned for attempts to use a volume that's being moved to another node.
 var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another node").
 	Advise("Try again when `berth volume ls` shows it on the new node")
 
@@ -55,7 +55,8 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 	})
 }
 
-// endWithCall returns a pause that ends with its call, even if the backup hangs in the kernel. For nil the result is nil.
+// endWithCall wraps pause so that the container resumes when the call's context is done, even if the backup is stuck in
+// the kernel. It returns nil if pause is nil.
 func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime.Pause {
 	if pause == nil {
 		return nil
@@ -69,10 +70,13 @@ func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime
 
 		s.cfg.Crash(CrashInPause)
 		resume = sync.OnceFunc(resume)
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		if call.Err() == nil { // otherwise Run may be waiting already, and the backup ends by itself
+		// If the call is already over, Run may be waiting on s.pauses, so don't add to it. The backup will stop by
+		// itself.
+		if call.Err() == nil {
 			s.pauses.Go(func() {
 				<-call.Done()
 				resume()
@@ -82,7 +86,7 @@ func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime
 	}
 }
 
-// EndBackup ends the calls that back up a volume. The server calls again later.
+// EndBackup cancels any backup of a volume that's in progress. The server tries again later.
 func (s *Service) EndBackup(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +97,7 @@ func (s *Service) EndBackup(volume string) {
 	}
 }
 
-// CheckNotMoving returns ErrMoving if changes of a volume would be lost.
+// CheckNotMoving returns ErrMoving if a volume is being moved, in which case any changes to it would be lost.
 func (s *Service) CheckNotMoving(volume string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +109,8 @@ func (s *Service) CheckNotMoving(volume string) error {
 	return nil
 }
 
-// GuardedVolumes returns the volumes for all other parts of the agent. They refuse to mount a volume that moves away.
+// GuardedVolumes returns the runtime.Volumes that the rest of the agent should use. It refuses to mount a volume that's
+// being moved to another node.
 func (s *Service) GuardedVolumes() runtime.Volumes { return guardedVolumes{s.cfg.Volumes, s} }
 
 type guardedVolumes struct {

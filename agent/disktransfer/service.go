@@ -1,5 +1,5 @@
-// Package disktransfer lets servers read and write this node's volumes for moves, backups and restores. A call requires
-// an order from the cluster, and is canceled when that order ends.
+// Package disktransfer lets servers read and write this node's volumes for moves, backups and restores. A call is only
+// allowed if the cluster has scheduled the transfer with an order, and is canceled if that order is withdrawn.
 package disktransfer
 
 import (
@@ -20,10 +20,11 @@ const (
 	CrashBeforeSend    = "before-send"
 	CrashInPause       = "in-pause"
 	CrashAfterSend     = "after-send"
-	CrashBeforeReceive = "before-receive" // the label is saved
-	CrashAfterReceive  = "after-receive"  // the file is a volume, but no server knows yet
+	CrashBeforeReceive = "before-receive" // after the volume's label is saved
+	CrashAfterReceive  = "after-receive"  // after the volume is complete, but before a server knows
 )
 
+// cleanUpInterval is how often Run looks for incomplete volumes to delete.
 const cleanUpInterval = 5 * time.Minute
 
 // Config configures a Service. All fields are required.
@@ -33,10 +34,11 @@ type Config struct {
 	Locks   *locks.Table
 	Log     *slog.Logger
 	Crash   func(point string)
-	// WaitUntilSynced returns nil when the orders are known, and all containers have their locks.
+	// WaitUntilSynced waits until the orders are known and all containers hold their locks.
 	WaitUntilSynced func(context.Context) error
-	// PauseFor returns nil if no container on the volume can be paused now.
-	PauseFor  func(volume string) runtime.Pause
+	// PauseFor returns a function that pauses the container using a volume, or nil if none can be paused right now.
+	PauseFor func(volume string) runtime.Pause
+	// SaveLabel records who owns an incoming volume.
 	SaveLabel func(model.ReceiveOrder) error
 }
 
@@ -47,35 +49,36 @@ type Service struct {
 	pauses sync.WaitGroup
 
 	mu      sync.Mutex
-	orders  map[orderKey]*order // nil: not known yet
+	orders  map[orderKey]*order // nil until the first call to SetOrders
 	stopped bool
 }
 
+// orderKey identifies an order. id is SendOrder.ID for a send, and ReceiveOrder.File for a receive.
 type orderKey struct {
 	id     string
 	isSend bool
 }
 
-// order is a SendOrder or a ReceiveOrder.
+// order holds either a SendOrder or a ReceiveOrder, and the state of its calls.
 type order struct {
 	send    model.SendOrder
 	receive model.ReceiveOrder
-	endCall context.CancelCauseFunc // of the latest call; guarded by Service.mu
+	// endCall cancels the latest call for this order. It's guarded by Service.mu.
+	endCall context.CancelCauseFunc
 
 	receivedMiB atomic.Int64
-	receivers   atomic.Int32 // calls of ReceiveDisk in progress
+	receivers   atomic.Int32 // number of ReceiveDisk calls in progress
 }
 
 // New returns a Service without orders.
 func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// SetOrders replaces all orders.
+// SetOrders replaces all orders, and cancels the calls for those that have changed or are gone.
 func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrder) {
 	next := map[orderKey]*order{}
 	for _, o := range sends {
 		next[orderKey{o.ID, true}] = &order{send: o, endCall: func(error) {}}
 	}
-
 	for _, o := range receives {
 		next[orderKey{o.File, false}] = &order{receive: o, endCall: func(error) {}}
 	}
@@ -83,6 +86,7 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// The first orders show which incomplete volumes are no longer needed.
 	if s.orders == nil {
 		retry.Notify(s.wake)
 	}
@@ -100,7 +104,8 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 	s.orders = next
 }
 
-// Run deletes incomplete volumes without an order, until ctx ends. Then it ends all calls and pauses.
+// Run deletes incomplete volumes that no longer have an order, until ctx is done. They're only partial copies, which
+// nothing will resume. Before it returns, Run cancels all calls and waits for paused containers to resume.
 func (s *Service) Run(ctx context.Context) {
 	s.setStopped(false)
 	for retry.Sleep(ctx, cleanUpInterval, s.wake) {
@@ -122,13 +127,15 @@ func (s *Service) setStopped(stopped bool) {
 	}
 }
 
+// mayBeOrdered reports whether an incomplete volume may still have an order, and so must be kept for its transfer to
+// resume. Until the orders are known, that's true of all of them.
 func (s *Service) mayBeOrdered(file string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.orders == nil || s.orders[orderKey{id: file}] != nil
 }
 
-// findOrder needs mu.
+// findOrder returns an order, or an API error if there is none or the service has stopped. The caller must hold s.mu.
 func (s *Service) findOrder(key orderKey) (*order, error) {
 	if o := s.orders[key]; o != nil && !s.stopped {
 		return o, nil
@@ -136,7 +143,7 @@ func (s *Service) findOrder(key orderKey) (*order, error) {
 	return nil, s.unavailable("transfer isn't scheduled")
 }
 
-// call runs work in place of an earlier call with the same order, and returns an API error.
+// call runs work for an order, after canceling any earlier call for the same one. It returns an API error.
 func (s *Service) call(ctx context.Context, key orderKey, work func(context.Context, *order) error) error {
 	if err := s.cfg.WaitUntilSynced(ctx); err != nil {
 		return s.explain(ctx, err)
@@ -144,6 +151,7 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	s.mu.Lock()
 	o, err := s.findOrder(key)
 	if err == nil {
