@@ -1,7 +1,6 @@
 package disktransfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,24 +25,38 @@ func (s *Service) explain(ctx context.Context, err error) error {
 		return nil
 	}
 
-	err = cmp.Or(context.Cause(ctx), err)
+	// If the call was canceled, the reason for that says more than whatever failed as a result.
+	if cause := context.Cause(ctx); cause != nil {
+		err = cause
+	}
+	if apiErr, ok := errors.AsType[*model.Error](err); ok {
+		return apiErr
+	}
+
 	code := model.CodeInternal
-	switch known, isKnown := errors.AsType[*model.Error](err); {
-	case isKnown:
-		return known
-	case ctx.Err() != nil, runtime.IsUnavailable(err), errors.Is(err, runtime.ErrInUse), errors.Is(err, errStream), errors.Is(err, io.ErrUnexpectedEOF):
+	switch {
+	case ctx.Err() != nil || isTemporary(err):
 		return s.unavailable(err)
 	case errors.Is(err, runtime.ErrNoSpace):
 		return model.Errorf(model.CodeConflict, "not enough disk space for the volume on node %s: %v", s.cfg.Node, err)
 	case errors.Is(err, runtime.ErrNotFound):
 		code = model.CodeNotFound
-	case errors.Is(err, runtime.ErrCorrupt), errors.Is(err, chunks.ErrInvalid):
+	case errors.Is(err, runtime.ErrCorrupt) || errors.Is(err, chunks.ErrInvalid):
 		code = model.CodeInvalid
 	}
 	return model.Errorf(code, "node %s: %v", s.cfg.Node, err)
 }
 
-// readUntilDone returns a reader that ends with ctx, even if the server is silent. The caller must end ctx.
+// isTemporary reports whether a transfer that failed with err may succeed on another attempt.
+func isTemporary(err error) bool {
+	return runtime.IsUnavailable(err) ||
+		errors.Is(err, runtime.ErrInUse) ||
+		errors.Is(err, errStream) ||
+		errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// readUntilDone returns a reader that fails as soon as ctx is done, even if the server is sending nothing. The caller
+// must cancel ctx when it's finished reading.
 func readUntilDone(ctx context.Context, from io.Reader) io.Reader {
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { in.CloseWithError(context.Cause(ctx)) })

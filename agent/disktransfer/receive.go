@@ -52,5 +52,8 @@ func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.Receive
 	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 {
 		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
 	}
-	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: err == nil}, s.explain(ctx, err)
+	if err != nil {
+		return model.ReceiveStatus{MiB: volume.DiskMiB}, s.explain(ctx, err)
+	}
+	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: true}, nil
 }

@@ -25,7 +25,7 @@ var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another no
 
 // SendDisk implements model.DiskService.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {
-	return s.call(ctx, orderKey{id, true}, func(ctx context.Context, o *order) error {
+	return s.call(ctx, orderKey{id: id, isSend: true}, func(ctx context.Context, o *order) error {
 		volume, err := s.cfg.Volumes.Inspect(ctx, o.send.File)
 		if err != nil {
 			return err
@@ -36,13 +36,19 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 			return err
 		}
 
-		// No mount can begin during a move (GuardedVolumes), and each mount that has begun earlier holds the lock.
-		isUnlocked := func() bool { return !s.cfg.Locks.IsLocked(locks.Volume(volume.ID)) }
 		var pause runtime.Pause
-		if !o.send.IsMove {
+		if o.send.IsMove {
+			// Wait until nothing can write to the volume. GuardedVolumes refuses new mounts during a move, and any
+			// earlier mount holds the lock.
+			unlocked := retry.Poll(ctx, lockInterval, lockTimeout, func() bool {
+				return !s.cfg.Locks.IsLocked(locks.Volume(volume.ID))
+			})
+			if !unlocked {
+				return s.unavailable("volume is still in use")
+			}
+		} else {
+			// A backup doesn't wait for the volume's container to exit, but may pause it.
 			pause = s.endWithCall(ctx, s.cfg.PauseFor(volume.ID))
-		} else if !retry.Poll(ctx, lockInterval, lockTimeout, isUnlocked) {
-			return s.unavailable("volume is still in use")
 		}
 
 		s.cfg.Crash(CrashBeforeSend)

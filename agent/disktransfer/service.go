@@ -77,10 +77,10 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct
 func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrder) {
 	next := map[orderKey]*order{}
 	for _, o := range sends {
-		next[orderKey{o.ID, true}] = &order{send: o, endCall: func(error) {}}
+		next[orderKey{id: o.ID, isSend: true}] = &order{send: o, endCall: func(error) {}}
 	}
 	for _, o := range receives {
-		next[orderKey{o.File, false}] = &order{receive: o, endCall: func(error) {}}
+		next[orderKey{id: o.File}] = &order{receive: o, endCall: func(error) {}}
 	}
 
 	s.mu.Lock()
@@ -92,13 +92,16 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 	}
 
 	for key, old := range s.orders {
-		if o := next[key]; o != nil && o.send == old.send && o.receive == old.receive {
+		o := next[key]
+		unchanged := o != nil && o.send == old.send && o.receive == old.receive
+		if unchanged {
 			next[key] = old
-		} else {
-			old.endCall(s.unavailable("transfer is no longer scheduled"))
-			if !key.isSend { // a send leaves nothing to delete
-				retry.Notify(s.wake)
-			}
+			continue
+		}
+
+		old.endCall(s.unavailable("transfer is no longer scheduled"))
+		if !key.isSend { // a canceled receive may leave an incomplete volume to delete
+			retry.Notify(s.wake)
 		}
 	}
 	s.orders = next
@@ -120,7 +123,9 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) setStopped(stopped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopped = stopped; stopped {
+
+	s.stopped = stopped
+	if stopped {
 		for _, o := range s.orders {
 			o.endCall(s.unavailable("berthd is shutting down"))
 		}
@@ -154,14 +159,14 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 
 	s.mu.Lock()
 	o, err := s.findOrder(key)
-	if err == nil {
-		o.endCall(s.unavailable("superseded by a newer request"))
-		o.endCall = cancel
-	}
-	s.mu.Unlock()
-
 	if err != nil {
+		s.mu.Unlock()
 		return err
 	}
-	return s.explain(ctx, work(ctx, o))
+	o.endCall(s.unavailable("superseded by a newer request"))
+	o.endCall = cancel
+	s.mu.Unlock()
+
+	err = work(ctx, o)
+	return s.explain(ctx, err)
 }
