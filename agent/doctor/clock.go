@@ -10,15 +10,15 @@ import (
 	"berth/internal/words"
 )
 
-// ClockFile is an empty file in the data directory. Its modification time is the last time that berthd believed the clock,
-// so touching it confirms the clock.
+// ClockFile is an empty file in the data directory. Its modification time is when berthd last trusted the clock, so an
+// operator can touch it to confirm that the clock is right.
 const ClockFile = "clock"
 
 const (
-	// MaxClockLag is how far an unsynchronized clock may be behind ClockFile. Boards without a battery restore a time
-	// that they save every hour, and node certificates allow for as much.
+	// MaxClockLag is how far an unsynchronized clock may be behind ClockFile. Boards without a clock battery save the
+	// time every hour and restore it at boot, and node certificates allow for the same lag.
 	MaxClockLag = time.Hour
-	// MaxClockGap is how far it may be ahead. Any shorter gap is taken for downtime.
+	// MaxClockGap is how far an unsynchronized clock may be ahead of ClockFile. A shorter gap counts as downtime.
 	MaxClockGap = 30 * 24 * time.Hour
 	// firstYear is a year in which this code existed. Without ClockFile, an unsynchronized clock is believed for ten years from then.
 	firstYear = 2026
@@ -31,12 +31,13 @@ type Clock struct {
 	MaxError     time.Duration // the kernel's estimate
 }
 
-// isTrusted reports whether a time service has set the clock. chrony without rtcsync tells the kernel only the error.
+// isTrusted reports whether a time service has set the clock. Without rtcsync, chrony doesn't mark the clock as
+// synchronized, so a small error estimate counts too.
 func (c Clock) isTrusted() bool {
 	return c.Synchronised || c.MaxError > 0 && c.MaxError <= maxClockError
 }
 
-// Problem says why the clock can't be believed, and what to do. The text is empty if the time is plausible.
+// Problem says why the clock can't be trusted and how to fix it. It returns an empty text if the time is plausible.
 func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 	const setTime = "Set the time with NTP or date -s"
 	last := lastBelieved(dataDir)
@@ -59,25 +60,26 @@ func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 		Advise(setTime+". If it's already correct, run: touch %s", filepath.Join(dataDir, ClockFile))
 }
 
-// LooksRestored reports whether the clock is unsynchronized and shows no downtime before this boot. That is how a board
-// without a battery boots: with the time of its last shutdown.
+// LooksRestored reports whether the clock is unsynchronized and shows no downtime before this boot. That's typical of a
+// board without a clock battery, which boots with the time of its last shutdown.
 func (c Clock) LooksRestored(dataDir string, uptime time.Duration) bool {
 	return !c.isTrusted() && c.Now.Add(-uptime).Sub(lastBelieved(dataDir)) < recordInterval
 }
 
-// recordInterval limits the writes to ClockFile, which may be on an SD card.
+// recordInterval limits how often ClockFile is written, since it may be on an SD card.
 const recordInterval = time.Minute
 
-// Record notes in ClockFile that berthd believes the clock.
+// Record notes in ClockFile that berthd trusts the clock.
 func (c Clock) Record(dataDir string) error {
 	if c.Now.Sub(lastBelieved(dataDir)).Abs() < recordInterval {
 		return nil
 	}
+
 	path := filepath.Join(dataDir, ClockFile)
 	return cmp.Or(os.WriteFile(path, nil, 0o600), os.Chtimes(path, c.Now, c.Now))
 }
 
-// lastBelieved returns the zero time if there is no ClockFile.
+// lastBelieved returns when berthd last trusted the clock, or the zero time if there is no ClockFile.
 func lastBelieved(dataDir string) time.Time {
 	info, err := os.Stat(filepath.Join(dataDir, ClockFile))
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"berth/internal/words"
 )
 
-// daemonPid returns the process id of berthd from the lock file in the data directory, or 0 if
-// berthd isn't running or can't be seen.
+// daemonPid returns berthd's PID from the lock file in the data directory, or 0 if berthd isn't running or isn't
+// visible to this process.
 func (e *checker) daemonPid() int {
 	pid, err := strconv.Atoi(e.read(filepath.Join(e.DataDir, "lock")))
 	if err != nil || e.read(fmt.Sprintf("/proc/%d/comm", pid)) != "berthd" {
@@ -26,8 +26,7 @@ func (e *checker) daemonPid() int {
 	return pid
 }
 
-// checkMountNamespace compares the mount namespace of the running berthd with the host's, however berthd
-// was started.
+// checkMountNamespace checks that the running berthd is in the host's mount namespace, however it was started.
 func (e *checker) checkMountNamespace(context.Context) {
 	pid := e.daemonPid()
 	if pid == 0 || e.UID != 0 {
@@ -49,10 +48,11 @@ func (e *checker) checkMountNamespace(context.Context) {
 
 const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; under systemd, check berthd.socket"
 
+// checkControlSocket checks who can use berthd's control socket, which is equivalent to root access.
 func (e *checker) checkControlSocket(context.Context) {
 	info, err := os.Lstat(e.path(e.Socket))
 	if err != nil {
-		return // e.checkDaemon reports the missing socket
+		return // checkDaemon reports a missing socket
 	}
 
 	stat, ok := info.Sys().(*syscall.Stat_t)
@@ -74,7 +74,7 @@ func (e *checker) checkControlSocket(context.Context) {
 	}
 }
 
-// socketGroup returns the name of a group and the names of its members.
+// socketGroup looks up a group in /etc/group, and returns its name and members, formatted for a message.
 func (e *checker) socketGroup(gid uint32) (name, members string) {
 	for line := range strings.SplitSeq(e.read("/etc/group"), "\n") {
 		if f := strings.Split(line, ":"); len(f) == 4 && f[2] == fmt.Sprint(gid) {
@@ -84,7 +84,7 @@ func (e *checker) socketGroup(gid uint32) (name, members string) {
 	return fmt.Sprint(gid), "unknown"
 }
 
-// readStopReason returns why this server has stopped for good, and what to do; empty: the server hasn't stopped.
+// readStopReason returns why this server has stopped permanently and what to do about it, or "" if it hasn't.
 func (e *checker) readStopReason() string {
 	var joinState struct {
 		Successor struct {
@@ -95,6 +95,7 @@ func (e *checker) readStopReason() string {
 	return joinState.Successor.Reason
 }
 
+// checkDaemon asks berthd for its status, and reports on the daemon, its node, and the problems that it has found.
 func (e *checker) checkDaemon(ctx context.Context) {
 	var d Daemon
 	err := fs.ErrNotExist

@@ -12,45 +12,48 @@ import (
 	"berth/model"
 )
 
-// Options say which resources of the host berth uses.
+// Options describes which of the host's resources berth uses.
 type Options struct {
 	DataDir string
-	Socket  string       // control socket
-	Subnet  netip.Prefix // of the containers' network; zero: berthd chooses
-	Bridge  string       // of the containers' network
-	// Programs is the directory of the containerd and runc that berthd starts; empty: PATH.
+	// Socket is the path of berthd's control socket.
+	Socket string
+	// Subnet is the container network's subnet. If it's zero, berthd chooses one.
+	Subnet netip.Prefix
+	// Bridge is the name of the container network's bridge.
+	Bridge string
+	// Programs is the directory with the containerd and runc that berthd starts. If it's empty, PATH is searched.
 	Programs string
-	// Berthd is the path of the program berthd; empty: PATH.
+	// Berthd is the path of the berthd binary. If it's empty, PATH is searched.
 	Berthd string
 
-	// Daemon returns the status of the berthd at the control socket. Daemon is called only if the socket exists.
+	// Daemon asks berthd for its status over the control socket. It's called only if the socket exists.
 	Daemon func(context.Context) (Daemon, error)
-	// Guard returns the status of the guard, the process that ends runs at their deadline even without berthd.
+	// Guard returns the status of the guard, the process that stops runs at their deadline even if berthd is down.
 	Guard func(context.Context) (Guard, error)
 }
 
-// Daemon is the status of berthd and of its node.
+// Daemon is the status of berthd and its node.
 type Daemon struct {
 	Version string
-	Node    string // name of the node; empty if the node isn't in the cluster yet
+	Node    string // the node's name, or empty if it hasn't joined the cluster yet
 	Ready   bool
 	Reason  string // why the node isn't ready, as a code
 	Message string // why the node isn't ready, as a sentence
-	// IsWorker is true on a node without the Raft log, which doesn't know the cluster's state. Message then says why
-	// the worker can't reach a server; empty: it can.
+	// IsWorker is set on a node that has no Raft log, and so doesn't know the cluster's state. Message then says why
+	// the worker can't reach a server, and is empty if it can.
 	IsWorker bool
-	// AcceptCommand is the command with which a cluster admin allows runs on the new or changed hardware of a worker;
-	// empty: there is no such hardware.
+	// AcceptCommand is what a cluster admin must run before runs can use a worker's new or changed hardware. It's empty
+	// if there's nothing to accept.
 	AcceptCommand string
-	// DNSProblem says why containers can't resolve names; empty: they can.
+	// DNSProblem is set if containers can't resolve names, and says why.
 	DNSProblem message.Text
 	Shares     []model.Share // directories that the node shares with containers
-	// GangNetworkProblem names a faster interface than the interface of gangs; empty: no interface is faster.
+	// GangNetworkProblem is set if the node has a faster network interface than the one that gangs use.
 	GangNetworkProblem message.Text
 }
 
-// Check runs all checks. It writes a temporary file of 40 KiB to the data directory and changes
-// nothing else. After the end of ctx the results are invalid.
+// Check runs all checks. It changes nothing, apart from writing a 40 KiB temporary file to the data directory. If ctx
+// is canceled, the results are invalid.
 func Check(ctx context.Context, h Host, o Options) []model.Check {
 	e := &checker{Host: h, Options: o}
 	for _, check := range e.all() {
@@ -59,14 +62,16 @@ func Check(ctx context.Context, h Host, o Options) []model.Check {
 	return e.checks
 }
 
-// Cost says how often berthd can afford a check.
+// Cost classifies a check by how often berthd can afford to run it.
 type Cost int
 
 // The costs of checks.
 const (
 	Cheap     Cost = iota // reads a few small files
 	Expensive             // runs programs, reads large files, or writes to the disk
-	// notInDaemon marks checks that berthd never runs: those about the process berth admin doctor, and those that ask berthd.
+
+	// notInDaemon marks the checks that berthd never runs, because they're about the `berth admin doctor` process or
+	// they query berthd.
 	notInDaemon
 )
 
@@ -75,6 +80,7 @@ type check struct {
 	cost Cost
 }
 
+// all returns every check, in the order that their results are shown.
 func (e *checker) all() []check {
 	return []check{
 		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive},
@@ -88,8 +94,8 @@ func (e *checker) all() []check {
 	}
 }
 
-// Warnings runs the checks of one cost for berthd, and returns the problems for berth status. Warnings leaves out what
-// berthd reports to the cluster anyway: whether containerd answers, and the health of the GPUs.
+// Warnings runs the checks of the given cost from inside berthd, and returns the problems to show in `berth status`. It
+// skips what berthd reports to the cluster anyway: whether containerd responds, and GPU health.
 func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []model.StatusWarning) {
 	e := &checker{Host: h, Options: o, inDaemon: true}
 	for _, check := range e.all() {
@@ -109,7 +115,6 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 			Reason:   c.Name,
 			Text:     message.Plain(c.Message),
 		}
-
 		if c.Fix != "" {
 			w.Text = w.Advise("Suggested fix on that node: %s", c.Fix)
 		}
@@ -118,7 +123,8 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 	return warnings
 }
 
-// severityOf returns the severity of a finding in berth status. What is common on working hosts is only information.
+// severityOf returns the severity with which `berth status` shows a check's problem. Problems that are common on
+// working hosts are only informational.
 func severityOf(c model.Check) model.Severity {
 	switch {
 	case c.Fix == "", strings.HasPrefix(c.Name, "nvidia-toolkit"): // the check couldn't find out; berth doesn't use the program
@@ -131,22 +137,25 @@ func severityOf(c model.Check) model.Severity {
 	return model.SeverityWarning
 }
 
-// checker collects the results of the checks of one host.
+// checker runs checks on one host and collects their results.
 type checker struct {
 	Host
 	Options
-	inDaemon bool // see Warnings
+	inDaemon bool // whether the checks are running inside berthd
 	checks   []model.Check
 }
 
+// ok records that the named check has passed.
 func (e *checker) ok(name, format string, args ...any) {
 	e.add(name, model.CheckOK, "", format, args...)
 }
 
+// warn records a warning. fix tells the operator what to do, and is empty if the check was inconclusive.
 func (e *checker) warn(name, fix, format string, args ...any) {
 	e.add(name, model.CheckWarn, fix, format, args...)
 }
 
+// fail records a failure. fix tells the operator what to do.
 func (e *checker) fail(name, fix, format string, args ...any) {
 	e.add(name, model.CheckFail, fix, format, args...)
 }
@@ -160,8 +169,7 @@ func (e *checker) add(name string, status model.CheckStatus, fix, format string,
 	})
 }
 
-// skipUnlessRoot reports whether a check must be skipped because it needs root, and adds a warning in
-// this case.
+// skipUnlessRoot reports whether a check that needs root must be skipped. If so, it records a warning.
 func (e *checker) skipUnlessRoot(name string) bool {
 	if e.UID == 0 {
 		return false

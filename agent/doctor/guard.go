@@ -9,15 +9,15 @@ import (
 	"berth/internal/words"
 )
 
-// Guard is the status of the guard, the process that ends runs when their leases are over.
+// Guard is the status of the guard, the process that stops runs when their leases expire.
 type Guard struct {
 	Pid               int
-	MissingProtection []string // missing protection of the process, with reasons
+	MissingProtection []string // hardening measures that the process lacks, and why
 	Damaged           int      // number of stored deadlines that can't be read
-	Error             string   // why the guard can't end a run in time
+	Error             string   // why the guard can't stop a run on time
 }
 
-// AskGuard returns the function for Options.Guard. runDir is run_dir of berthd.
+// AskGuard returns a function to use as Options.Guard. runDir is berthd's run_dir setting.
 func AskGuard(runDir string) func(context.Context) (Guard, error) {
 	cl := guard.NewClient(filepath.Join(runDir, "guard", "guard.sock"))
 	return func(ctx context.Context) (Guard, error) {

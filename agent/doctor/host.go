@@ -20,20 +20,19 @@ import (
 	"berth/gpu/simulated"
 )
 
-// Host gives access to a machine. Tests use a Root with files of their own and replace the
-// functions.
+// Host gives access to a machine. Tests point Root at their own files, and replace the functions.
 type Host struct {
-	Root string // prefix of all paths; empty on a real machine
-	UID  int    // user id of this process
+	Root string // prefix for all paths, which is empty on a real machine
+	UID  int    // user ID of this process
 
 	// IgnoresDriver skips the checks that use the GPU driver or its programs.
 	IgnoresDriver bool
 
-	// Run runs a program with a timeout and returns the standard output.
+	// Run runs a program with a timeout and returns its standard output.
 	Run func(ctx context.Context, path string, args ...string) (string, error)
-	// Statfs returns the file system of a path.
+	// Statfs describes the filesystem that a path is on.
 	Statfs func(path string) (Filesystem, error)
-	// Sync measures several times how long it takes to write and sync 4 KiB.
+	// Sync writes and syncs 4 KiB several times, and returns how long each one took.
 	Sync func(dir string) ([]time.Duration, error)
 	// PingGRPC returns an error unless a gRPC server answers on a unix socket.
 	PingGRPC func(ctx context.Context, socket string) error
@@ -41,16 +40,17 @@ type Host struct {
 	Clock func() (Clock, error)
 }
 
-// Filesystem is a mounted file system. Sizes are in bytes. Free is the space that a user without
-// privileges may use; Inodes is 0 if there is no limit.
+// Filesystem describes a mounted filesystem.
 type Filesystem struct {
-	Device             uint64 // number that tells file systems apart
-	Type               string
-	Size, Free         uint64
+	Device uint64 // tells filesystems apart
+	Type   string
+	// Size and Free are in bytes. Free is the space available to unprivileged users.
+	Size, Free uint64
+	// Inodes is zero if the filesystem has no limit.
 	Inodes, FreeInodes uint64
 }
 
-// ThisHost gives access to the machine on which this process runs.
+// ThisHost returns a Host for the machine that this process is running on.
 func ThisHost() Host {
 	return Host{
 		UID:           os.Getuid(),
@@ -65,13 +65,13 @@ func ThisHost() Host {
 
 func (h Host) path(name string) string { return h.Root + name }
 
-// read returns a file without surrounding white space, or "" if the file can't be read.
+// read returns a file's contents with surrounding whitespace trimmed, or "" if it can't be read.
 func (h Host) read(name string) string {
 	text, _ := os.ReadFile(h.path(name)) // #nosec G304 -- files of this host
 	return strings.TrimSpace(string(text))
 }
 
-// readGzip returns the content of a compressed file, or "" if the file can't be read.
+// readGzip returns the decompressed contents of a file, or "" if it can't be read.
 func (h Host) readGzip(name string) string {
 	file, err := os.Open(h.path(name))
 	if err != nil {
@@ -96,9 +96,9 @@ func (h Host) exists(name string) bool {
 	return err == nil
 }
 
-// glob returns the matching paths without the root.
+// glob returns the paths that match pattern, relative to h.Root.
 func (h Host) glob(pattern string) []string {
-	names, _ := filepath.Glob(h.path(pattern)) // error ignored: the patterns are valid constants
+	names, _ := filepath.Glob(h.path(pattern)) // fails only for a malformed pattern, and these are constants
 	for i := range names {
 		names[i] = strings.TrimPrefix(names[i], h.Root)
 	}
@@ -114,6 +114,7 @@ func (h Host) findProgram(name string) string {
 	if h.Root == "" {
 		dirs = append(filepath.SplitList(os.Getenv("PATH")), dirs...)
 	}
+
 	for _, dir := range dirs {
 		path := filepath.Join(dir, name)
 		if info, err := os.Stat(h.path(path)); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
@@ -123,7 +124,7 @@ func (h Host) findProgram(name string) string {
 	return ""
 }
 
-// missingPrograms returns the names of the programs that the host doesn't have.
+// missingPrograms returns a comma-separated list of the named programs that aren't installed.
 func (h Host) missingPrograms(names ...string) string {
 	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return h.findProgram(name) != "" }), ", ")
 }
@@ -136,7 +137,7 @@ func (h Host) nearestExisting(path string) string {
 	return path
 }
 
-// probeTimeout limits each request, and each program whose context has no deadline.
+// probeTimeout limits every request that a check makes. It also limits programs, unless their context has a deadline.
 const probeTimeout = 10 * time.Second
 
 func runProgram(ctx context.Context, path string, args ...string) (string, error) {
@@ -149,6 +150,7 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 	cmd := exec.CommandContext(ctx, path, args...) // #nosec G204 -- programs of this host
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.WaitDelay = time.Second
+
 	output, err := cmd.Output()
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%s timed out", path)
@@ -156,15 +158,14 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		return "", fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
-
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}
 	return strings.TrimSpace(string(output)), nil
 }
 
-// fsNames maps magic numbers to names of file systems (linux/magic.h and the sources of the file
-// systems). A file system that isn't listed is shown by number.
+// fsNames maps magic numbers to filesystem names. The numbers come from linux/magic.h and the filesystems' own source
+// code. Other filesystems are shown by number.
 var fsNames = map[int64]string{
 	unix.EXT4_SUPER_MAGIC:      "ext4",
 	unix.XFS_SUPER_MAGIC:       "xfs",
@@ -205,7 +206,7 @@ func statfs(path string) (Filesystem, error) {
 	}, nil
 }
 
-// syncSamples is the number of measurements, of which the median is reported.
+// syncSamples is how many times syncTimes measures. The check reports the median.
 const syncSamples = 10
 
 func syncTimes(dir string) (took []time.Duration, err error) {
@@ -215,7 +216,8 @@ func syncTimes(dir string) (took []time.Duration, err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 
-	if err := os.Remove(f.Name()); err != nil { // at once, so that a crash leaves no file
+	// Remove the file right away, so that a crash doesn't leave it behind.
+	if err := os.Remove(f.Name()); err != nil {
 		return nil, err
 	}
 
@@ -233,9 +235,8 @@ func syncTimes(dir string) (took []time.Duration, err error) {
 	return took, nil
 }
 
-// pingGRPC starts an HTTP/2 connection, since gRPC uses HTTP/2, and waits for the server's settings
-// (RFC 9113 §3.4). A successful connect alone proves nothing: the kernel accepts connections for a
-// hanging process too.
+// pingGRPC opens an HTTP/2 connection, as gRPC does, and waits for the server's SETTINGS frame (RFC 9113 §3.4). Just
+// connecting would prove nothing, because the kernel accepts connections even for a hung process.
 func pingGRPC(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

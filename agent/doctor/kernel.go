@@ -11,8 +11,6 @@ import (
 	"berth/runtime/advisory"
 )
 
-// berth doesn't support kernels older than minKernel. testedKernel is the oldest kernel of the
-// supported distributions.
 const (
 	minKernel    = "v5.4.0"
 	testedKernel = "v5.10.0"
@@ -20,10 +18,10 @@ const (
 
 func (h Host) kernelRelease() string { return h.read("/proc/sys/kernel/osrelease") }
 
-// WSLProblem says why berthd doesn't work if IsWSL is true.
+// WSLProblem explains why berthd doesn't work on a host for which IsWSL returns true.
 const WSLProblem = "WSL2 isn't supported: the Windows driver owns the GPUs, so berth can't assign them to containers"
 
-// IsWSL reports whether the host is the Windows Subsystem for Linux, also with a kernel that the user has built.
+// IsWSL reports whether the host is the Windows Subsystem for Linux, even if it runs a custom kernel.
 func (h Host) IsWSL() bool {
 	return strings.Contains(strings.ToLower(h.kernelRelease()), "microsoft") || h.exists("/run/WSL") || h.exists("/dev/dxg")
 }
@@ -45,7 +43,7 @@ func (e *checker) checkKernel(context.Context) {
 	}
 }
 
-// checkLiveBackups checks what package runtime/volume/live needs.
+// checkLiveBackups checks that the kernel has what package runtime/volume/live needs.
 func (e *checker) checkLiveBackups(context.Context) {
 	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
 		e.ok("disk-backups", "kernel supports live volume backups")
@@ -58,7 +56,7 @@ func (e *checker) checkLiveBackups(context.Context) {
 // kernelFeature is a kernel module or option that berth needs.
 type kernelFeature struct {
 	module, config string
-	filesystem     bool   // listed in /proc/filesystems if loaded
+	filesystem     bool   // whether it appears in /proc/filesystems when loaded
 	why            string // what needs the feature
 }
 
@@ -103,8 +101,8 @@ func (e *checker) checkFeatures(context.Context) {
 	}
 }
 
-// hasFeature looks for a feature among the loaded modules, the installed modules and the kernel's
-// configuration. known is false if none of these can be read.
+// hasFeature looks for a feature in the loaded modules, the installed modules and the kernel config. known is false if
+// there isn't enough information to tell.
 func (e *checker) hasFeature(f kernelFeature, modules []string, config string) (has, known bool) {
 	if f.filesystem && slices.Contains(strings.Fields(e.read("/proc/filesystems")), f.module) || e.exists("/sys/module/"+f.module) {
 		return true, true
@@ -130,8 +128,7 @@ func (e *checker) kernelModules() (names []string) {
 	return names
 }
 
-// kernelConfig returns the kernel's build configuration with a line break before each line. If this host has no
-// configuration, the result is a single line break.
+// kernelConfig returns the kernel's build configuration, or "" if it isn't available.
 func (e *checker) kernelConfig() string {
 	if text := e.read("/boot/config-" + e.kernelRelease()); text != "" {
 		return "\n" + text

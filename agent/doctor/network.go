@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// nftProbe uses the same features as berth's firewall rules. nft -c lets the kernel check the rules
-// without activating them.
+// nftProbe is a ruleset that uses the same features as berth's firewall. With nft -c, the kernel checks it without
+// applying it.
 const nftProbe = `table inet berth-doctor {
 	map ports { type ipv4_addr . inet_service : ipv4_addr . inet_service; }
 	set rates { type ipv4_addr; size 65535; flags dynamic, timeout; timeout 1m; }
@@ -31,7 +31,7 @@ const nftProbe = `table inet berth-doctor {
 	}
 }`
 
-// countProbe tests whether the kernel can count connections (nft_connlimit). This feature is optional for berth.
+// countProbe tests whether the kernel can count connections (nft_connlimit). berth works without that feature.
 const countProbe = "table inet berth-doctor { chain count { ct count over 1 drop; }; }"
 
 func (e *checker) checkFirewall(ctx context.Context) {
@@ -69,8 +69,8 @@ func (e *checker) checkForwarding(context.Context) {
 	e.ok("forwarding", "net.ipv4.ip_forward is off; berthd will enable it when needed (make sure nothing in sysctl.d turns it back off)")
 }
 
-// checkRoutes checks that the subnet from --subnet overlaps with no route of this host. berthd itself warns about the
-// subnet that it uses.
+// checkRoutes checks that the subnet given with --subnet doesn't overlap any of the host's routes. berthd does its own
+// check of the subnet that it uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
 		e.ok("subnet", "berthd picks an unused subnet automatically (if you set network.subnet, check it with --subnet)")
@@ -93,8 +93,8 @@ func (e *checker) checkRoutes(context.Context) {
 	e.ok("subnet", "%s doesn't overlap any routes", e.Subnet)
 }
 
-// routePrefix parses a destination and mask of /proc/net/route, whose byte order is the machine's:
-// little endian on all supported machines. For other texts, such as the headings, the prefix is invalid.
+// routePrefix parses a destination and mask from /proc/net/route. They're in hex and in the machine's byte order, which
+// is little endian on all supported machines. For anything else, such as the header line, it returns an invalid prefix.
 func routePrefix(destination, mask string) netip.Prefix {
 	address, err := strconv.ParseUint(destination, 16, 32)
 	ones, errMask := strconv.ParseUint(mask, 16, 32)

@@ -24,7 +24,7 @@ var driverVersion = regexp.MustCompile(`\b\d{3,}\.\d+(?:\.\d+)?\b`)
 
 func (e *checker) checkGPUs(ctx context.Context) {
 	if e.IsWSL() {
-		return // checkKernel says why
+		return // checkKernel explains why GPUs don't work there
 	}
 	if e.IgnoresDriver {
 		e.ok("nvidia-driver", "skipped (%s is set)", simulated.IgnoreDriverVariable)
@@ -40,20 +40,22 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	version := driverVersion.FindString(first)
 	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
-	// These checks open all GPUs. In berthd, they would make the reset of a GPU fail, and pile up while the driver hangs.
+
+	// These checks open every GPU. Inside berthd, they would make GPU resets fail, and pile up if the driver hangs.
 	if !e.inDaemon {
-		e.checkGPUHealth(ctx) // creates the device nodes, which many hosts lack after a boot
+		e.checkGPUHealth(ctx) // also creates the device nodes, which many hosts lack after a boot
 		e.checkPersistence(ctx)
 	}
+
 	e.checkDeviceNodes()
 	e.checkKernelLog()
 }
 
-// gpuHealthTimeout lets the driver initialise eight GPUs without persistence mode.
+// gpuHealthTimeout gives the driver enough time to initialize eight GPUs without persistence mode.
 const gpuHealthTimeout = 2 * time.Minute
 
-// checkGPUHealth adds the faults and notices that the driver shows now. Only the program berthd can load NVML, so the
-// check runs "berthd check-gpus". This works without a running daemon.
+// checkGPUHealth records the faults and notices that the driver currently shows. Only the berthd binary can load NVML,
+// so it runs `berthd check-gpus`, which doesn't need a running daemon.
 func (e *checker) checkGPUHealth(ctx context.Context) {
 	const name = "nvidia-health"
 	program := cmp.Or(e.Berthd, e.findProgram("berthd"))
@@ -81,7 +83,7 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 
 var capabilitiesPattern = regexp.MustCompile(`(?m)^CapEff:\s+([[:xdigit:]]+)`)
 
-// checkKernelLog checks that berthd may read /dev/kmsg.
+// checkKernelLog checks that berthd can read /dev/kmsg.
 func (e *checker) checkKernelLog() {
 	const name, effect = "nvidia-kernel-log", "NVSwitch errors go undetected, as do Xid errors that occur while berthd is down"
 	hasCapability := true // also if berthd doesn't run
@@ -101,8 +103,8 @@ func (e *checker) checkKernelLog() {
 	}
 }
 
-// checkPersistence recommends persistence mode. Without persistence mode, the driver shuts down a GPU that
-// no program uses, and initialises the GPU again for the next program.
+// checkPersistence recommends persistence mode. Without it, the driver shuts down a GPU whenever no process is using
+// it, and has to initialize it again for the next one.
 func (e *checker) checkPersistence(ctx context.Context) {
 	if !e.exists("/run/nvidia-persistenced/socket") {
 		modes, err := e.Run(ctx, e.findProgram("nvidia-smi"), "--query-gpu=persistence_mode", "--format=csv,noheader")
@@ -115,8 +117,7 @@ func (e *checker) checkPersistence(ctx context.Context) {
 	e.ok("nvidia-persistence", "persistence mode is on")
 }
 
-// checkMissingDriver looks for NVIDIA GPUs without a driver on the PCI bus: vendor 0x10de, class
-// 0x03 (display controller, which includes data centre GPUs).
+// checkMissingDriver looks for NVIDIA GPUs on the PCI bus of a host that has no NVIDIA driver loaded.
 func (e *checker) checkMissingDriver() {
 	found := 0
 	for _, dir := range e.glob("/sys/bus/pci/devices/*") {
@@ -138,12 +139,11 @@ func (e *checker) checkMissingDriver() {
 	}
 }
 
-// libraryDirs are the directories in which distributions and NVIDIA's installer place the driver's
-// libraries.
+// libraryDirs are the directories where distributions and NVIDIA's installer put the driver's libraries.
 var libraryDirs = []string{"/usr/lib/*-linux-gnu", "/usr/lib/*-linux-gnu/nvidia/current", "/usr/lib64", "/usr/lib", "/usr/local/lib"}
 
-// checkDriverLibraries compares the versions of the libraries and of the loaded module. They differ
-// after an upgrade of the packages without a reboot, and then don't work together.
+// checkDriverLibraries checks that the driver's libraries match the version of the loaded kernel module. After a
+// package upgrade without a reboot they differ, and don't work together.
 func (e *checker) checkDriverLibraries(version string) {
 	for _, library := range []struct{ name, install string }{
 		{"libnvidia-ml", "install the driver libraries (Debian: libnvidia-ml1)"},
@@ -181,7 +181,7 @@ var (
 	uvmMajorPattern    = regexp.MustCompile(`(?m)^\s*(\d+) nvidia-uvm$`)
 )
 
-// deviceMajor returns the major number of a character device; empty: the path has no such device.
+// deviceMajor returns the major number of the character device at path, or "" if there is none.
 func (e *checker) deviceMajor(path string) string {
 	var stat unix.Stat_t
 	if unix.Stat(e.path(path), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
@@ -190,7 +190,8 @@ func (e *checker) deviceMajor(path string) string {
 	return fmt.Sprint(unix.Major(stat.Rdev))
 }
 
-// checkDeviceNodes ignores owners and modes: each container gets nodes of its own, with the numbers of the host's nodes.
+// checkDeviceNodes checks that the NVIDIA device nodes exist. Their owners and modes don't matter, because each
+// container gets its own nodes with the same device numbers.
 func (e *checker) checkDeviceNodes() {
 	want := []string{"/dev/nvidiactl"}
 	gpus := e.glob("/proc/driver/nvidia/gpus/*/information")

@@ -15,11 +15,11 @@ const (
 	installPrograms = "reinstall the berth package, which includes containerd and runc (from source: make build)"
 )
 
-// containerdChoice is the content of containerd.json in the data directory: the containerd that
-// berthd uses. The zero value means that berthd has never run.
+// containerdChoice is the contents of containerd.json in the data directory, which records the containerd that berthd
+// uses. The zero value means that berthd has never run.
 type containerdChoice struct {
 	Address string `json:"address"`
-	Own     bool   `json:"own"` // berthd starts this containerd itself
+	Own     bool   `json:"own"` // whether berthd starts this containerd itself
 }
 
 func (e *checker) readContainerdChoice() (c containerdChoice) {
@@ -33,7 +33,7 @@ func (e *checker) usesOwnContainerd() bool {
 	return c.Own || c.Address == ""
 }
 
-// findRuntimeProgram returns the path of the containerd or runc that runs berth's containers, or "".
+// findRuntimeProgram returns the path of the containerd or runc that runs berth's containers, or "" if it's missing.
 func (e *checker) findRuntimeProgram(name string) string {
 	if path := filepath.Join(e.Programs, name); e.Programs != "" && e.usesOwnContainerd() && e.exists(path) {
 		return path
@@ -63,6 +63,7 @@ func (e *checker) checkContainerd(ctx context.Context) {
 	}
 }
 
+// checkContainerdSocket checks that containerd responds, or that berthd will be able to start it on its first run.
 func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	chosen := e.readContainerdChoice()
 	if chosen.Address == "" {
@@ -100,8 +101,8 @@ func (e *checker) checkRunc(ctx context.Context) {
 	}
 }
 
-// checkToolkit checks the NVIDIA Container Toolkit. berth doesn't use the toolkit, but Docker and
-// Kubernetes on the same host do.
+// checkToolkit checks the NVIDIA Container Toolkit for vulnerabilities. berth doesn't use it, but Docker and Kubernetes
+// on the same host do.
 func (e *checker) checkToolkit(ctx context.Context) {
 	program := e.findProgram("nvidia-ctk")
 	if program == "" || e.IgnoresDriver {
@@ -113,14 +114,15 @@ func (e *checker) checkToolkit(ctx context.Context) {
 	}
 }
 
-// programVersion runs a program to find its version. If the version is unknown, it adds a warning
-// or failure and returns "".
+// programVersion runs a program to get its version, in the form "v1.2.3". If that fails, it records a warning or
+// failure for the named check and returns "".
 func (e *checker) programVersion(ctx context.Context, name, program string) string {
 	out, err := e.Run(ctx, program, "--version")
 	if err != nil {
 		e.fail(name, "run "+program+" --version for details", "can't determine version: %v", err)
 		return ""
 	}
+
 	version := advisory.ParseVersion(out)
 	if version == "" {
 		e.warn(name, "", "can't parse the output of %s --version: %q", program, out)

@@ -20,9 +20,10 @@ const (
 	gib = 1 << 30
 )
 
-// Thresholds of the checks. diskReserve and imageGCThreshold are berthd's defaults: with less free
-// disk space no storage is offered, and above the threshold unused images are deleted.
+// Thresholds for the checks.
 const (
+	// These two match berthd's defaults. A node with less than diskReserve free offers no storage, and above
+	// imageGCThreshold percent usage it deletes unused images.
 	diskReserve      = 10 * gib
 	minDiskFree      = 1 * gib
 	ampleDiskFree    = 100 * gib // no warning, however large the disk is
@@ -36,15 +37,16 @@ const (
 	clockSyncTime    = 10 * time.Minute // after a boot
 )
 
-// Types of file systems that don't suit the data directory.
+// Filesystem types that are a poor fit for the data directory.
 var (
 	networkTypes = []string{"nfs", "cifs", "smb2", "ceph", "9p", "afs", "lustre", "gpfs", "fuse"}
 	memoryTypes  = []string{"tmpfs", "ramfs"}
-	// These file systems can't reserve space, or need more space when a file is overwritten. ext2 and ext3 can't
-	// either, but statfs(2) reports both as ext4.
+	// These filesystems can't reserve space, or need more of it when a file is overwritten. ext2 and ext3 can't reserve
+	// space either, but statfs(2) reports both as ext4.
 	unreservedTypes = []string{"zfs", "btrfs", "bcachefs"}
 )
 
+// checkDisks checks the free space and filesystem type of the data directory and of containerd's image store.
 func (e *checker) checkDisks(context.Context) {
 	data := e.checkDiskSpace("disk-data", e.DataDir)
 	hasDataProblem := e.checks[len(e.checks)-1].Status != model.CheckOK
@@ -66,8 +68,8 @@ func (e *checker) checkDisks(context.Context) {
 	}
 }
 
-// checkDiskSpace checks the free space of a directory's file system and returns the file system, or
-// nil if it is unknown.
+// checkDiskSpace checks the free space on a directory's filesystem, and records exactly one result. It returns the
+// filesystem, or nil if it can't be read.
 func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 	place := e.nearestExisting(dir)
 	fs, err := e.Statfs(place)
@@ -116,7 +118,7 @@ func (e *checker) checkDataFilesystem(kind string) {
 
 var containerdRootPattern = regexp.MustCompile(`(?m)^\s*root\s*=\s*["']([^"']+)["']`)
 
-// containerdRoot returns the directory in which the used containerd stores images and containers.
+// containerdRoot returns the directory where berth's containerd stores images and containers.
 func (e *checker) containerdRoot() string {
 	if e.usesOwnContainerd() {
 		return filepath.Join(e.DataDir, "containerd", "root")
@@ -154,7 +156,7 @@ func (e *checker) checkMemory(context.Context) {
 	for line := range strings.Lines(e.read("/proc/meminfo")) {
 		name, rest, _ := strings.Cut(line, ":")
 		if fields := strings.Fields(rest); len(fields) > 0 {
-			n, _ := strconv.ParseUint(fields[0], 10, 64) // 0 means unknown
+			n, _ := strconv.ParseUint(fields[0], 10, 64) // a malformed value becomes 0, which means unknown
 			sizes[name] = n * kib
 		}
 	}
@@ -184,6 +186,7 @@ func (e *checker) checkClock(context.Context) {
 	case c.isTrusted():
 		e.ok("clock", "synchronized (max error %v)", words.Duration(c.MaxError))
 	case e.inDaemon && e.hasBootedWithin(clockSyncTime):
+		// It's too soon after the boot to warn.
 	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
 			"clock isn't synchronized: log timestamps may be wrong, and a server whose clock is off by 1s can't remain the leader")
@@ -196,8 +199,8 @@ func (e *checker) hasBootedWithin(limit time.Duration) bool {
 	return err == nil && uptime < limit
 }
 
-// checkOpenFiles checks the limit of open files of berthd. If berthd isn't running, it checks the limit
-// of this process, which a berthd started from the same shell would inherit.
+// checkOpenFiles checks berthd's open file limit. If berthd isn't running, it checks this process's limit, which a
+// berthd started from the same shell would inherit.
 func (e *checker) checkOpenFiles(context.Context) {
 	who := "berthd"
 	limits := e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
@@ -212,6 +215,7 @@ func (e *checker) checkOpenFiles(context.Context) {
 			continue
 		}
 
+		// The second field is the hard limit, which is either a number or "unlimited".
 		if hard, err := strconv.Atoi(fields[1]); err == nil && hard < minOpenFiles {
 			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576",
 				"open file limit for %s is %d, but at least %d is required", who, hard, minOpenFiles)

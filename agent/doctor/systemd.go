@@ -37,8 +37,7 @@ var privateMounts = map[string]string{
 	"ExtensionImages":       "",
 }
 
-// checkUnit checks berthd.service. e.ok, e.warn and e.fail add a result; the second argument of the last two is the
-// fix.
+// checkUnit checks the state and settings of berthd.service.
 func (e *checker) checkUnit(ctx context.Context) {
 	if !e.exists("/run/systemd/system") {
 		e.ok("unit", "systemd isn't running; make sure something else starts berthd at boot")
@@ -64,6 +63,7 @@ func (e *checker) checkUnit(ctx context.Context) {
 	}
 }
 
+// parseProperties parses the output of `systemctl show`.
 func parseProperties(text string) map[string]string {
 	p := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -91,8 +91,8 @@ func (e *checker) checkUnitState(p map[string]string) {
 	}
 }
 
-// checkUnitMounts finds settings that would hide berthd's mounted volumes from containerd.
-// Containers would write into the empty mount points instead.
+// checkUnitMounts looks for settings that would hide the volumes that berthd mounts from containerd. Containers would
+// then write to the empty mount points instead.
 func (e *checker) checkUnitMounts(p map[string]string) {
 	var set []string
 	for name, harmless := range privateMounts {

@@ -9,9 +9,8 @@ import (
 	"berth/runtime/advisory"
 )
 
-// checkVulnerabilities reports the known vulnerabilities of a program. Distributions fix
-// vulnerabilities without changing the upstream version, so for their packages the changelog
-// decides.
+// checkVulnerabilities reports a program's known vulnerabilities. Distributions backport fixes without changing the
+// upstream version, so for their packages it also consults the changelog.
 func (e *checker) checkVulnerabilities(ctx context.Context, name, program, version string, known []advisory.Advisory) {
 	affecting := advisory.Affecting(known, version)
 	var p debianPackage
@@ -42,18 +41,19 @@ func (e *checker) checkVulnerabilities(ctx context.Context, name, program, versi
 	}
 }
 
-// debianPackage is the Debian package of a file. The zero value means no package.
+// debianPackage describes the Debian package that a file belongs to. The zero value means that there is none.
 type debianPackage struct {
 	name, version, maintainer string
-	changelog                 string // empty: unknown, as in minimal images
+	// changelog is empty if it isn't installed, as in minimal images.
+	changelog string
 }
 
 func (p debianPackage) String() string { return fmt.Sprintf("package %s %s", p.name, p.version) }
 
 func (p debianPackage) isUbuntu() bool { return strings.Contains(p.maintainer, "ubuntu.com") }
 
-// backportsFixes reports whether the package is built by Debian or Ubuntu. Other packages, such as
-// Docker's, have upstream versions.
+// backportsFixes reports whether the package comes from Debian or Ubuntu, which backport security fixes. Other
+// packages, such as Docker's, follow upstream versions.
 func (p debianPackage) backportsFixes() bool {
 	return strings.Contains(p.maintainer, "debian.org") || p.isUbuntu()
 }
@@ -70,6 +70,7 @@ func (p debianPackage) upgradeAdvice(cves []string) string {
 	return fmt.Sprintf("apt update && apt install --only-upgrade %s; details: %s%s", p.name, tracker, strings.Join(cves, ", "+tracker))
 }
 
+// findPackage asks dpkg which package a file belongs to. It returns the zero value if it can't tell.
 func (e *checker) findPackage(ctx context.Context, file string) debianPackage {
 	query := e.findProgram("dpkg-query")
 	if query == "" {
