@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"time"
@@ -20,8 +19,11 @@ const (
 	MaxClockLag = time.Hour
 	// MaxClockGap is how far an unsynchronized clock may be ahead of ClockFile. A shorter gap counts as downtime.
 	MaxClockGap = 30 * 24 * time.Hour
-	// firstYear is a year in which this code existed. Without ClockFile, an unsynchronized clock is believed for ten years from then.
-	firstYear = 2026
+
+	// This code already existed in firstYear, so any earlier date is wrong. Without a ClockFile, an unsynchronized
+	// clock is trusted for plausibleYears after that.
+	firstYear      = 2026
+	plausibleYears = 10
 )
 
 // Clock is the state of the kernel's clock.
@@ -34,21 +36,25 @@ type Clock struct {
 // isTrusted reports whether a time service has set the clock. Without rtcsync, chrony doesn't mark the clock as
 // synchronized, so a small error estimate counts too.
 func (c Clock) isTrusted() bool {
-	return c.Synchronised || c.MaxError > 0 && c.MaxError <= maxClockError
+	return c.Synchronised || (c.MaxError > 0 && c.MaxError <= maxClockError)
 }
 
 // Problem says why the clock can't be trusted and how to fix it. It returns an empty text if the time is plausible.
 func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 	const setTime = "Set the time with NTP or date -s"
-	last := lastBelieved(dataDir)
 	reads := words.Time(c.Now)
-	var why string
-	switch gap := c.Now.Sub(last); {
-	case c.Now.Year() < firstYear:
+	if c.Now.Year() < firstYear {
 		return message.New("system clock is wrong: it reads %s", reads).Advise(setTime)
-	case c.isTrusted():
+	}
+	if c.isTrusted() {
 		return message.Text{}
-	case last.IsZero() && c.Now.Year() >= firstYear+10:
+	}
+
+	last := lastBelieved(dataDir)
+	gap := c.Now.Sub(last)
+	var why string
+	switch {
+	case last.IsZero() && c.Now.Year() >= firstYear+plausibleYears:
 		why = "this version of berthd is much older"
 	case !last.IsZero() && (gap < -maxLag || gap > MaxClockGap):
 		why = "berthd last ran at " + words.Time(last)
@@ -63,7 +69,11 @@ func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 // LooksRestored reports whether the clock is unsynchronized and shows no downtime before this boot. That's typical of a
 // board without a clock battery, which boots with the time of its last shutdown.
 func (c Clock) LooksRestored(dataDir string, uptime time.Duration) bool {
-	return !c.isTrusted() && c.Now.Add(-uptime).Sub(lastBelieved(dataDir)) < recordInterval
+	if c.isTrusted() {
+		return false
+	}
+	bootedAt := c.Now.Add(-uptime)
+	return bootedAt.Sub(lastBelieved(dataDir)) < recordInterval
 }
 
 // recordInterval limits how often ClockFile is written, since it may be on an SD card.
@@ -76,7 +86,10 @@ func (c Clock) Record(dataDir string) error {
 	}
 
 	path := filepath.Join(dataDir, ClockFile)
-	return cmp.Or(os.WriteFile(path, nil, 0o600), os.Chtimes(path, c.Now, c.Now))
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	return os.Chtimes(path, c.Now, c.Now)
 }
 
 // lastBelieved returns when berthd last trusted the clock, or the zero time if there is no ClockFile.

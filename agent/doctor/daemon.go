@@ -19,9 +19,15 @@ import (
 // daemonPid returns berthd's PID from the lock file in the data directory, or 0 if berthd isn't running or isn't
 // visible to this process.
 func (e *checker) daemonPid() int {
-	pid, err := strconv.Atoi(e.read(filepath.Join(e.DataDir, "lock")))
-	if err != nil || e.read(fmt.Sprintf("/proc/%d/comm", pid)) != "berthd" {
-		return 0 // the lock file remains after the end of the daemon
+	lock := e.read(filepath.Join(e.DataDir, "lock"))
+	pid, err := strconv.Atoi(lock)
+	if err != nil {
+		return 0
+	}
+
+	// The lock file outlives the daemon, so make sure that the PID is still berthd's.
+	if e.read(fmt.Sprintf("/proc/%d/comm", pid)) != "berthd" {
+		return 0
 	}
 	return pid
 }
@@ -33,13 +39,15 @@ func (e *checker) checkMountNamespace(context.Context) {
 		return // only root can read the namespaces
 	}
 
-	first, err1 := os.Readlink(e.path("/proc/1/ns/mnt"))
-	own, err2 := os.Readlink(e.path(fmt.Sprintf("/proc/%d/ns/mnt", pid)))
+	hostNS, hostErr := os.Readlink(e.path("/proc/1/ns/mnt"))
+	daemonLink := fmt.Sprintf("/proc/%d/ns/mnt", pid)
+	daemonNS, daemonErr := os.Readlink(e.path(daemonLink))
 	switch {
-	case err1 != nil || err2 != nil:
+	case hostErr != nil || daemonErr != nil:
 		e.warn("mount-namespace", "", "can't determine berthd's mount namespace (pid %d)", pid)
-	case first != own:
-		e.fail("mount-namespace", "see the unit-mounts check; without systemd, make sure berthd isn't started with unshare or in a container",
+	case hostNS != daemonNS:
+		e.fail("mount-namespace",
+			"see the unit-mounts check; without systemd, make sure berthd isn't started with unshare or in a container",
 			"berthd (pid %d) is in its own mount namespace, so containerd can't see its volumes", pid)
 	default:
 		e.ok("mount-namespace", "berthd (pid %d) is in the host mount namespace", pid)
@@ -61,7 +69,8 @@ func (e *checker) checkControlSocket(context.Context) {
 	case info.Mode().Type() != fs.ModeSocket || !ok:
 		e.fail("control-socket", "move or delete the file", "%s isn't a socket", e.Socket)
 	case mode&0o007 != 0:
-		e.fail("control-socket", socketModeFix, "%s has mode %04o, so any user on this node can get root access", e.Socket, mode)
+		e.fail("control-socket", socketModeFix,
+			"%s has mode %04o, so any user on this node can get root access", e.Socket, mode)
 	case mode&0o070 == 0:
 		e.ok("control-socket", "%s is only accessible to its owner (mode %04o)", e.Socket, mode)
 	default:
@@ -69,7 +78,8 @@ func (e *checker) checkControlSocket(context.Context) {
 		if name == "berth" || stat.Gid == 0 {
 			e.ok("control-socket", "%s gives root access to group %s (members: %s)", e.Socket, name, members)
 		} else {
-			e.warn("control-socket", socketModeFix, "%s gives root access to group %s instead of berth (members: %s)", e.Socket, name, members)
+			e.warn("control-socket", socketModeFix,
+				"%s gives root access to group %s instead of berth (members: %s)", e.Socket, name, members)
 		}
 	}
 }
@@ -77,8 +87,10 @@ func (e *checker) checkControlSocket(context.Context) {
 // socketGroup looks up a group in /etc/group, and returns its name and members, formatted for a message.
 func (e *checker) socketGroup(gid uint32) (name, members string) {
 	for line := range strings.SplitSeq(e.read("/etc/group"), "\n") {
-		if f := strings.Split(line, ":"); len(f) == 4 && f[2] == fmt.Sprint(gid) {
-			return f[0], cmp.Or(strings.ReplaceAll(f[3], ",", ", "), "none")
+		fields := strings.Split(line, ":") // name:password:gid:members
+		if len(fields) == 4 && fields[2] == fmt.Sprint(gid) {
+			members = strings.ReplaceAll(fields[3], ",", ", ")
+			return fields[0], cmp.Or(members, "none")
 		}
 	}
 	return fmt.Sprint(gid), "unknown"
@@ -91,7 +103,8 @@ func (e *checker) readStopReason() string {
 			Reason string `json:"reason"`
 		} `json:"successor"`
 	}
-	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &joinState) // error ignored: berthd itself reports a damaged file
+	text := e.read(filepath.Join(e.DataDir, "cluster.json"))
+	_ = json.Unmarshal([]byte(text), &joinState) // berthd itself reports a damaged file
 	return joinState.Successor.Reason
 }
 
@@ -114,18 +127,24 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	case err != nil && e.readStopReason() != "":
 		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
 	case !hasSocket:
-		e.warn("berthd", "systemctl start berthd, or start it manually", "berthd isn't running: %s doesn't exist", e.Socket)
+		e.warn("berthd", "systemctl start berthd, or start it manually",
+			"berthd isn't running: %s doesn't exist", e.Socket)
 	case err != nil:
-		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e", "berthd isn't responding at %s: %v", e.Socket, err)
+		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e",
+			"berthd isn't responding at %s: %v", e.Socket, err)
 	case d.IsWorker && d.Message != "":
 		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
-			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it", d.Version)
+			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it",
+			d.Version)
 	case d.IsWorker:
-		e.ok("berthd", "berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)", d.Version)
+		e.ok("berthd",
+			"berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)",
+			d.Version)
 	case d.Node == "":
-		e.warn("berthd", "berth events", "berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
+		e.warn("berthd", "berth events",
+			"berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
 	case !d.Ready:
 		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s is running, but node %s isn't ready (%s): %s",
 			d.Version, d.Node, words.Reason(d.Reason), d.Message)

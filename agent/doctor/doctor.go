@@ -83,14 +83,40 @@ type check struct {
 // all returns every check, in the order that their results are shown.
 func (e *checker) all() []check {
 	return []check{
-		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive},
-		{e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap}, {e.checkLiveBackups, Cheap},
-		{e.checkContainerd, Expensive}, {e.checkRunc, Expensive}, {e.checkToolkit, Expensive}, {e.checkFilesystemTools, Cheap},
-		{e.checkFirewall, Expensive}, {e.checkForwarding, Cheap}, {e.checkRoutes, Cheap},
+		{e.checkUser, notInDaemon},
+
+		// Kernel
+		{e.checkKernel, Cheap},
+		{e.checkFeatures, Expensive},
+		{e.checkCgroups, Expensive},
+		{e.checkSecurityModules, Cheap},
+		{e.checkOpenFiles, Cheap},
+		{e.checkLiveBackups, Cheap},
+
+		// Programs
+		{e.checkContainerd, Expensive},
+		{e.checkRunc, Expensive},
+		{e.checkToolkit, Expensive},
+		{e.checkFilesystemTools, Cheap},
+
+		// Network
+		{e.checkFirewall, Expensive},
+		{e.checkForwarding, Cheap},
+		{e.checkRoutes, Cheap},
+
+		// Hardware
 		{e.checkGPUs, Expensive},
-		{e.checkDisks, Cheap}, {e.checkFsync, Expensive}, {e.checkMemory, Cheap}, {e.checkClock, Cheap},
-		{e.checkUnit, Expensive}, {e.checkMountNamespace, Cheap}, {e.checkControlSocket, Cheap},
-		{e.checkDaemon, notInDaemon}, {e.checkGuard, Cheap},
+		{e.checkDisks, Cheap},
+		{e.checkFsync, Expensive},
+		{e.checkMemory, Cheap},
+		{e.checkClock, Cheap},
+
+		// berth's own services
+		{e.checkUnit, Expensive},
+		{e.checkMountNamespace, Cheap},
+		{e.checkControlSocket, Cheap},
+		{e.checkDaemon, notInDaemon},
+		{e.checkGuard, Cheap},
 	}
 }
 
@@ -127,11 +153,15 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 // working hosts are only informational.
 func severityOf(c model.Check) model.Severity {
 	switch {
-	case c.Fix == "", strings.HasPrefix(c.Name, "nvidia-toolkit"): // the check couldn't find out; berth doesn't use the program
+	case c.Fix == "": // the check was inconclusive
+		return model.SeverityInfo
+	case strings.HasPrefix(c.Name, "nvidia-toolkit"): // berth doesn't use the toolkit
 		return model.SeverityInfo
 	case c.Status == model.CheckFail:
 		return model.SeverityError
-	case c.Name == "unit", c.Name == "security-module": // berthd was started by hand; the default of Red Hat
+	case c.Name == "unit": // berthd was started by hand
+		return model.SeverityInfo
+	case c.Name == "security-module": // SELinux is enforcing by default on Red Hat
 		return model.SeverityInfo
 	}
 	return model.SeverityWarning

@@ -19,21 +19,24 @@ type Guard struct {
 
 // AskGuard returns a function to use as Options.Guard. runDir is berthd's run_dir setting.
 func AskGuard(runDir string) func(context.Context) (Guard, error) {
-	cl := guard.NewClient(filepath.Join(runDir, "guard", "guard.sock"))
+	client := guard.NewClient(filepath.Join(runDir, "guard", "guard.sock"))
 	return func(ctx context.Context) (Guard, error) {
-		s, err := cl.Status(ctx)
+		status, err := client.Status(ctx)
 		if err != nil {
 			return Guard{}, err
 		}
+		g := Guard{Pid: status.Pid, MissingProtection: status.Missing, Damaged: status.Damaged}
 
-		g := Guard{Pid: s.Pid, MissingProtection: s.Missing, Damaged: s.Damaged}
-		entries, err := cl.List(ctx)
+		entries, err := client.List(ctx)
+		if err != nil {
+			return g, err
+		}
 		for i := range entries {
 			if e := &entries[i]; e.Error != "" {
 				g.Error = "run " + e.Run + ": " + e.Error
 			}
 		}
-		return g, err
+		return g, nil
 	}
 }
 
@@ -50,7 +53,8 @@ func (e *checker) checkGuard(ctx context.Context) {
 	g, err := e.Guard(ctx)
 	switch {
 	case err != nil && e.daemonPid() == 0:
-		e.warn("guard", "systemctl start berth-guard, or start berthd", "berth-guard isn't running, so run deadlines aren't enforced: %v", err)
+		e.warn("guard", "systemctl start berth-guard, or start berthd",
+			"berth-guard isn't running, so run deadlines aren't enforced: %v", err)
 	case err != nil:
 		e.fail("guard", guardLog, "berth-guard isn't responding, so runs with a deadline can't start: %v", err)
 	case g.Damaged > 0:

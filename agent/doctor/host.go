@@ -84,7 +84,8 @@ func (h Host) readGzip(name string) string {
 		return ""
 	}
 
-	text, err := io.ReadAll(io.LimitReader(unpacked, 16<<20))
+	const maxBytes = 16 << 20
+	text, err := io.ReadAll(io.LimitReader(unpacked, maxBytes))
 	if err != nil {
 		return ""
 	}
@@ -117,7 +118,11 @@ func (h Host) findProgram(name string) string {
 
 	for _, dir := range dirs {
 		path := filepath.Join(dir, name)
-		if info, err := os.Stat(h.path(path)); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+		info, err := os.Stat(h.path(path))
+		if err != nil {
+			continue
+		}
+		if executable := info.Mode()&0o111 != 0; executable && info.Mode().IsRegular() {
 			return path
 		}
 	}
@@ -126,7 +131,8 @@ func (h Host) findProgram(name string) string {
 
 // missingPrograms returns a comma-separated list of the named programs that aren't installed.
 func (h Host) missingPrograms(names ...string) string {
-	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return h.findProgram(name) != "" }), ", ")
+	missing := slices.DeleteFunc(names, func(name string) bool { return h.findProgram(name) != "" })
+	return strings.Join(missing, ", ")
 }
 
 // nearestExisting returns the path, or its nearest existing parent.
@@ -156,7 +162,8 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 		return "", fmt.Errorf("%s timed out", path)
 	}
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
-		return "", fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(string(failed.Stderr)), " "))
+		stderr := strings.Fields(string(failed.Stderr))
+		return "", fmt.Errorf("%s: %s", path, strings.Join(stderr, " "))
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
@@ -188,8 +195,11 @@ var fsNames = map[int64]string{
 
 func statfs(path string) (Filesystem, error) {
 	var s unix.Statfs_t
+	if err := unix.Statfs(path, &s); err != nil {
+		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
+	}
 	var file unix.Stat_t
-	if err := cmp.Or(unix.Statfs(path, &s), unix.Stat(path, &file)); err != nil {
+	if err := unix.Stat(path, &file); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
 
@@ -241,7 +251,8 @@ func pingGRPC(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
+	var dialer net.Dialer
+	conn, err := dialer.DialContext(ctx, "unix", socket)
 	if err != nil {
 		return err
 	}
@@ -252,16 +263,22 @@ func pingGRPC(ctx context.Context, socket string) error {
 		return err
 	}
 
-	emptySettings := []byte{0, 0, 0, 4, 0, 0, 0, 0, 0}
-	if _, err := conn.Write(slices.Concat([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), emptySettings)); err != nil {
+	const (
+		clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+		typeOffset    = 3 // position of the type byte in a frame header
+		typeSettings  = 4
+	)
+	emptySettings := []byte{0, 0, 0, typeSettings, 0, 0, 0, 0, 0}
+	greeting := slices.Concat([]byte(clientPreface), emptySettings)
+	if _, err := conn.Write(greeting); err != nil {
 		return err
 	}
 
-	frame := make([]byte, len(emptySettings))
-	if _, err := io.ReadFull(conn, frame); err != nil {
+	header := make([]byte, len(emptySettings))
+	if _, err := io.ReadFull(conn, header); err != nil {
 		return fmt.Errorf("server accepts connections but isn't responding: %w", err)
 	}
-	if frame[3] != emptySettings[3] {
+	if header[typeOffset] != typeSettings {
 		return errors.New("not a gRPC server")
 	}
 	return nil

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	minKernel    = "v5.4.0"
-	testedKernel = "v5.10.0"
+	minKernel        = "v5.4.0"  // the oldest that berth supports
+	testedKernel     = "v5.10.0" // the oldest in any supported distribution
+	liveBackupKernel = "v5.11.0" // the oldest that can back up a volume while it's in use
 )
 
 func (h Host) kernelRelease() string { return h.read("/proc/sys/kernel/osrelease") }
@@ -23,7 +24,8 @@ const WSLProblem = "WSL2 isn't supported: the Windows driver owns the GPUs, so b
 
 // IsWSL reports whether the host is the Windows Subsystem for Linux, even if it runs a custom kernel.
 func (h Host) IsWSL() bool {
-	return strings.Contains(strings.ToLower(h.kernelRelease()), "microsoft") || h.exists("/run/WSL") || h.exists("/dev/dxg")
+	release := strings.ToLower(h.kernelRelease())
+	return strings.Contains(release, "microsoft") || h.exists("/run/WSL") || h.exists("/dev/dxg")
 }
 
 func (e *checker) checkKernel(context.Context) {
@@ -37,7 +39,8 @@ func (e *checker) checkKernel(context.Context) {
 	case semver.Compare(version, minKernel) < 0:
 		e.fail("kernel", "upgrade to Linux 5.10 or later", "Linux %s is too old (minimum 5.4)", release)
 	case semver.Compare(version, testedKernel) < 0:
-		e.warn("kernel", "upgrade to Linux 5.10 or later", "Linux %s is untested (5.10 or later is recommended)", release)
+		e.warn("kernel", "upgrade to Linux 5.10 or later",
+			"Linux %s is untested (5.10 or later is recommended)", release)
 	default:
 		e.ok("kernel", "Linux %s", release)
 	}
@@ -45,7 +48,8 @@ func (e *checker) checkKernel(context.Context) {
 
 // checkLiveBackups checks that the kernel has what package runtime/volume/live needs.
 func (e *checker) checkLiveBackups(context.Context) {
-	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
+	version := advisory.ParseVersion(e.kernelRelease())
+	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(version, liveBackupKernel) >= 0 {
 		e.ok("disk-backups", "kernel supports live volume backups")
 		return
 	}
@@ -72,11 +76,12 @@ var neededFeatures = []kernelFeature{
 func (e *checker) checkFeatures(context.Context) {
 	modules := e.kernelModules()
 	config := e.kernelConfig()
-	var absent, unknown, there []string
+	var absent, unknown, present []string
 	for _, f := range neededFeatures {
-		switch has, known := e.hasFeature(f, modules, config); {
+		has, known := e.hasFeature(f, modules, config)
+		switch {
 		case has:
-			there = append(there, f.module)
+			present = append(present, f.module)
 		case known:
 			absent = append(absent, f.module+" ("+f.why+")")
 		default:
@@ -86,40 +91,51 @@ func (e *checker) checkFeatures(context.Context) {
 
 	switch {
 	case len(absent) > 0:
-		e.fail("kernel-features", "install your distribution's full kernel (Ubuntu: linux-modules-extra), or build one with these features",
+		e.fail("kernel-features",
+			"install your distribution's full kernel (Ubuntu: linux-modules-extra), or build one with these features",
 			"kernel is missing %s", strings.Join(absent, ", "))
 	case len(unknown) > 0:
-		e.warn("kernel-features", "", "can't check for %s: kernel modules and config not found", strings.Join(unknown, ", "))
+		e.warn("kernel-features", "",
+			"can't check for %s: kernel modules and config not found", strings.Join(unknown, ", "))
 	default:
-		e.ok("kernel-features", "%s", strings.Join(there, ", "))
+		e.ok("kernel-features", "%s", strings.Join(present, ", "))
 	}
 
 	if e.exists("/dev/loop-control") {
 		e.ok("loop-devices", "/dev/loop-control exists")
 	} else {
-		e.fail("loop-devices", "modprobe loop, and add loop to /etc/modules-load.d/berth.conf", "can't mount volumes: /dev/loop-control doesn't exist")
+		e.fail("loop-devices", "modprobe loop, and add loop to /etc/modules-load.d/berth.conf",
+			"can't mount volumes: /dev/loop-control doesn't exist")
 	}
 }
 
 // hasFeature looks for a feature in the loaded modules, the installed modules and the kernel config. known is false if
 // there isn't enough information to tell.
 func (e *checker) hasFeature(f kernelFeature, modules []string, config string) (has, known bool) {
-	if f.filesystem && slices.Contains(strings.Fields(e.read("/proc/filesystems")), f.module) || e.exists("/sys/module/"+f.module) {
+	if f.filesystem {
+		filesystems := strings.Fields(e.read("/proc/filesystems"))
+		if slices.Contains(filesystems, f.module) {
+			return true, true
+		}
+	}
+	if e.exists("/sys/module/"+f.module) || slices.Contains(modules, f.module) {
 		return true, true
 	}
-	if slices.Contains(modules, f.module) {
-		return true, true
+
+	hasModules := len(modules) > 0
+	if config == "" {
+		return false, hasModules
 	}
-	if len(config) > 1 {
-		return strings.Contains(config, "\n"+f.config+"=y") || len(modules) > 0 && strings.Contains(config, "\n"+f.config+"=m"), true
-	}
-	return false, len(modules) > 0
+	builtIn := hasOption(config, f.config+"=y")
+	loadable := hasModules && hasOption(config, f.config+"=m")
+	return builtIn || loadable, true
 }
 
 // kernelModules returns the names of the modules that are built in or installed.
 func (e *checker) kernelModules() (names []string) {
 	dir := "/lib/modules/" + e.kernelRelease()
-	for line := range strings.Lines(e.read(dir+"/modules.builtin") + "\n" + e.read(dir+"/modules.dep")) {
+	lists := e.read(dir+"/modules.builtin") + "\n" + e.read(dir+"/modules.dep")
+	for line := range strings.Lines(lists) {
 		file, _, _ := strings.Cut(line, ":") // the dependencies follow
 		if name, _, isModule := strings.Cut(path.Base(file), ".ko"); isModule {
 			names = append(names, strings.ReplaceAll(name, "-", "_"))
@@ -131,9 +147,14 @@ func (e *checker) kernelModules() (names []string) {
 // kernelConfig returns the kernel's build configuration, or "" if it isn't available.
 func (e *checker) kernelConfig() string {
 	if text := e.read("/boot/config-" + e.kernelRelease()); text != "" {
-		return "\n" + text
+		return text
 	}
-	return "\n" + e.readGzip("/proc/config.gz")
+	return e.readGzip("/proc/config.gz")
+}
+
+// hasOption reports whether a line in a kernel config starts with option, such as "CONFIG_VETH=y".
+func hasOption(config, option string) bool {
+	return strings.HasPrefix(config, option) || strings.Contains(config, "\n"+option)
 }
 
 func (e *checker) checkCgroups(context.Context) {
@@ -145,10 +166,17 @@ func (e *checker) checkCgroups(context.Context) {
 }
 
 func (e *checker) checkCgroupV2() {
-	has := strings.Fields(e.read("/sys/fs/cgroup/cgroup.controllers"))
-	missing := slices.DeleteFunc([]string{"cpu", "memory", "pids"}, func(name string) bool { return slices.Contains(has, name) })
-	// cgroup v2 has no devices controller; access to devices is controlled by BPF programs.
-	if config := e.kernelConfig(); len(config) > 1 && !strings.Contains(config, "\nCONFIG_CGROUP_BPF=y") {
+	enabled := strings.Fields(e.read("/sys/fs/cgroup/cgroup.controllers"))
+	var missing []string
+	for _, name := range []string{"cpu", "memory", "pids"} {
+		if !slices.Contains(enabled, name) {
+			missing = append(missing, name)
+		}
+	}
+
+	// cgroup v2 has no devices controller. BPF programs control access to devices instead.
+	config := e.kernelConfig()
+	if config != "" && !hasOption(config, "CONFIG_CGROUP_BPF=y") {
 		missing = append(missing, "devices (CONFIG_CGROUP_BPF)")
 	}
 
@@ -163,7 +191,8 @@ func (e *checker) checkCgroupV2() {
 func (e *checker) checkCgroupV1() {
 	enabled := map[string]bool{}
 	for line := range strings.Lines(e.read("/proc/cgroups")) {
-		if fields := strings.Fields(line); len(fields) == 4 && fields[3] == "1" {
+		fields := strings.Fields(line) // subsys_name hierarchy num_cgroups enabled
+		if len(fields) == 4 && fields[3] == "1" {
 			enabled[fields[0]] = true
 		}
 	}
@@ -179,7 +208,8 @@ func (e *checker) checkCgroupV1() {
 	}
 
 	if len(missing) > 0 {
-		e.fail("cgroups", "mount these controllers, or boot with systemd.unified_cgroup_hierarchy=1 for cgroup v2 (memory may need cgroup_enable=memory)",
+		e.fail("cgroups",
+			"mount these controllers, or boot with systemd.unified_cgroup_hierarchy=1 for cgroup v2 (memory may need cgroup_enable=memory)",
 			"can't enforce container limits: cgroup v1 is missing %s", strings.Join(missing, ", "))
 		return
 	}

@@ -44,12 +44,14 @@ func (e *checker) checkFirewall(ctx context.Context) {
 	}
 
 	if _, err := e.Run(ctx, e.findProgram("nft"), "-c", nftProbe); err != nil {
-		e.fail("firewall", "install your distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
+		e.fail("firewall",
+			"install your distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
 			"kernel rejected berth's firewall rules: %v", err)
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("iptables"), "-w", "5", "-S", "FORWARD"); err != nil {
-		e.fail("firewall", "run iptables -S FORWARD for details (Debian's iptables package works with nf_tables)", "iptables failed: %v", err)
+		e.fail("firewall", "run iptables -S FORWARD for details (Debian's iptables package works with nf_tables)",
+			"iptables failed: %v", err)
 		return
 	}
 
@@ -66,27 +68,35 @@ func (e *checker) checkForwarding(context.Context) {
 		e.ok("forwarding", "net.ipv4.ip_forward is on")
 		return
 	}
-	e.ok("forwarding", "net.ipv4.ip_forward is off; berthd will enable it when needed (make sure nothing in sysctl.d turns it back off)")
+	e.ok("forwarding",
+		"net.ipv4.ip_forward is off; berthd will enable it when needed (make sure nothing in sysctl.d turns it back off)")
 }
 
 // checkRoutes checks that the subnet given with --subnet doesn't overlap any of the host's routes. berthd does its own
 // check of the subnet that it uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
-		e.ok("subnet", "berthd picks an unused subnet automatically (if you set network.subnet, check it with --subnet)")
+		e.ok("subnet",
+			"berthd picks an unused subnet automatically (if you set network.subnet, check it with --subnet)")
 		return
 	}
 
 	for line := range strings.Lines(e.read("/proc/net/route")) {
 		fields := strings.Fields(line)
-		if len(fields) < 8 || fields[0] == e.Bridge {
+		if len(fields) < 8 {
+			continue
+		}
+		iface := fields[0]
+		if iface == e.Bridge {
 			continue
 		}
 
-		// Routes wider than /8 don't count: they are the default route, or the halves by which some VPNs replace it.
-		if route := routePrefix(fields[1], fields[7]); route.Bits() >= 8 && route.Overlaps(e.Subnet) {
-			e.fail("subnet", "set network.subnet in /etc/berth/berthd.toml to an unused subnet, then rerun with --subnet",
-				"container subnet %s overlaps the route to %s on %s", e.Subnet, route, fields[0])
+		// Ignore routes wider than /8. They're the default route, or the two halves that some VPNs replace it with.
+		route := routePrefix(fields[1], fields[7])
+		if route.Bits() >= 8 && route.Overlaps(e.Subnet) {
+			e.fail("subnet",
+				"set network.subnet in /etc/berth/berthd.toml to an unused subnet, then rerun with --subnet",
+				"container subnet %s overlaps the route to %s on %s", e.Subnet, route, iface)
 			return
 		}
 	}
@@ -97,10 +107,15 @@ func (e *checker) checkRoutes(context.Context) {
 // is little endian on all supported machines. For anything else, such as the header line, it returns an invalid prefix.
 func routePrefix(destination, mask string) netip.Prefix {
 	address, err := strconv.ParseUint(destination, 16, 32)
-	ones, errMask := strconv.ParseUint(mask, 16, 32)
-	if err != nil || errMask != nil || len(destination) != 8 {
+	if err != nil || len(destination) != 8 {
 		return netip.Prefix{}
 	}
-	bytes := binary.LittleEndian.AppendUint32(nil, uint32(address))
-	return netip.PrefixFrom(netip.AddrFrom4([4]byte(bytes)), bits.OnesCount64(ones))
+	maskBits, err := strconv.ParseUint(mask, 16, 32)
+	if err != nil {
+		return netip.Prefix{}
+	}
+
+	octets := binary.LittleEndian.AppendUint32(nil, uint32(address))
+	ip := netip.AddrFrom4([4]byte(octets))
+	return netip.PrefixFrom(ip, bits.OnesCount64(maskBits))
 }

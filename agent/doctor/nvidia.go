@@ -36,8 +36,8 @@ func (e *checker) checkGPUs(ctx context.Context) {
 		e.checkMissingDriver()
 		return
 	}
-	first, _, _ := strings.Cut(loaded, "\n")
-	version := driverVersion.FindString(first)
+	firstLine, _, _ := strings.Cut(loaded, "\n")
+	version := driverVersion.FindString(firstLine)
 	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
 
@@ -58,10 +58,11 @@ const gpuHealthTimeout = 2 * time.Minute
 // so it runs `berthd check-gpus`, which doesn't need a running daemon.
 func (e *checker) checkGPUHealth(ctx context.Context) {
 	const name = "nvidia-health"
-	program := cmp.Or(e.Berthd, e.findProgram("berthd"))
 	if e.skipUnlessRoot(name) {
 		return
 	}
+
+	program := cmp.Or(e.Berthd, e.findProgram("berthd"))
 	if program == "" {
 		e.warn(name, "install the berth package", "skipped (requires berthd)")
 		return
@@ -85,18 +86,27 @@ var capabilitiesPattern = regexp.MustCompile(`(?m)^CapEff:\s+([[:xdigit:]]+)`)
 
 // checkKernelLog checks that berthd can read /dev/kmsg.
 func (e *checker) checkKernelLog() {
-	const name, effect = "nvidia-kernel-log", "NVSwitch errors go undetected, as do Xid errors that occur while berthd is down"
-	hasCapability := true // also if berthd doesn't run
-	if m := capabilitiesPattern.FindStringSubmatch(e.read(fmt.Sprintf("/proc/%d/status", e.daemonPid()))); m != nil {
-		mask, err := strconv.ParseUint(m[1], 16, 64)
-		hasCapability = err != nil || mask&(1<<unix.CAP_SYSLOG) != 0
+	const (
+		name   = "nvidia-kernel-log"
+		effect = "NVSwitch errors go undetected, as do Xid errors that occur while berthd is down"
+	)
+
+	// Assume that berthd has CAP_SYSLOG if there's no way to tell, as when it isn't running.
+	hasCapability := true
+	status := e.read(fmt.Sprintf("/proc/%d/status", e.daemonPid()))
+	if m := capabilitiesPattern.FindStringSubmatch(status); m != nil {
+		if mask, err := strconv.ParseUint(m[1], 16, 64); err == nil {
+			hasCapability = mask&(1<<unix.CAP_SYSLOG) != 0
+		}
 	}
 
 	switch {
 	case !e.exists("/dev/kmsg"):
-		e.warn(name, "run berthd directly on the host, or pass /dev/kmsg into its container", "/dev/kmsg doesn't exist, so %s", effect)
+		e.warn(name, "run berthd directly on the host, or pass /dev/kmsg into its container",
+			"/dev/kmsg doesn't exist, so %s", effect)
 	case !hasCapability && e.read("/proc/sys/kernel/dmesg_restrict") != "0":
-		e.warn(name, "add CAP_SYSLOG to CapabilityBoundingSet in berthd.service, then systemctl daemon-reload && systemctl restart berthd",
+		e.warn(name,
+			"add CAP_SYSLOG to CapabilityBoundingSet in berthd.service, then systemctl daemon-reload && systemctl restart berthd",
 			"berthd can't read /dev/kmsg without CAP_SYSLOG, so %s", effect)
 	default:
 		e.ok(name, "berthd can read GPU errors from /dev/kmsg")
@@ -119,10 +129,17 @@ func (e *checker) checkPersistence(ctx context.Context) {
 
 // checkMissingDriver looks for NVIDIA GPUs on the PCI bus of a host that has no NVIDIA driver loaded.
 func (e *checker) checkMissingDriver() {
+	const (
+		vendorNVIDIA = "0x10de"
+		classDisplay = "0x03" // display controllers, which include data center GPUs
+	)
+
 	found := 0
 	for _, dir := range e.glob("/sys/bus/pci/devices/*") {
-		forVMs := e.exists("/sys/bus/pci/drivers/vfio-pci/" + filepath.Base(dir))
-		if !forVMs && e.read(dir+"/vendor") == "0x10de" && strings.HasPrefix(e.read(dir+"/class"), "0x03") {
+		if e.exists("/sys/bus/pci/drivers/vfio-pci/" + filepath.Base(dir)) {
+			continue // reserved for virtual machines
+		}
+		if e.read(dir+"/vendor") == vendorNVIDIA && strings.HasPrefix(e.read(dir+"/class"), classDisplay) {
 			found++
 		}
 	}
@@ -140,38 +157,52 @@ func (e *checker) checkMissingDriver() {
 }
 
 // libraryDirs are the directories where distributions and NVIDIA's installer put the driver's libraries.
-var libraryDirs = []string{"/usr/lib/*-linux-gnu", "/usr/lib/*-linux-gnu/nvidia/current", "/usr/lib64", "/usr/lib", "/usr/local/lib"}
+var libraryDirs = []string{
+	"/usr/lib/*-linux-gnu",
+	"/usr/lib/*-linux-gnu/nvidia/current",
+	"/usr/lib64",
+	"/usr/lib",
+	"/usr/local/lib",
+}
 
 // checkDriverLibraries checks that the driver's libraries match the version of the loaded kernel module. After a
 // package upgrade without a reboot they differ, and don't work together.
 func (e *checker) checkDriverLibraries(version string) {
-	for _, library := range []struct{ name, install string }{
+	libraries := []struct{ name, install string }{
 		{"libnvidia-ml", "install the driver libraries (Debian: libnvidia-ml1)"},
 		{"libcuda", "install the CUDA driver library (Debian: libcuda1)"},
-	} {
+	}
+	for _, library := range libraries {
 		var versions []string
-		soname := false
+		hasSoname := false
 		for _, dir := range libraryDirs {
 			for _, file := range e.glob(dir + "/" + library.name + ".so.*") {
-				soname = soname || filepath.Base(file) == library.name+".so.1"
-				if v := driverVersion.FindString(filepath.Base(file)); v != "" {
+				base := filepath.Base(file)
+				if base == library.name+".so.1" {
+					hasSoname = true
+				}
+				if v := driverVersion.FindString(base); v != "" {
 					versions = append(versions, v)
 				}
 			}
 		}
 
+		name := "nvidia-" + library.name
 		switch {
-		case len(versions) == 0 && !soname:
-			e.fail("nvidia-"+library.name, library.install, "%s.so.1 isn't installed", library.name)
+		case len(versions) == 0 && !hasSoname:
+			e.fail(name, library.install, "%s.so.1 isn't installed", library.name)
 		case len(versions) == 0:
-			e.warn("nvidia-"+library.name, "", "can't determine the version of %s.so.1; it may not match driver %s", library.name, version)
+			e.warn(name, "",
+				"can't determine the version of %s.so.1; it may not match driver %s", library.name, version)
 		case !slices.Contains(versions, version):
-			e.fail("nvidia-"+library.name, "stop the instances on this node, then reboot",
-				"reboot required: driver %s is loaded, but %s is version %s", version, library.name, strings.Join(versions, ", "))
-		case !soname:
-			e.fail("nvidia-"+library.name, "ldconfig", "%s.so.%s exists, but the %s.so.1 symlink is missing", library.name, version, library.name)
+			e.fail(name, "stop the instances on this node, then reboot",
+				"reboot required: driver %s is loaded, but %s is version %s",
+				version, library.name, strings.Join(versions, ", "))
+		case !hasSoname:
+			e.fail(name, "ldconfig",
+				"%s.so.%s exists, but the %s.so.1 symlink is missing", library.name, version, library.name)
 		default:
-			e.ok("nvidia-"+library.name, "%s.so.1 matches the loaded driver", library.name)
+			e.ok(name, "%s.so.1 matches the loaded driver", library.name)
 		}
 	}
 }
@@ -184,7 +215,10 @@ var (
 // deviceMajor returns the major number of the character device at path, or "" if there is none.
 func (e *checker) deviceMajor(path string) string {
 	var stat unix.Stat_t
-	if unix.Stat(e.path(path), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
+	if err := unix.Stat(e.path(path), &stat); err != nil {
+		return ""
+	}
+	if stat.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return ""
 	}
 	return fmt.Sprint(unix.Major(stat.Rdev))
@@ -202,18 +236,31 @@ func (e *checker) checkDeviceNodes() {
 	}
 
 	missing := slices.DeleteFunc(want, func(path string) bool { return e.deviceMajor(path) != "" })
-	uvm := e.deviceMajor("/dev/nvidia-uvm")
-	loaded := uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices"))
+	uvmMajor := e.deviceMajor("/dev/nvidia-uvm")
+
+	// Missing nodes mean nothing without root, since the earlier checks would have created them.
+	if len(missing) > 0 || uvmMajor == "" {
+		if e.skipUnlessRoot("nvidia-devices") {
+			return
+		}
+	}
+
+	loadedMajor := ""
+	if m := uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices")); m != nil {
+		loadedMajor = m[1]
+	}
+
 	switch {
-	case (len(missing) > 0 || uvm == "") && e.skipUnlessRoot("nvidia-devices"): // root would have created the nodes
 	case len(missing) > 0:
 		e.fail("nvidia-devices", "run nvidia-smi to create them; if that fails, check dmesg",
 			"missing device nodes: %s", strings.Join(missing, ", "))
-	case uvm != "" && loaded != nil && uvm != loaded[1]:
+	case uvmMajor == "":
+		e.warn("nvidia-devices", "start berthd to create it, or run nvidia-modprobe -c 0 -u",
+			"CUDA won't work in containers: /dev/nvidia-uvm is missing")
+	case loadedMajor != "" && uvmMajor != loadedMajor:
 		e.fail("nvidia-devices", "rm /dev/nvidia-uvm*, then restart berthd",
-			"CUDA won't work in containers: /dev/nvidia-uvm has major number %s, but the loaded module uses %s", uvm, loaded[1])
-	case uvm == "":
-		e.warn("nvidia-devices", "start berthd to create it, or run nvidia-modprobe -c 0 -u", "CUDA won't work in containers: /dev/nvidia-uvm is missing")
+			"CUDA won't work in containers: /dev/nvidia-uvm has major number %s, but the loaded module uses %s",
+			uvmMajor, loadedMajor)
 	default:
 		e.ok("nvidia-devices", "found device nodes for %s, nvidiactl and nvidia-uvm", words.Count(len(gpus), "GPU"))
 	}

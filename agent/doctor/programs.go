@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/mod/semver"
 
@@ -23,7 +24,8 @@ type containerdChoice struct {
 }
 
 func (e *checker) readContainerdChoice() (c containerdChoice) {
-	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "containerd.json"))), &c) // error ignored: berthd itself reports a damaged file
+	text := e.read(filepath.Join(e.DataDir, "containerd.json"))
+	_ = json.Unmarshal([]byte(text), &c) // berthd itself reports a damaged file
 	return c
 }
 
@@ -35,15 +37,16 @@ func (e *checker) usesOwnContainerd() bool {
 
 // findRuntimeProgram returns the path of the containerd or runc that runs berth's containers, or "" if it's missing.
 func (e *checker) findRuntimeProgram(name string) string {
-	if path := filepath.Join(e.Programs, name); e.Programs != "" && e.usesOwnContainerd() && e.exists(path) {
-		return path
+	bundled := filepath.Join(e.Programs, name)
+	if e.Programs != "" && e.usesOwnContainerd() && e.exists(bundled) {
+		return bundled
 	}
 	return e.findProgram(name)
 }
 
 func (e *checker) checkContainerd(ctx context.Context) {
 	program := e.findRuntimeProgram("containerd")
-	if !e.inDaemon && !e.skipUnlessRoot("containerd") {
+	if !e.inDaemon {
 		e.checkContainerdSocket(ctx, program)
 	}
 	if program == "" {
@@ -51,20 +54,26 @@ func (e *checker) checkContainerd(ctx context.Context) {
 	}
 
 	version := e.programVersion(ctx, "containerd-version", program)
-	switch {
-	case version == "":
-	case semver.Compare(version, minContainerd) < 0:
+	if version == "" {
+		return
+	}
+	if semver.Compare(version, minContainerd) < 0 {
 		e.fail("containerd-version", "upgrade to containerd 2, "+
 			"or switch to the bundled one: remove containerd.address and use a new data directory (only if the node has no volumes)",
-			"%s is version %s, but berth requires %s or later", program, version[1:], minContainerd[1:])
-	default:
-		e.ok("containerd-version", "%s is version %s", program, version[1:])
-		e.checkVulnerabilities(ctx, "containerd-cves", program, version, advisory.Containerd)
+			"%s is version %s, but berth requires %s or later", program, withoutV(version), withoutV(minContainerd))
+		return
 	}
+
+	e.ok("containerd-version", "%s is version %s", program, withoutV(version))
+	e.checkVulnerabilities(ctx, "containerd-cves", program, version, advisory.Containerd)
 }
 
 // checkContainerdSocket checks that containerd responds, or that berthd will be able to start it on its first run.
 func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
+	if e.skipUnlessRoot("containerd") {
+		return
+	}
+
 	chosen := e.readContainerdChoice()
 	if chosen.Address == "" {
 		if program == "" {
@@ -80,8 +89,9 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	case err == nil:
 		e.ok("containerd", "containerd is responding at %s", chosen.Address)
 	case chosen.Own:
-		e.warn("containerd", "start berthd, which starts containerd; for logs, see "+
-			filepath.Join(filepath.Dir(chosen.Address), "containerd.log")+" or journalctl -u berth-containerd",
+		logPath := filepath.Join(filepath.Dir(chosen.Address), "containerd.log")
+		e.warn("containerd",
+			"start berthd, which starts containerd; for logs, see "+logPath+" or journalctl -u berth-containerd",
 			"bundled containerd isn't responding at %s: %v", chosen.Address, err)
 	default:
 		e.fail("containerd", "run systemctl start containerd, and check journalctl -u containerd to see why it stopped",
@@ -96,7 +106,7 @@ func (e *checker) checkRunc(ctx context.Context) {
 		return
 	}
 	if version := e.programVersion(ctx, "runc", program); version != "" {
-		e.ok("runc", "%s is version %s", program, version[1:])
+		e.ok("runc", "%s is version %s", program, withoutV(version))
 		e.checkVulnerabilities(ctx, "runc-cves", program, version, advisory.Runc)
 	}
 }
@@ -109,7 +119,7 @@ func (e *checker) checkToolkit(ctx context.Context) {
 		return
 	}
 	if version := e.programVersion(ctx, "nvidia-toolkit", program); version != "" {
-		e.ok("nvidia-toolkit", "%s is version %s (not used by berth)", program, version[1:])
+		e.ok("nvidia-toolkit", "%s is version %s (not used by berth)", program, withoutV(version))
 		e.checkVulnerabilities(ctx, "nvidia-toolkit-cves", program, version, advisory.Toolkit)
 	}
 }
@@ -129,6 +139,9 @@ func (e *checker) programVersion(ctx context.Context, name, program string) stri
 	}
 	return version
 }
+
+// withoutV formats a version such as "v1.2.3" for messages.
+func withoutV(version string) string { return strings.TrimPrefix(version, "v") }
 
 func (e *checker) checkFilesystemTools(context.Context) {
 	if missing := e.missingPrograms("mkfs.ext4", "e2fsck", "resize2fs"); missing != "" {

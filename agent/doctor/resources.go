@@ -25,16 +25,17 @@ const (
 	// These two match berthd's defaults. A node with less than diskReserve free offers no storage, and above
 	// imageGCThreshold percent usage it deletes unused images.
 	diskReserve      = 10 * gib
-	minDiskFree      = 1 * gib
-	ampleDiskFree    = 100 * gib // no warning, however large the disk is
-	imageGCThreshold = 85        // percent
-	maxInodeUse      = 95        // percent
-	minMemory        = 2 * gib
-	memoryReserve    = 1 * gib // runs may use all other memory
-	maxFsync         = 20 * time.Millisecond
-	minOpenFiles     = 65536
-	maxClockError    = 500 * time.Millisecond
-	clockSyncTime    = 10 * time.Minute // after a boot
+	imageGCThreshold = 85
+
+	minDiskFree   = 1 * gib
+	ampleDiskFree = 100 * gib // enough to avoid a warning, however large the disk is
+	maxInodeUse   = 95        // percent
+	minMemory     = 2 * gib
+	memoryReserve = 1 * gib // runs may use all other memory
+	maxFsync      = 20 * time.Millisecond
+	minOpenFiles  = 65536
+	maxClockError = 500 * time.Millisecond
+	clockSyncTime = 10 * time.Minute // how long the clock may take to synchronize after a boot
 )
 
 // Filesystem types that are a poor fit for the data directory.
@@ -49,47 +50,59 @@ var (
 // checkDisks checks the free space and filesystem type of the data directory and of containerd's image store.
 func (e *checker) checkDisks(context.Context) {
 	data := e.checkDiskSpace("disk-data", e.DataDir)
-	hasDataProblem := e.checks[len(e.checks)-1].Status != model.CheckOK
+	dataResult := e.checks[len(e.checks)-1]
 	if data != nil {
 		e.checkDataFilesystem(data.Type)
 	}
 
 	root := e.containerdRoot()
-	if images := e.checkDiskSpace("disk-images", root); images != nil {
-		if e.inDaemon && hasDataProblem && data != nil && images.Device == data.Device {
-			e.checks = e.checks[:len(e.checks)-1] // one disk gets one warning
-		}
-		if slices.Contains(append(networkTypes, "overlay"), images.Type) {
-			e.fail("disk-images-type", "move containerd's root directory (set in /etc/containerd/config.toml) to a local ext4 or xfs disk",
-				"%s is on %s, which doesn't support container layers", root, images.Type)
-		} else {
-			e.ok("disk-images-type", "%s is on %s", root, images.Type)
-		}
+	images := e.checkDiskSpace("disk-images", root)
+	if images == nil {
+		return
 	}
+
+	// If both are on one disk, drop the second result, so that `berth status` doesn't warn about that disk twice.
+	sameDisk := data != nil && images.Device == data.Device
+	if e.inDaemon && sameDisk && dataResult.Status != model.CheckOK {
+		e.checks = e.checks[:len(e.checks)-1]
+	}
+
+	if images.Type == "overlay" || slices.Contains(networkTypes, images.Type) {
+		e.fail("disk-images-type",
+			"move containerd's root directory (set in /etc/containerd/config.toml) to a local ext4 or xfs disk",
+			"%s is on %s, which doesn't support container layers", root, images.Type)
+		return
+	}
+	e.ok("disk-images-type", "%s is on %s", root, images.Type)
 }
 
 // checkDiskSpace checks the free space on a directory's filesystem, and records exactly one result. It returns the
 // filesystem, or nil if it can't be read.
 func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
-	place := e.nearestExisting(dir)
-	fs, err := e.Statfs(place)
+	fs, err := e.Statfs(e.nearestExisting(dir))
 	if err != nil {
 		e.warn(name, "", "can't read disk usage for %s: %v", dir, err)
 		return nil
 	}
 
+	const (
+		fixSpace  = "free up disk space, or use a larger disk"
+		fixInodes = "delete files, or recreate the filesystem with more inodes"
+	)
 	free := fmt.Sprintf("%s: %s of %s free", dir, words.Bytes(fs.Free), words.Bytes(fs.Size))
-	fixSpace := "free up disk space, or use a larger disk"
+	usedBytes := fs.Size - min(fs.Free, fs.Size)
+	usedInodes := fs.Inodes - fs.FreeInodes
 	switch {
 	case fs.Inodes > 0 && fs.FreeInodes == 0:
-		e.fail(name, "delete files, or recreate the filesystem with more inodes", "%s is out of inodes", dir)
+		e.fail(name, fixInodes, "%s is out of inodes", dir)
 	case fs.Free < minDiskFree:
 		e.fail(name, fixSpace, "%s", free)
 	case fs.Free < diskReserve:
-		e.warn(name, fixSpace, "%s, less than the %s that berthd keeps free, so no storage can be allocated", free, words.Bytes(diskReserve))
-	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
-		e.warn(name, "delete files, or recreate the filesystem with more inodes", "%s is using %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
-	case fs.Free < ampleDiskFree && fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
+		e.warn(name, fixSpace, "%s, less than the %s that berthd keeps free, so no storage can be allocated",
+			free, words.Bytes(diskReserve))
+	case percent(usedInodes, fs.Inodes) >= maxInodeUse:
+		e.warn(name, fixInodes, "%s is using %d of %d inodes", dir, usedInodes, fs.Inodes)
+	case fs.Free < ampleDiskFree && percent(usedBytes, fs.Size) >= imageGCThreshold:
 		e.warn(name, fixSpace, "%s (berthd removes unused pulled images above %d%% usage)", free, imageGCThreshold)
 	default:
 		e.ok(name, "%s", free)
@@ -97,15 +110,24 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 	return &fs
 }
 
-// checkDataFilesystem checks the type of the data directory's file system. The Raft log must
-// survive a crash of the host, so it must be on a local disk.
+// percent returns part as a percentage of total, or 0 if total is 0.
+func percent(part, total uint64) uint64 {
+	if total == 0 {
+		return 0
+	}
+	return part * 100 / total
+}
+
+// checkDataFilesystem checks the data directory's filesystem type. The Raft log has to survive a host crash, so it must
+// be on a local disk.
 func (e *checker) checkDataFilesystem(kind string) {
 	local := "move the directory to a local ext4 or xfs disk (data_dir in /etc/berth/berthd.toml)"
 	switch {
 	case slices.Contains(networkTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s, but the Raft log and volumes need a local disk", e.DataDir, kind)
 	case kind == "overlay":
-		e.warn("disk-data-type", local, "%s is on overlayfs, so its data will be lost if berthd's container is removed", e.DataDir)
+		e.warn("disk-data-type", local,
+			"%s is on overlayfs, so its data will be lost if berthd's container is removed", e.DataDir)
 	case slices.Contains(memoryTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s, so cluster state will be lost on reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):
@@ -137,15 +159,18 @@ func (e *checker) checkFsync(context.Context) {
 	dir := e.nearestExisting(e.DataDir)
 	took, err := e.Sync(dir)
 	if err != nil || len(took) == 0 {
-		e.warn("fsync", "check whether the disk is full or read-only: df "+dir+"; dmesg", "test write to %s failed: %v", dir, err)
+		e.warn("fsync", "check whether the disk is full or read-only: df "+dir+"; dmesg",
+			"test write to %s failed: %v", dir, err)
 		return
 	}
 
 	slices.Sort(took)
 	median := took[len(took)/2]
 	if median > maxFsync {
-		e.warn("fsync", "move the data directory to a faster disk (SSD or NVMe with power-loss protection); every cluster change waits on fsync",
-			"4 KiB fsync in %s takes %v (median of %d); expected under %v", dir, words.Duration(median), len(took), words.Duration(maxFsync))
+		e.warn("fsync",
+			"move the data directory to a faster disk (SSD or NVMe with power-loss protection); every cluster change waits on fsync",
+			"4 KiB fsync in %s takes %v (median of %d); expected under %v",
+			dir, words.Duration(median), len(took), words.Duration(maxFsync))
 		return
 	}
 	e.ok("fsync", "4 KiB fsync in %s takes %v (median of %d)", dir, words.Duration(median), len(took))
@@ -170,7 +195,8 @@ func (e *checker) checkMemory(context.Context) {
 		e.warn("memory", "lower reserve.memory_mib in /etc/berth/berthd.toml, or add memory",
 			"only %s of memory, and berthd reserves 1 GiB for the node", words.Bytes(total))
 	case available < min(total/20, memoryReserve):
-		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s memory available", words.Bytes(available), words.Bytes(total))
+		e.warn("memory", "find the largest processes: ps aux --sort -rss",
+			"only %s of %s memory available", words.Bytes(available), words.Bytes(total))
 	default:
 		e.ok("memory", "%s of %s available", words.Bytes(available), words.Bytes(total))
 	}
@@ -178,7 +204,9 @@ func (e *checker) checkMemory(context.Context) {
 
 func (e *checker) checkClock(context.Context) {
 	c, err := e.Clock()
-	switch problem := c.Problem(e.path(e.DataDir), MaxClockLag); {
+	// Even after an error, c has the current time, so check that first.
+	problem := c.Problem(e.path(e.DataDir), MaxClockLag)
+	switch {
 	case problem.Message != "":
 		e.fail("clock", problem.Advice, "%s", problem.Brief())
 	case err != nil:
@@ -205,7 +233,8 @@ func (e *checker) checkOpenFiles(context.Context) {
 	who := "berthd"
 	limits := e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
 	if limits == "" {
-		who, limits = "the current user", e.read("/proc/self/limits")
+		who = "the current user"
+		limits = e.read("/proc/self/limits")
 	}
 
 	for line := range strings.Lines(limits) {

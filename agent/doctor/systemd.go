@@ -50,14 +50,14 @@ func (e *checker) checkUnit(ctx context.Context) {
 		return
 	}
 
-	p := parseProperties(out)
-	e.checkUnitState(p)
-	if p["LoadState"] != "loaded" {
+	props := parseProperties(out)
+	e.checkUnitState(props)
+	if props["LoadState"] != "loaded" {
 		return
 	}
 
-	e.checkUnitMounts(p)
-	if mode := p["KillMode"]; mode != "process" {
+	e.checkUnitMounts(props)
+	if mode := props["KillMode"]; mode != "process" {
 		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
 			"KillMode is %s, so stopping berthd would also kill processes that containers need", mode)
 	}
@@ -65,49 +65,52 @@ func (e *checker) checkUnit(ctx context.Context) {
 
 // parseProperties parses the output of `systemctl show`.
 func parseProperties(text string) map[string]string {
-	p := map[string]string{}
+	props := map[string]string{}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			p[name] = value
+			props[name] = value
 		}
 	}
-	return p
+	return props
 }
 
-func (e *checker) checkUnitState(p map[string]string) {
+func (e *checker) checkUnitState(props map[string]string) {
+	state := props["ActiveState"]
 	switch {
-	case p["LoadState"] != "loaded":
-		e.warn("unit", "install the berth package, or create a unit file", "berthd.service isn't loaded (%s), so berthd won't start at boot", p["LoadState"])
-	case p["ActiveState"] == "failed":
-		e.fail("unit", "journalctl -u berthd -e", "berthd.service failed (%s)", p["Result"])
-	case p["ActiveState"] == "reloading" || p["SubState"] == "start": // a start can take minutes
-		e.ok("unit", "berthd.service is %s", p["ActiveState"])
-	case p["ActiveState"] != "active":
-		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", p["ActiveState"])
-	case p["UnitFileState"] == "disabled":
+	case props["LoadState"] != "loaded":
+		e.warn("unit", "install the berth package, or create a unit file",
+			"berthd.service isn't loaded (%s), so berthd won't start at boot", props["LoadState"])
+	case state == "failed":
+		e.fail("unit", "journalctl -u berthd -e", "berthd.service failed (%s)", props["Result"])
+	case state == "reloading" || props["SubState"] == "start": // starting can take minutes
+		e.ok("unit", "berthd.service is %s", state)
+	case state != "active":
+		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", state)
+	case props["UnitFileState"] == "disabled":
 		e.warn("unit", "systemctl enable berthd", "berthd.service is active but not enabled, so it won't start at boot")
 	default:
-		e.ok("unit", "berthd.service is active (restarts: %s)", p["NRestarts"])
+		e.ok("unit", "berthd.service is active (restarts: %s)", props["NRestarts"])
 	}
 }
 
 // checkUnitMounts looks for settings that would hide the volumes that berthd mounts from containerd. Containers would
 // then write to the empty mount points instead.
-func (e *checker) checkUnitMounts(p map[string]string) {
-	var set []string
+func (e *checker) checkUnitMounts(props map[string]string) {
+	var harmful []string
 	for name, harmless := range privateMounts {
-		if value := p[name]; value != "" && value != harmless {
-			set = append(set, name+"="+value)
+		if value := props[name]; value != "" && value != harmless {
+			harmful = append(harmful, name+"="+value)
 		}
 	}
-
-	slices.Sort(set)
-	if len(set) == 0 {
+	if len(harmful) == 0 {
 		e.ok("unit-mounts", "berthd.service doesn't use a private mount namespace")
 		return
 	}
 
-	where := p["FragmentPath"] + " " + p["DropInPaths"]
-	e.fail("unit-mounts", "remove these settings from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
-		"berthd.service has settings that create a private mount namespace, which hides volumes from containerd: %s", strings.Join(set, ", "))
+	slices.Sort(harmful)
+	unitFiles := strings.TrimSpace(props["FragmentPath"] + " " + props["DropInPaths"])
+	e.fail("unit-mounts",
+		"remove these settings from "+unitFiles+", then systemctl daemon-reload && systemctl restart berthd",
+		"berthd.service has settings that create a private mount namespace, which hides volumes from containerd: %s",
+		strings.Join(harmful, ", "))
 }

@@ -102,8 +102,8 @@ func TestKernelModule(t *testing.T) {
 		config     string
 		has, known bool
 	}{
-		{[]string{"loop"}, "\nCONFIG_VETH=m", true, true}, {nil, "\nCONFIG_VETH=m", false, true},
-		{[]string{"loop"}, "\n", false, true}, {nil, "\n", false, false},
+		{[]string{"loop"}, "CONFIG_VETH=m", true, true}, {nil, "CONFIG_VETH=m", false, true},
+		{[]string{"loop"}, "", false, true}, {nil, "", false, false},
 	} {
 		if has, known := e.hasFeature(veth, c.modules, c.config); has != c.has || known != c.known {
 			t.Errorf("%+v: %v, %v", c, has, known)

@@ -13,31 +13,34 @@ import (
 // upstream version, so for their packages it also consults the changelog.
 func (e *checker) checkVulnerabilities(ctx context.Context, name, program, version string, known []advisory.Advisory) {
 	affecting := advisory.Affecting(known, version)
-	var p debianPackage
-	if len(affecting) > 0 { // dpkg-query is slow
-		p = e.findPackage(ctx, program)
+	var pkg debianPackage
+	if len(affecting) > 0 { // dpkg-query is slow, so run it only when needed
+		pkg = e.findPackage(ctx, program)
 	}
 
-	var open, fix []string
-	fixedByDistribution := 0
-	for _, h := range affecting {
-		left := slices.DeleteFunc(slices.Clone(h.CVEs), p.hasFixed)
-		fixedByDistribution += len(h.CVEs) - len(left)
-		if len(left) > 0 {
-			open = append(open, h.Describe(left))
-			fix = append(fix, left...)
+	var descriptions, openCVEs []string
+	patched := 0
+	for _, a := range affecting {
+		unpatched := slices.DeleteFunc(slices.Clone(a.CVEs), pkg.hasFixed)
+		patched += len(a.CVEs) - len(unpatched)
+		if len(unpatched) > 0 {
+			descriptions = append(descriptions, a.Describe(unpatched))
+			openCVEs = append(openCVEs, unpatched...)
 		}
 	}
 
+	summary := strings.Join(descriptions, "; ")
 	switch {
-	case len(open) == 0 && fixedByDistribution > 0:
-		e.ok(name, "%s has no known vulnerabilities (its changelog lists %d as patched)", p, fixedByDistribution)
-	case len(open) == 0:
-		e.ok(name, "%s %s has no known vulnerabilities", program, version[1:])
-	case p.backportsFixes():
-		e.warn(name, p.upgradeAdvice(fix), "%s has vulnerabilities that its changelog doesn't list as patched: %s", p, strings.Join(open, "; "))
+	case len(openCVEs) == 0 && patched > 0:
+		e.ok(name, "%s has no known vulnerabilities (its changelog lists %d as patched)", pkg, patched)
+	case len(openCVEs) == 0:
+		e.ok(name, "%s %s has no known vulnerabilities", program, withoutV(version))
+	case pkg.backportsFixes():
+		e.warn(name, pkg.upgradeAdvice(openCVEs),
+			"%s has vulnerabilities that its changelog doesn't list as patched: %s", pkg, summary)
 	default:
-		e.warn(name, "upgrade to a patched version", "%s %s has known vulnerabilities: %s", program, version[1:], strings.Join(open, "; "))
+		e.warn(name, "upgrade to a patched version",
+			"%s %s has known vulnerabilities: %s", program, withoutV(version), summary)
 	}
 }
 
@@ -67,7 +70,8 @@ func (p debianPackage) upgradeAdvice(cves []string) string {
 	if p.isUbuntu() {
 		tracker = "https://ubuntu.com/security/"
 	}
-	return fmt.Sprintf("apt update && apt install --only-upgrade %s; details: %s%s", p.name, tracker, strings.Join(cves, ", "+tracker))
+	links := tracker + strings.Join(cves, ", "+tracker)
+	return fmt.Sprintf("apt update && apt install --only-upgrade %s; details: %s", p.name, links)
 }
 
 // findPackage asks dpkg which package a file belongs to. It returns the zero value if it can't tell.
@@ -78,15 +82,21 @@ func (e *checker) findPackage(ctx context.Context, file string) debianPackage {
 	}
 
 	out, err := e.Run(ctx, query, "-S", file)
-	name, _, ok := strings.Cut(out, ": ")
-	if err != nil || !ok {
+	if err != nil {
 		return debianPackage{}
 	}
-
+	name, _, ok := strings.Cut(out, ": ")
+	if !ok {
+		return debianPackage{}
+	}
 	name, _, _ = strings.Cut(name, ":") // remove the architecture
+
 	out, err = e.Run(ctx, query, "-W", "-f=${Version}\n${Maintainer}", name)
+	if err != nil {
+		return debianPackage{}
+	}
 	version, maintainer, ok := strings.Cut(out, "\n")
-	if err != nil || !ok {
+	if !ok {
 		return debianPackage{}
 	}
 
