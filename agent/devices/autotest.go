@@ -114,14 +114,14 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 	now := t.m.host.Boottime()
 	delay := t.retests[device]
 	if delay.until == 0 {
-		delay.begin(now)
+		delay.start(now)
 		t.retests[device] = delay
 	}
 	if now < delay.until || !t.isIdle(device) {
 		return nil
 	}
 
-	peers := t.m.listedOf(h.Test.FailedPeers)
+	peers := t.m.filterListed(h.Test.FailedPeers)
 	if len(peers) == 0 {
 		return []string{device}
 	}
@@ -137,7 +137,7 @@ func (t *tester) giveUp(devices []string, err error) {
 	t.m.warn("failed to run GPU health check; will retry", fmt.Errorf("%s: %w", strings.Join(devices, ", "), err))
 
 	t.mu.Lock()
-	t.pause.begin(t.m.host.Boottime())
+	t.pause.start(t.m.host.Boottime())
 	t.mu.Unlock()
 
 	for _, device := range devices {
@@ -155,8 +155,8 @@ func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	}
 }
 
-// whileChecking is the fault that keeps runs off a device until its test has finished.
-var whileChecking = gpu.Fault{
+// checkingFault is the fault that keeps runs off a device until its test has finished.
+var checkingFault = gpu.Fault{
 	Reason: gpu.ReasonChecking,
 	Text: message.New("GPU health check in progress").
 		Advise("Runs can start once the check finishes, usually within seconds (load tests take longer)"),
@@ -169,8 +169,8 @@ type backoff struct {
 	until time.Duration
 }
 
-// begin starts the next delay.
-func (b *backoff) begin(now time.Duration) {
+// start starts the next delay.
+func (b *backoff) start(now time.Duration) {
 	const maxDoublings = 10 // keeps the shift from overflowing
 	delay := minRetestDelay << min(b.count, maxDoublings)
 	b.until = now + min(delay, maxRetestDelay)
@@ -222,7 +222,7 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 
 		h.AwaitedTest = gpu.Fault{}
 		if facts.state(h).delaysRuns() && h.WorstFault() == (gpu.Fault{}) {
-			h.AwaitedTest = whileChecking
+			h.AwaitedTest = checkingFault
 		}
 	}
 }

@@ -126,7 +126,7 @@ func New(cfg Config, host Host) *Manager {
 		cooldownUntil: map[failureKind]time.Duration{},
 	}
 	m.events.init(host.Checkpoint)
-	m.judge = judge{slot: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}
+	m.judge = judge{sampling: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}
 	m.repairer = repairer{m: m, changed: make(chan struct{}, 1)}
 	return m
 }

@@ -125,7 +125,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.events.undecidedAt[key] = now
 	}
 
-	for _, device := range m.withSlices(event.UUID) {
+	for _, device := range m.withMIGDevices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 			if event.IsFinal { // the cause is outside the device, so no recovery action can fix it

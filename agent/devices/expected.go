@@ -44,9 +44,9 @@ type setting struct {
 	format  func(float64) string
 	advice  string
 
-	// isIndividual is set if healthy GPUs of one model can differ even within a server. Each GPU is then compared only
+	// variesByGPU is set if healthy GPUs of one model can differ even within a server. Each GPU is then compared only
 	// with its own history.
-	isIndividual bool
+	variesByGPU bool
 	// isIntended reports whether the current value is normal, however low it is. If it's nil, only an operator can
 	// accept a low value.
 	isIntended func(*gpu.Info, gpu.Sample) bool
@@ -69,13 +69,13 @@ var settings = []setting{{
 	advice:   "Memory errors will go undetected. Enable ECC and reboot the node",
 }, {
 	// This is the link's maximum width. A link that's narrower than its slot gets gpu.ReasonPCIeNarrow instead.
-	property:     property{name: "pcie_width", confirmations: 2},
-	quantity:     gpu.PCIeMaxWidth,
-	reason:       "pcie_width_lowered",
-	subject:      "PCIe link width",
-	format:       func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
-	advice:       "This slows GPU transfers. Check the slot, riser and BIOS settings",
-	isIndividual: true,
+	property:    property{name: "pcie_width", confirmations: 2},
+	quantity:    gpu.PCIeMaxWidth,
+	reason:      "pcie_width_lowered",
+	subject:     "PCIe link width",
+	format:      func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
+	advice:      "This slows GPU transfers. Check the slot, riser and BIOS settings",
+	variesByGPU: true,
 }}
 
 func formatOnOff(mode float64) string {
@@ -171,7 +171,7 @@ func (m *Manager) judgeSetting(
 		}
 
 		// Start from the median of comparable GPUs, which ignores a single one with a wrong or raised value.
-		compareWithOthers := !s.isIndividual && !d.IsWorkstationCard()
+		compareWithOthers := !s.variesByGPU && !d.IsWorkstationCard()
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
 			v, ok := samples[uuid].Values[s.quantity]
 			return v, ok && (uuid == d.UUID || compareWithOthers)

@@ -87,7 +87,7 @@ func (all findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 	}
 
 	for reason, value := range seen {
-		all[reason].see(value, now, urgent)
+		all[reason].markSeen(value, now, urgent)
 	}
 
 	// Update the findings that the sample doesn't show. A sample carries only one fault, so an unconfirmed fault may be
@@ -96,13 +96,13 @@ func (all findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 	for reason, f := range all {
 		mayBeHidden := hasUnconfirmedFault && !f.isNotice && f.reported.Severity == gpu.Worn
 		if _, ok := seen[reason]; !ok && !mayBeHidden {
-			f.miss(now)
+			f.markAbsent(now)
 		}
 	}
 }
 
-// see updates the finding after a sample that shows it.
-func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
+// markSeen updates the finding after a sample that shows it.
+func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 	f.samples++
 	if f.samples == 1 {
 		f.since = now
@@ -143,8 +143,8 @@ func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 	return now < fabricStartTime || isNew
 }
 
-// miss updates the finding after a sample that doesn't show it.
-func (f *finding) miss(now time.Duration) {
+// markAbsent updates the finding after a sample that doesn't show it.
+func (f *finding) markAbsent(now time.Duration) {
 	f.samples = 0
 	f.held = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
 	if !f.held {

@@ -22,11 +22,11 @@ func (m *Manager) HealthCheck(
 			Advise("Try again when `berth admin node ls` shows it as ready")
 	}
 
-	if alreadyRunning := m.tester.isManual.Swap(true); alreadyRunning {
+	if alreadyRunning := m.tester.manual.Swap(true); alreadyRunning {
 		return nil, model.Errorf(model.CodeConflict, "a GPU health check is already running on node %s", m.host.Name).
 			Advise("Try again when it finishes")
 	}
-	defer m.tester.isManual.Store(false)
+	defer m.tester.manual.Store(false)
 
 	if err := m.tester.lock(ctx); err != nil {
 		return nil, err

@@ -79,7 +79,7 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	isUsed := func(device string) bool { return slices.Contains(devices, device) }
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		if d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withSlices(d.UUID), isUsed) {
+		if d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withMIGDevices(d.UUID), isUsed) {
 			nodes = append(nodes, d.NUMANode)
 		}
 	}
@@ -102,13 +102,13 @@ func (m *Manager) findDevice(uuid string) *gpu.Info {
 	return &inventory.Devices[i]
 }
 
-// listedOf returns those of the given devices that are in the latest inventory.
-func (m *Manager) listedOf(devices []string) []string {
+// filterListed returns those of the given devices that are in the latest inventory.
+func (m *Manager) filterListed(devices []string) []string {
 	return slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return m.findDevice(uuid) == nil })
 }
 
-// withSlices returns a device's UUID, followed by those of its MIG devices, if any.
-func (m *Manager) withSlices(device string) []string {
+// withMIGDevices returns a device's UUID, followed by those of its MIG devices, if any.
+func (m *Manager) withMIGDevices(device string) []string {
 	devices := []string{device}
 	inventory := m.inventory.Load()
 	if inventory == nil {

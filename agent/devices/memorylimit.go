@@ -122,8 +122,8 @@ func findRunOf(cgroup string, runs []*model.Assignment) (run *model.Assignment) 
 	return run
 }
 
-// findTakenFraction returns a fault if another run on a new run's GPU is using more than its fraction.
-func (m *Manager) findTakenFraction(
+// findOverusedFraction returns a fault if another run on a new run's GPU is using more than its fraction.
+func (m *Manager) findOverusedFraction(
 	ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment,
 ) gpu.Fault {
 	if !assignment.Resources.IsShared() || len(processes) == 0 {

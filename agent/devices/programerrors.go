@@ -14,7 +14,7 @@ import (
 // first of a series of errors is reported, because it usually causes the rest.
 func (m *Manager) reportProgramError(event gpu.Event) {
 	var holders []string
-	for _, device := range m.withSlices(event.UUID) {
+	for _, device := range m.withMIGDevices(event.UUID) {
 		holders = append(holders, m.host.Checkpoint.DeviceHolders(device)...)
 	}
 	slices.Sort(holders)
@@ -35,7 +35,7 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 
 		// IfRepeated is set for errors that faulty hardware can cause too.
 		if len(holders) == 1 && event.IfRepeated != (gpu.Notice{}) {
-			m.judgeRepetition(event, assignment)
+			m.checkRepeatedErrors(event, assignment)
 		}
 
 		text := message
@@ -67,10 +67,10 @@ type failedProgram struct {
 	at        time.Duration // on the boot clock
 }
 
-// judgeRepetition handles an error in a run that has the device to itself. If several runs have had the error, it
+// checkRepeatedErrors handles an error in a run that has the device to itself. If several runs have had the error, it
 // requests a test. Only the test can take the device out of service, because anybody can write a buggy program. If
 // several users have had the error, operators also get a notice, unless a desktop may be the cause.
-func (m *Manager) judgeRepetition(event gpu.Event, assignment *model.Assignment) {
+func (m *Manager) checkRepeatedErrors(event gpu.Event, assignment *model.Assignment) {
 	failed := failedProgram{user: assignment.Owner, run: assignment.Run, at: m.host.Boottime()}
 	needsTest, people := m.events.addProgramError(deviceReason{event.UUID, event.IfRepeated.Reason}, failed)
 	if needsTest {

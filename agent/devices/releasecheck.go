@@ -52,7 +52,7 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 
 	uses := m.readDeviceUse(ctx, inventory, processes)
 	for _, r := range releases {
-		if fault := m.findLeftMemory(inventory, r.Device, uses[r.Device]); fault != (gpu.Fault{}) {
+		if fault := m.findLeakedMemory(inventory, r.Device, uses[r.Device]); fault != (gpu.Fault{}) {
 			return FaultError{fault.Text}
 		}
 	}
@@ -64,16 +64,16 @@ type FaultError struct{ message.Text }
 
 func (e FaultError) Error() string { return e.Message }
 
-// findLeftMemory returns a fault if the last run on a device leaked memory. It skips the check while another run or a
+// findLeakedMemory returns a fault if the last run on a device leaked memory. It skips the check while another run or a
 // process outside of berth is using the device. If the driver didn't answer, it goes by the previous measurement.
-func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
+func (m *Manager) findLeakedMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
 	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
 
 	load := m.driverLoadID()
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		use.recordLeftMemory(h, load)
+		use.recordLeakedMemory(h, load)
 		if h.Memory.LeftMiB > 0 {
 			fault = newMemoryFault(inventory.GPUIndex(device), device, h.Memory.LeftMiB, h.Memory.MiB)
 		}

@@ -76,15 +76,15 @@ func (r *repairer) run(ctx context.Context) {
 			// Look the order up again, since the previous step may have taken a while. Ignore orders from an earlier
 			// boot, or the host would reboot again.
 			if order, ok := r.currentOrders()[device]; ok && order.BootID == r.m.host.BootID {
-				r.follow(ctx, device, &order)
+				r.executeStep(ctx, device, &order)
 			}
 		}
 		retry.Sleep(ctx, repairRepeatInterval, r.changed)
 	}
 }
 
-// follow executes an order's step, unless it already has a result, and reports the result.
-func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairOrder) {
+// executeStep executes an order's step, unless it already has a result, and reports the result.
+func (r *repairer) executeStep(ctx context.Context, device string, order *gpu.RepairOrder) {
 	result := r.results[device]
 	done := result.Epoch == order.Epoch && result.Step == order.Step // the epoch identifies the repair
 	if !done {
@@ -159,7 +159,7 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 
 	for _, g := range gpus {
 		m.judge.forget(g.UUID)
-		for _, device := range m.withSlices(g.UUID) {
+		for _, device := range m.withMIGDevices(g.UUID) {
 			m.updateHealth(device, (*checkpoint.DeviceHealth).NoteReset)
 		}
 	}
@@ -277,7 +277,7 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 	load := time.Duration(0)
 	for _, uuid := range own {
 		history := m.host.Checkpoint.Health(uuid).Test
-		all = append(all, m.listedOf(history.FailedPeers)...)
+		all = append(all, m.filterListed(history.FailedPeers)...)
 		if history.HasFailedUnderLoad {
 			load = repairLoad
 		}

@@ -17,19 +17,19 @@ import (
 // A sample holds one GPU's measurements at one time, along with the problems that they show: a fault, which blocks
 // runs, and notices, which only inform operators. Some problems count only after several samples have confirmed them.
 
-// noticesOfSamples is the key in DeviceHealth.Notices for notices that come from samples.
-const noticesOfSamples = "sample"
+// sampleNotices is the key in DeviceHealth.Notices for notices that come from samples.
+const sampleNotices = "sample"
 
 // freshSamplesTimeout limits how long a run waits for fresh samples before it starts.
 const freshSamplesTimeout = 6 * time.Second
 
 // judge holds the findings for all GPUs, and makes sure that only one round of samples is taken at a time.
 type judge struct {
-	// slot is held while sampling, so that samples are evaluated in order.
-	slot chan struct{}
-	// begun is the sequence number of the latest round to start.
-	begun atomic.Uint64
-	// judged is the sequence number of the latest round to succeed. It's guarded by slot.
+	// sampling is held for each round, so that samples are evaluated in order.
+	sampling chan struct{}
+	// started is the sequence number of the latest round to start.
+	started atomic.Uint64
+	// judged is the sequence number of the latest round to succeed. It's guarded by sampling.
 	judged uint64
 	// waitingRuns counts the callers waiting in checkFreshSamples.
 	waitingRuns atomic.Int32
@@ -43,8 +43,8 @@ type judge struct {
 // judgedGPU holds a GPU's findings since the driver was last loaded or `berth admin device clear` was last run.
 type judgedGPU struct {
 	findings
-	load    string // the driver load ID
-	cleared gpu.Epoch
+	driverLoadID string // the driver load ID
+	cleared      gpu.Epoch
 }
 
 // forget deletes a GPU's history, so that the next good sample clears even a flapping finding.
@@ -61,10 +61,10 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	defer m.checkLinks(inventory)
 
 	j := &m.judge
-	stale := j.begun.Load()
+	stale := j.started.Load()
 	select {
-	case j.slot <- struct{}{}:
-		defer func() { <-j.slot }()
+	case j.sampling <- struct{}{}:
+		defer func() { <-j.sampling }()
 	case <-ctx.Done():
 		return fmt.Errorf("read GPU metrics: %w", ctx.Err())
 	}
@@ -72,7 +72,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	if j.judged > stale { // another call took fresh samples while this one was waiting
 		return nil
 	}
-	number := j.begun.Add(1)
+	number := j.started.Add(1)
 
 	// The driver needs a few seconds after an event to recommend a recovery action, so these samples are conclusive
 	// only for events up to settledMS.
@@ -101,7 +101,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 				h.Sample = sample.Fault
 			}
 			if sampled && d.Parent == "" {
-				h.SetNotices(noticesOfSamples, sample.Notices...)
+				h.SetNotices(sampleNotices, sample.Notices...)
 			}
 			h.Decide(hasAction, settledMS)
 		})
@@ -121,11 +121,11 @@ func (m *Manager) judgeSample(sample *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 	defer j.mu.Unlock()
 
 	g, known := j.gpus[sample.UUID]
-	if !known || g.load != load || g.cleared != stored.Cleared {
+	if !known || g.driverLoadID != load || g.cleared != stored.Cleared {
 		g = judgedGPU{
-			findings: newFindings(stored.Sample, stored.Notices[noticesOfSamples]),
-			load:     load,
-			cleared:  stored.Cleared,
+			findings:     newFindings(stored.Sample, stored.Notices[sampleNotices]),
+			driverLoadID: load,
+			cleared:      stored.Cleared,
 		}
 		j.gpus[sample.UUID] = g
 	}

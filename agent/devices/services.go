@@ -95,7 +95,7 @@ func (r *repairer) findServices(
 			continue
 		}
 
-		startedByBerth := r.isOfHolder(process, gpus) || (service != "" && service == r.ownService())
+		startedByBerth := r.belongsToHolder(process, gpus) || (service != "" && service == r.ownService())
 		if startedByBerth {
 			return nil, gpu.RepairResult{
 				Failure:       fmt.Sprintf("process %d (started by berth) still has the GPU open", pid),
@@ -140,10 +140,10 @@ func (r *repairer) findServices(
 	return services, gpu.RepairResult{}
 }
 
-// isOfHolder reports whether a process is in a container that still holds one of the GPUs or their MIG devices.
-func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
+// belongsToHolder reports whether a process is in a container that still holds one of the GPUs or their MIG devices.
+func (r *repairer) belongsToHolder(process Process, gpus []gpu.Info) bool {
 	for _, g := range gpus {
-		for _, device := range r.m.withSlices(g.UUID) {
+		for _, device := range r.m.withMIGDevices(g.UUID) {
 			for _, run := range r.m.host.Checkpoint.DeviceHolders(device) {
 				if strings.Contains(process.Cgroup, run) {
 					return true

@@ -139,7 +139,7 @@ func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
 		return valuesA[gpu.PowerLimit] == valuesB[gpu.PowerLimit]
 	}
 
-	// Copy speed depends on the slot. A workstation's slots differ in more than their width, so they never compare.
+	// Copy speed depends on the slot. A workstation's slots differ in more than their width, so don't compare them.
 	sameWidth := valuesA[gpu.PCIeWidth] == valuesB[gpu.PCIeWidth]
 	sameMaxWidth := valuesA[gpu.PCIeMaxWidth] == valuesB[gpu.PCIeMaxWidth]
 	return sameWidth && sameMaxWidth && !a.IsWorkstationCard()

@@ -28,7 +28,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		if err != nil {
 			return gpu.Fault{}, err
 		}
-		if fault := m.findTakenFraction(ctx, &inventory, processes, assignment); fault != (gpu.Fault{}) {
+		if fault := m.findOverusedFraction(ctx, &inventory, processes, assignment); fault != (gpu.Fault{}) {
 			return fault, nil
 		}
 		uses = m.readDeviceUse(ctx, &inventory, processes)
@@ -50,7 +50,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 { // the memory in use may belong to other runs
 				use.memory = memoryUnknown
 			}
-			fault = m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
+			fault = m.updateForeignFault(d, inventory.GPUIndex(d.UUID), use)
 		}
 		if fault == (gpu.Fault{}) {
 			fault = m.findHardwareFault(assignment, d.UUID)

@@ -28,10 +28,10 @@ type HealthChecker interface {
 // at a time, whether it's automatic, part of a repair, or started by an operator. A test reserves its devices just like
 // a run, and its results become part of their health. The steps are in testDevices.
 type tester struct {
-	m        *Manager
-	busy     chan struct{} // held during a test
-	wake     chan struct{} // wakes up the run loop
-	isManual atomic.Bool   // set while an operator's test is running or waiting
+	m      *Manager
+	busy   chan struct{} // held during a test
+	wake   chan struct{} // wakes up the run loop
+	manual atomic.Bool   // set while an operator's test is running or waiting
 
 	// mu guards the fields below. It's also held during every change to a device's health.
 	mu sync.Mutex

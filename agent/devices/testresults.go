@@ -23,7 +23,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 
 	// If copies to some peers failed earlier, only a test that includes one of those peers can show that they work
 	// again. Passing without one doesn't clear the fault.
-	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
+	failedPeers := t.m.filterListed(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
 	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
 		r, tested := results[peer]
 		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)

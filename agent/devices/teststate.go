@@ -83,7 +83,7 @@ func (t *tester) isReserved(device string) bool {
 // isFree reports whether no run can have a process on a device, its parent GPU or its MIG devices. Sibling MIG devices
 // don't matter, because they're isolated from each other. The caller must hold t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
-	related := append(t.m.withSlices(d.UUID), d.Parent)
+	related := append(t.m.withMIGDevices(d.UUID), d.Parent)
 	for _, device := range related {
 		for _, run := range t.m.host.Checkpoint.DeviceHolders(device) {
 			if run != healthcheck.ContainerID && t.endedRuns[run] == "" {

@@ -49,7 +49,7 @@ func isNamed(process Process, names []string) bool {
 
 // isExclusive reports whether only one process at a time can compute on a device.
 func (m *Manager) isExclusive(device string) bool {
-	d := gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfSamples]}
+	d := gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[sampleNotices]}
 	return d.IsExclusive()
 }
 

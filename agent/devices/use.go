@@ -76,7 +76,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		switch {
 		case use.memory == memoryOfDesktop:
 			// There's nothing to compare.
-		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasMemoryOfItsOwn(inventory, d):
+		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasOwnMemory(inventory, d):
 			use.memory = memoryUnknown
 		case use.memory != memoryMeasured:
 			use.memory = memoryDoubtful
@@ -89,7 +89,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		}
 
 		m.storeTolerated(d.UUID, use)
-		m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
+		m.updateForeignFault(d, inventory.GPUIndex(d.UUID), use)
 	}
 	return nil
 }
@@ -165,23 +165,23 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 			continue
 		}
 		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
-		if i >= 0 && hasMemoryOfItsOwn(inventory, &inventory.Devices[i]) {
+		if i >= 0 && hasOwnMemory(inventory, &inventory.Devices[i]) {
 			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, memory: memoryMeasured, hasDisplay: use.HasDisplay}
 		}
 	}
 	return uses
 }
 
-// hasMemoryOfItsOwn reports whether a device's memory usage reflects only its own processes. That isn't so for a GPU
+// hasOwnMemory reports whether a device's memory usage reflects only its own processes. That isn't so for a GPU
 // with MIG devices, because it includes their memory.
-func hasMemoryOfItsOwn(inventory *gpu.Inventory, d *gpu.Info) bool {
+func hasOwnMemory(inventory *gpu.Inventory, d *gpu.Info) bool {
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
 	return !hasSlices && d.Unusable == "" && !d.Simulated
 }
 
-// judgeUse stores and returns a fault if a process outside of berth is using a device, or an earlier process has leaked
-// memory on it. Otherwise it clears that fault and returns the zero Fault.
-func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
+// updateForeignFault stores and returns a fault if a process outside of berth is using a device, or an earlier process
+// has leaked memory on it. Otherwise it clears that fault and returns the zero Fault.
+func (m *Manager) updateForeignFault(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
 	load := m.driverLoadID()
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 		if use.foreign != "" {
@@ -194,7 +194,7 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 			return
 		}
 
-		leaked := use.recordLeftMemory(h, load)
+		leaked := use.recordLeakedMemory(h, load)
 		switch {
 		case !leaked:
 			fault = gpu.Fault{}
@@ -209,8 +209,8 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 	return fault
 }
 
-// recordLeftMemory stores the measurement in h, and reports whether an earlier process has leaked memory.
-func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
+// recordLeakedMemory stores the measurement in h, and reports whether an earlier process has leaked memory.
+func (u deviceUse) recordLeakedMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:
 		normal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)

@@ -19,7 +19,7 @@ func TestMemoryThatSaysNothing(t *testing.T) {
 	}}
 	var list []string
 	for i := range inventory.Devices {
-		if d := &inventory.Devices[i]; hasMemoryOfItsOwn(inventory, d) {
+		if d := &inventory.Devices[i]; hasOwnMemory(inventory, d) {
 			list = append(list, d.UUID)
 		}
 	}
