@@ -19,8 +19,8 @@ func (s *Service) unavailable(why any) error {
 	return model.Errorf(model.CodeUnavailable, "node %s can't transfer the volume right now: %v", s.cfg.Node, why)
 }
 
-// explain converts err to an API error, whose code tells the server whether to try again.
-func (s *Service) explain(ctx context.Context, err error) error {
+// toAPIError converts err to an API error, whose code tells the server whether to try again.
+func (s *Service) toAPIError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -53,7 +53,7 @@ func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.Receive
 		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
 	}
 	if err != nil {
-		return model.ReceiveStatus{MiB: volume.DiskMiB}, s.explain(ctx, err)
+		return model.ReceiveStatus{MiB: volume.DiskMiB}, s.toAPIError(ctx, err)
 	}
 	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: true}, nil
 }

@@ -48,7 +48,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 			}
 		} else {
 			// A backup doesn't wait for the volume's container to exit, but may pause it.
-			pause = s.endWithCall(ctx, s.cfg.PauseFor(volume.ID))
+			pause = s.resumeWhenDone(ctx, s.cfg.PauseFor(volume.ID))
 		}
 
 		s.cfg.Crash(CrashBeforeSend)
@@ -61,9 +61,9 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 	})
 }
 
-// endWithCall wraps pause so that the container resumes when the call's context is done, even if the backup is stuck in
-// the kernel. It returns nil if pause is nil.
-func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime.Pause {
+// resumeWhenDone wraps pause so that the container resumes when the call's context is done, even if the backup is stuck
+// in the kernel. It returns nil if pause is nil.
+func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runtime.Pause {
 	if pause == nil {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (s *Service) EndBackup(volume string) {
 	defer s.mu.Unlock()
 	for key, o := range s.orders {
 		if key.isSend && !o.send.IsMove && o.send.File == volume {
-			o.endCall(s.unavailable("the run is stopping"))
+			o.cancelCall(s.unavailable("the run is stopping"))
 		}
 	}
 }

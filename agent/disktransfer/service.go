@@ -63,8 +63,8 @@ type orderKey struct {
 type order struct {
 	send    model.SendOrder
 	receive model.ReceiveOrder
-	// endCall cancels the latest call for this order. It's guarded by Service.mu.
-	endCall context.CancelCauseFunc
+	// cancelCall cancels the latest call for this order. It's guarded by Service.mu.
+	cancelCall context.CancelCauseFunc
 
 	receivedMiB atomic.Int64
 	receivers   atomic.Int32 // number of ReceiveDisk calls in progress
@@ -77,10 +77,10 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct
 func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrder) {
 	next := map[orderKey]*order{}
 	for _, o := range sends {
-		next[orderKey{id: o.ID, isSend: true}] = &order{send: o, endCall: func(error) {}}
+		next[orderKey{id: o.ID, isSend: true}] = &order{send: o, cancelCall: func(error) {}}
 	}
 	for _, o := range receives {
-		next[orderKey{id: o.File}] = &order{receive: o, endCall: func(error) {}}
+		next[orderKey{id: o.File}] = &order{receive: o, cancelCall: func(error) {}}
 	}
 
 	s.mu.Lock()
@@ -99,7 +99,7 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 			continue
 		}
 
-		old.endCall(s.unavailable("transfer is no longer scheduled"))
+		old.cancelCall(s.unavailable("transfer is no longer scheduled"))
 		if !key.isSend { // a canceled receive may leave an incomplete volume to delete
 			retry.Notify(s.wake)
 		}
@@ -112,7 +112,7 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 func (s *Service) Run(ctx context.Context) {
 	s.setStopped(false)
 	for retry.Sleep(ctx, cleanUpInterval, s.wake) {
-		if err := s.cfg.Volumes.RemoveIncomplete(ctx, s.mayBeOrdered); err != nil {
+		if err := s.cfg.Volumes.RemoveIncomplete(ctx, s.mayHaveOrder); err != nil {
 			retry.Warn(s.cfg.Log, "failed to delete incomplete volume; will retry", err)
 		}
 	}
@@ -127,14 +127,14 @@ func (s *Service) setStopped(stopped bool) {
 	s.stopped = stopped
 	if stopped {
 		for _, o := range s.orders {
-			o.endCall(s.unavailable("berthd is shutting down"))
+			o.cancelCall(s.unavailable("berthd is shutting down"))
 		}
 	}
 }
 
-// mayBeOrdered reports whether an incomplete volume may still have an order, and so must be kept for its transfer to
+// mayHaveOrder reports whether an incomplete volume may still have an order, and so must be kept for its transfer to
 // resume. Until the orders are known, that's true of all of them.
-func (s *Service) mayBeOrdered(file string) bool {
+func (s *Service) mayHaveOrder(file string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.orders == nil || s.orders[orderKey{id: file}] != nil
@@ -151,7 +151,7 @@ func (s *Service) findOrder(key orderKey) (*order, error) {
 // call runs work for an order, after canceling any earlier call for the same one. It returns an API error.
 func (s *Service) call(ctx context.Context, key orderKey, work func(context.Context, *order) error) error {
 	if err := s.cfg.WaitUntilSynced(ctx); err != nil {
-		return s.explain(ctx, err)
+		return s.toAPIError(ctx, err)
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -163,10 +163,10 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 		s.mu.Unlock()
 		return err
 	}
-	o.endCall(s.unavailable("superseded by a newer request"))
-	o.endCall = cancel
+	o.cancelCall(s.unavailable("superseded by a newer request"))
+	o.cancelCall = cancel
 	s.mu.Unlock()
 
 	err = work(ctx, o)
-	return s.explain(ctx, err)
+	return s.toAPIError(ctx, err)
 }
