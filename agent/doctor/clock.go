@@ -50,7 +50,7 @@ func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 		return message.Text{}
 	}
 
-	last := lastBelieved(dataDir)
+	last := lastTrusted(dataDir)
 	gap := c.Now.Sub(last)
 	var why string
 	switch {
@@ -73,7 +73,7 @@ func (c Clock) LooksRestored(dataDir string, uptime time.Duration) bool {
 		return false
 	}
 	bootedAt := c.Now.Add(-uptime)
-	return bootedAt.Sub(lastBelieved(dataDir)) < recordInterval
+	return bootedAt.Sub(lastTrusted(dataDir)) < recordInterval
 }
 
 // recordInterval limits how often ClockFile is written, since it may be on an SD card.
@@ -81,7 +81,7 @@ const recordInterval = time.Minute
 
 // Record notes in ClockFile that berthd trusts the clock.
 func (c Clock) Record(dataDir string) error {
-	if c.Now.Sub(lastBelieved(dataDir)).Abs() < recordInterval {
+	if c.Now.Sub(lastTrusted(dataDir)).Abs() < recordInterval {
 		return nil
 	}
 
@@ -92,8 +92,8 @@ func (c Clock) Record(dataDir string) error {
 	return os.Chtimes(path, c.Now, c.Now)
 }
 
-// lastBelieved returns when berthd last trusted the clock, or the zero time if there is no ClockFile.
-func lastBelieved(dataDir string) time.Time {
+// lastTrusted returns when berthd last trusted the clock, or the zero time if there is no ClockFile.
+func lastTrusted(dataDir string) time.Time {
 	info, err := os.Stat(filepath.Join(dataDir, ClockFile))
 	if err != nil {
 		return time.Time{}
