@@ -10,9 +10,9 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// storeArchive stores the images of an archive on a node, and returns the images. If the node is a worker, this server
-// reads the names and digests from the archive itself. Workers aren't trusted: a false digest from a worker would
-// decide which image other nodes run.
+// storeArchive imports the images in an archive to a node and returns them. If the node is a worker, this server parses
+// the names and digests out of the archive itself. Workers aren't trusted, and a false digest would let one decide
+// which image other nodes run.
 func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService, archive io.Reader, name string,
 	needed ...string) ([]model.NodeImage, error) {
 	if node.Role == model.NodeServer {
@@ -42,9 +42,8 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	return images, nil
 }
 
-// parseWhileReading returns a reader of the archive that also passes the content to a parser. readImages
-// returns the images after the whole archive has been read. The caller must call readImages, which
-// ends the parser.
+// parseWhileReading returns a reader that yields the archive and feeds the same bytes to a parser. The caller must call
+// readImages when it's done reading. That stops the parser and returns the images it found.
 func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readImages func() ([]imagearchive.Image, error)) {
 	reader, writer := io.Pipe()
 	var found []imagearchive.Image

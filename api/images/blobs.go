@@ -16,11 +16,11 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// maxBlobs limits the blobs of one image: overlayfs has at most 500 layers.
+// maxBlobs limits the number of blobs in one image. It's generous, since overlayfs supports at most 500 layers.
 const maxBlobs = 1024
 
-// listBlobs returns the blobs that a node has of an image, for its backup. It reads the indexes and manifests itself and
-// checks their digests, so a worker can't leave out a layer.
+// listBlobs returns the blobs of an image that a node holds, so that they can be backed up. It reads the indexes and
+// manifests itself and verifies their digests, so a worker can't leave out a layer.
 func listBlobs(ctx context.Context, node model.NodeService, image string) ([]model.ImageBlob, error) {
 	l := &blobLister{node: node, image: image}
 	blobs, err := l.list(ctx, digest.Digest(image), false)
@@ -31,14 +31,17 @@ func listBlobs(ctx context.Context, node model.NodeService, image string) ([]mod
 	return slices.Compact(blobs), err
 }
 
+// blobLister walks the indexes and manifests of one image on a node.
 type blobLister struct {
 	node  model.NodeService
-	image string
-	count int // of the blobs seen so far
+	image string // the image's digest
+	count int    // blobs seen so far
 }
 
-// list returns a document and the blobs below it. An archive may lack some platforms of an index, in whole or in part, so
-// with optional the error is CodeNotFound unless the node has all blobs.
+// list returns an index or manifest and all the blobs it refers to.
+//
+// An archive may lack some or all of the blobs for one of an index's platforms. Such manifests are listed with optional
+// set, which makes list fail with CodeNotFound unless the node has every blob.
 func (l *blobLister) list(ctx context.Context, document digest.Digest, optional bool) ([]model.ImageBlob, error) {
 	text, err := l.readDocument(ctx, document)
 	if err != nil {
@@ -49,7 +52,6 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 		Manifests, Layers []ocispec.Descriptor
 		Config            ocispec.Descriptor
 	}
-
 	if err := json.Unmarshal(text, &content); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
 	}
@@ -71,7 +73,8 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 			continue
 		}
 		if optional {
-			if _, err := l.read(ctx, part.Digest, part.Size); err != nil { // at the end, so without data
+			// Reading from the end checks that the blob exists without transferring any data.
+			if _, err := l.read(ctx, part.Digest, part.Size); err != nil {
 				return nil, err
 			}
 		}
@@ -84,6 +87,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 	return blobs, nil
 }
 
+// readDocument reads an index or manifest and verifies its digest.
 func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) ([]byte, error) {
 	text, err := l.read(ctx, document, 0)
 	if err != nil {
@@ -95,7 +99,7 @@ func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) (
 	return text, imagearchive.CheckElements(document.String(), text)
 }
 
-// read waits while the node is busy with other blobs.
+// read returns a blob's data starting at offset. It retries while the node is busy with other blobs.
 func (l *blobLister) read(ctx context.Context, blob digest.Digest, offset int64) ([]byte, error) {
 	for {
 		part, err := l.node.ReadBlob(ctx, oci.Blob{Image: l.image, Digest: blob.String()}, offset)

@@ -20,7 +20,7 @@ type imageInput struct {
 	Node      string `query:"node" doc:"node ID or name (default: the first node that has the image)"`
 }
 
-// Register adds all operations.
+// Register adds the routes for images, registries and withdrawn images to r.
 func Register(r *api.Router) {
 	api.AddRoute(r, "GET /images", "list-images", "List images on all nodes", listImages)
 	api.AddObject(r, "GET /images/{reference}", "get-image", "Get an image on a node", getImage)
@@ -29,7 +29,6 @@ func Register(r *api.Router) {
 		api.Once(importImage), api.ReturnCreated,
 		api.TakeStream("output of docker save or podman save, or any tar archive with an OCI image layout; "+
 			"may be compressed with gzip, zstd or xz"))
-
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
 		api.ReturnContent("one NodePullEvent per line; each node's last line contains the image or an error",
 			api.TextType, api.JSONLines[model.NodePullEvent](r)))
@@ -46,6 +45,7 @@ func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 	if err != nil {
 		return nil, err
 	}
+
 	var rows []*model.ImageOnNode
 	for _, n := range nodes {
 		onNode := Visible(v, n)
@@ -95,7 +95,7 @@ func imageKey(i *model.ImageOnNode) string {
 	return i.Node + " " + i.Reference + " " + i.Workspace + " " + i.Owner
 }
 
-// findImageAgent returns a node and its agent. An empty ref means this host.
+// findImageAgent returns the node with the given ID or name, and its agent. An empty ref means this node.
 func findImageAgent(v *api.View, ref string) (*model.Node, model.NodeService, error) {
 	n, err := v.FindNode(cmp.Or(ref, v.NodeID))
 	if err != nil {

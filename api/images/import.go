@@ -42,7 +42,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		return nil, err
 	}
 
-	// The zero scope is the whole cluster. Only cluster admins import there, and the limits below don't apply to them.
+	// The zero scope is the whole cluster. Only cluster admins import there, and these limits don't apply to them.
 	body := in.Upload()
 	if scope != (oci.Scope{}) {
 		body.HasMinRate = true
@@ -58,6 +58,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		body.DiscardRest()
 		return nil, err
 	}
+
 	if err := nameImages(ctx, v, agent, scope, nil, images); err != nil {
 		return nil, err
 	}
@@ -74,11 +75,12 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	return answer, nil
 }
 
-// maxImportsPerUser limits the concurrent imports of one user at each server. A node accepts only a few imports at a
-// time. The limit is per user and not per workspace, because a user can have many workspaces.
+// maxImportsPerUser limits one user's concurrent imports on each server, because a node accepts only a few at a time.
+// The limit is per user rather than per workspace, since a user can have many workspaces.
 const maxImportsPerUser = 2
 
-// admitImport checks whether the caller may add an image of a workspace to a node now. release must be called afterwards.
+// admitImport checks that the caller can add an image for a workspace to a node right now. On success, the caller must
+// call release when the import is done.
 func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace string) (release func(), err error) {
 	if err := checkOtherWorkspaces(v, node, workspace); err != nil {
 		return nil, err
@@ -86,10 +88,11 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 	return v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)
 }
 
-// nameImages stores the mapping from image name to digest in the state, for a scope (cluster, workspace or member). The
-// names and digests must come from an archive that a server has read. If the state refuses the names, for example
-// because the user has left the workspace meanwhile, the node deletes the images. The names are also stored if the
-// client disconnects.
+// nameImages records in the state which digest each image's name refers to within a scope. The names and digests must
+// come from an archive that a server has read. It keeps going if the client disconnects.
+//
+// If the names are rejected, for example because the user has since left the workspace, the node deletes the images
+// again, unless they were imported for the whole cluster.
 func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
@@ -108,12 +111,13 @@ func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope
 
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable && scope != (oci.Scope{}) {
 		for _, image := range images {
-			_ = agent.RemoveImage(ctx, image.Reference) // the error of the proposal matters more
+			_ = agent.RemoveImage(ctx, image.Reference) // the original error matters more
 		}
 	}
 	return err
 }
 
+// setImageNames returns the command that sets image names in a scope.
 func setImageNames(scope oci.Scope, names []state.NamedImage) state.Command {
 	if scope == (oci.Scope{}) {
 		return &state.SetImageNames{Images: names}
@@ -124,8 +128,8 @@ func setImageNames(scope oci.Scope, names []state.NamedImage) state.Command {
 // imageReportTimeout is how long awaitImages waits for the node's next report.
 const imageReportTimeout = 10 * time.Second
 
-// awaitImages waits until the state contains images that a node has just stored. After that, instances can
-// use the images. For an image without a reference, only the digest is compared.
+// awaitImages waits until the state shows the images that a node has just stored, which is when instances can use them.
+// An image without a reference is matched by digest alone.
 func awaitImages(ctx context.Context, v *api.View, node string, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(ctx, imageReportTimeout)
 	defer cancel()

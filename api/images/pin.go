@@ -13,21 +13,23 @@ import (
 	"berth/state"
 )
 
-// The first source that knows the name of an image decides which image an instance gets:
+// To pin an image is to resolve its name to a digest. These sources are tried in order, and the first one that knows
+// the name wins:
 //
-//  1. the images that were imported for the instance's owner, then for the workspace, then for the cluster;
-//  2. the images that another program has stored on a server;
+//  1. images imported for the instance's owner, then for the workspace, then for the cluster;
+//  2. images that another program, such as Docker, stored on a server;
 //  3. the registry.
 //
-// Workers never decide: their reports only say on which nodes an image is.
+// Workers never decide. Their reports only say which nodes have an image.
 
-// Pin returns the digest of the image that a name means now for the instances of an owner in a workspace. While the
-// registry can't be reached, that is the image which the name has meant last.
+// Pin returns the digest that an image name currently refers to for an owner's instances in a workspace. If the
+// registry is unreachable, it falls back to the last digest known for the name.
 func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (string, error) {
 	return pin(ctx, v, scopesOf(workspace, owner), image, true /* mayBeStale */)
 }
 
-// Update returns the digest to which an update pins an instance. Unlike Pin, it fails without the registry.
+// Update returns the digest that an instance should use after an update. Unlike Pin, it fails if the registry is
+// unreachable.
 func Update(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
 	if err := checkSetupKept(v, inst); err != nil {
 		return "", err
@@ -43,6 +45,8 @@ func pin(ctx context.Context, v *api.View, scopes []oci.Scope, image string, may
 	return digest, v.CheckNotWithdrawn(image, digest)
 }
 
+// resolve returns the digest for an image name. If mayBeStale is set and the registry is unreachable, it may return a
+// digest that the name had earlier.
 func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string, mayBeStale bool) (string, error) {
 	reference, err := oci.ParseReference(image)
 	if err != nil {
@@ -92,8 +96,8 @@ func newImageError(format string, args ...any) error {
 	return err
 }
 
-// findDigest resolves a reference without a registry, from the images on the nodes. The scopes (owner, workspace,
-// cluster) are searched in order. The result is empty if the reference is unknown, or if no node has the image.
+// findDigest resolves a reference from the images on the nodes, without asking a registry. It searches the scopes in
+// order, and returns an empty string if the reference is unknown or no node has the image.
 func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string {
 	if digest := reference.Digest(); digest != "" {
 		if hasImage(v, scopes, digest) {
@@ -114,21 +118,23 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 	return ""
 }
 
-// isOfOtherInstance reports whether a name only counts inside an instance that the caller isn't in. Otherwise a container
-// could save itself as python:3.12, and get the secrets of its owner's next job.
+// isOfOtherInstance reports whether an image name was saved from inside an instance other than the caller's. Such a
+// name is only valid in that instance. Otherwise a container could save itself as python:3.12 and receive the secrets
+// of its owner's next job.
 func isOfOtherInstance(v *api.View, name *model.ImageName) bool {
 	return name != nil && name.SavedBy != "" && name.SavedBy != v.Caller.Instance
 }
 
-// IsSavedByCaller reports whether the instance of a run token has saved an image under this name.
+// IsSavedByCaller reports whether the calling instance saved an image under this name. The caller must be using a run
+// token.
 func IsSavedByCaller(v *api.View, image string) bool {
 	reference, err := oci.ParseReference(image)
 	name := v.ImageName(oci.Scope{Workspace: v.Caller.Workspace, Owner: v.Caller.User}.StoredName(reference.String()))
 	return err == nil && name != nil && name.SavedBy == v.Caller.Instance
 }
 
-// hasImage reports whether a node or a backup has the image with this digest in one of the scopes. An image outside of the scopes
-// doesn't count, so that nobody can run another user's image by its digest.
+// hasImage reports whether a node or a backup has an image with this digest in one of the scopes. Other scopes don't
+// count, so nobody can run another user's image by its digest.
 func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && isInScope(v, scopes, has) }) {
@@ -138,7 +144,8 @@ func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	return v.FindBackedUpImage(scopes[0], digest) != nil
 }
 
-// isInScope reports whether an image was imported for one of the scopes, and not by a removed user with the same name.
+// isInScope reports whether an image belongs to one of the scopes. A removed user's images don't belong to a new user
+// with the same name.
 func isInScope(v *api.View, scopes []oci.Scope, image model.NodeImage) bool {
 	if name := v.ImageName(image.Reference); name != nil && strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
 		return false
@@ -146,9 +153,9 @@ func isInScope(v *api.View, scopes []oci.Scope, image model.NodeImage) bool {
 	return slices.ContainsFunc(scopes, func(s oci.Scope) bool { return s.Has(image.Reference) })
 }
 
-// digestsOnServers returns the different digests that an image reference has on the servers of the
-// cluster. If pulled is true, only images from a registry count, which may be out of date; otherwise
-// only images that were imported or stored by another program.
+// digestsOnServers returns the distinct digests that a reference has on the cluster's servers. If pulled is true, it
+// only considers images from a registry, which may be out of date. Otherwise it only considers images that were
+// imported, or stored by another program.
 func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digests []string) {
 	for n := range v.Nodes() {
 		if n.Role != model.NodeServer {
@@ -163,9 +170,9 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 	return digests
 }
 
-// latestDigest returns the digest of the latest run of an image, if a node still has the image. New instances use this
-// digest while the registry can't be reached. Only runs of the same owner count, because other users may have imported
-// another image under the name.
+// latestDigest returns the digest from the most recent run of an image that's still on a node or in a backup, or an
+// empty string if there is none. New instances use it while the registry is unreachable. Only the same owner's runs
+// count, because other users may have imported a different image under the name.
 func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	isTried := map[string]bool{"": true}
 	for run := range v.NewestRuns(scopes[0].Workspace) {
@@ -178,7 +185,8 @@ func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	return ""
 }
 
-// belongsTo reports whether the instance of a run belongs to the owner of a scope.
+// belongsTo reports whether a run's instance belongs to the scope's owner, and was created from where the caller is:
+// inside the same instance, or outside of any.
 func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	inst := v.Instance(run.Instance)
 	return inst != nil && inst.Workspace == scope.Workspace && inst.Owner == scope.Owner && inst.Parent == v.Caller.Instance
@@ -189,12 +197,12 @@ func isSameReference(text string, reference oci.Reference) bool {
 	return err == nil && parsed == reference
 }
 
-// maxSuggestions limits the names in an error message.
+// maxSuggestions limits how many image names an error message suggests.
 const maxSuggestions = 3
 
-// suggestImages returns the end of an error message about a missing image. The text names images on the
-// nodes whose reference differs only in the registry, the path or the tag, or a worker on which another
-// program has stored an image of this name.
+// suggestImages returns a hint to append to the error for a missing image, or an empty string if it has none. The hint
+// explains why an image with that exact name can't be used, or else lists images on the nodes that differ only in
+// registry, path or tag.
 func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) string {
 	var names []string
 	for n := range v.Nodes() {
@@ -223,8 +231,8 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 	return ". Did you mean " + strings.Join(names[:min(len(names), maxSuggestions)], " or ") + "?"
 }
 
-// PinLike is Pin for an instance that continues the work of an earlier one with the same image name. It returns the
-// earlier digest, unless that image is withdrawn, gone, or not for this owner.
+// PinLike is like Pin, but for an instance that continues the work of an earlier one with the same image name. It
+// returns the earlier digest, unless that image is withdrawn, gone, or not available to this owner.
 func PinLike(ctx context.Context, v *api.View, workspace, owner string, earlier *model.RunSpec) (string, error) {
 	if isAvailable(v, scopesOf(workspace, owner), earlier) {
 		return earlier.ImageDigest, nil
@@ -232,7 +240,8 @@ func PinLike(ctx context.Context, v *api.View, workspace, owner string, earlier 
 	return Pin(ctx, v, workspace, owner, earlier.Image)
 }
 
-// PinAgain is PinLike for the caller's copy of a job, which gets the current version of a saved or imported image.
+// PinAgain pins the image for the caller's copy of a job. The copy keeps the job's digest if that's still usable,
+// except that the name of a saved or imported image resolves to its current version.
 func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, error) {
 	if err := checkSetupKept(v, job); err != nil {
 		return "", err
@@ -246,8 +255,8 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	return earlier.ImageDigest, nil
 }
 
-// isAvailable reports whether the image of a spec can be used in the scopes. An image that no node has counts if it can
-// be in a registry.
+// isAvailable reports whether a spec's pinned image can be used in the scopes. An image that's on no node counts as
+// available if it could be in a registry.
 func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 	digest := spec.ImageDigest
 	if digest == "" || v.WithdrawnImage(digest) != nil {
@@ -267,7 +276,7 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 	return !isKnownDigest(v, digest) && findLocal(v, scopes, spec.Image) == ""
 }
 
-// findLocal is findDigest for the text of a reference.
+// findLocal is like findDigest, but takes a reference that hasn't been parsed yet.
 func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 	reference, err := oci.ParseReference(image)
 	if err != nil {
@@ -276,7 +285,8 @@ func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 	return findDigest(v, scopes, reference)
 }
 
-// CheckKept refuses to start a finished job whose saved or imported image was replaced and then deleted.
+// CheckKept returns an error if a finished job can't start again because its saved or imported image was replaced and
+// then deleted.
 func CheckKept(v *api.View, inst *model.Instance) error {
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	current := findLocal(v, scopes, inst.Spec.Image)

@@ -15,8 +15,8 @@ type publishInput struct {
 	Body model.PublishImageRequest
 }
 
-// publishImage gives an image of the caller a second name, which counts in the whole workspace. The name stands for the
-// caller (oci.Reference.PublishedBy), so no other member gets the image without asking for it.
+// publishImage gives one of the caller's images a second name that the whole workspace can use. The new name includes
+// the publisher (see oci.Reference.PublishedBy), so other members only get the image if they ask for it.
 func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.ImageOnNode, error) {
 	w, err := v.FindWorkspace(in.Ref())
 	if err != nil {
@@ -35,16 +35,20 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 		return nil, model.Errorf(model.CodeNotFound, "you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
 			Advise("To list images and their owners: `berth image ls`")
 	}
+
+	// Check this up front, before the node replaces someone else's image.
 	scope := oci.Scope{Workspace: w.ID}
 	published := reference.PublishedBy(v.Caller.User)
-	if !v.CanManage(w.ID) && !v.IsPublisherOf(v.Caller.User, w.ID, published.String()) { // the node must not replace the image
+	if !v.CanManage(w.ID) && !v.IsPublisherOf(v.Caller.User, w.ID, published.String()) {
 		return nil, model.Errorf(model.CodeConflict, "image %s was already published by someone else", published).
 			Advise("Save your image under a different name")
 	}
+
 	agent, err := v.Service.Cluster.Node(node.ID)
 	if err != nil {
 		return nil, err
 	}
+
 	return storeImage(ctx, v, node, agent, scope, published, nil, func() (model.NodeImage, error) {
 		if !in.Body.AllowSecrets {
 			if err := checkForSecrets(ctx, v, agent, w.ID, own, in.Body.Reference); err != nil {
@@ -52,14 +56,15 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 			}
 		}
 
-		// The node checks the publisher's quota, in which only the publisher's own use of old versions counts.
+		// The node checks the publisher's quota. Old versions only count toward it if the publisher still uses them.
 		needed := state.NeededImages(v, node, oci.Scope{Workspace: w.ID, Owner: v.Caller.User})
 		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), needed...)
-		return own, err // the state knows the digest, so a worker has no say
+		return own, err // keep the digest from the state, since workers aren't trusted
 	})
 }
 
-// checkForSecrets refuses an image that has a secret of the caller, or in which a save has found anybody's secret.
+// checkForSecrets returns an error if an image contains one of the caller's secrets, or if anyone's secret was found in
+// it when it was saved.
 func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string, image model.NodeImage, name string) error {
 	values, err := v.PrivateValues(workspace, v.Caller.User, nil, nil)
 	if err != nil {
@@ -71,7 +76,6 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 		Digest: image.Digest,
 		Search: secretscan.NewSearch(values),
 	})
-
 	if err != nil {
 		return api.SearchError("image "+name, err)
 	} else if len(found) > 0 {

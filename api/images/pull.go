@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// maxPulls is how many nodes get the image at the same time in one request.
+	// maxPulls limits how many nodes pull the image concurrently in one request.
 	maxPulls = 64
-	// progressInterval is the shortest time between two progress messages of a node.
+	// progressInterval is the minimum time between progress messages for a node.
 	progressInterval = 200 * time.Millisecond
 )
 
@@ -29,8 +29,8 @@ type pullInput struct {
 	api.RawConnection
 }
 
-// pullImage makes nodes get an image until the client disconnects. The nodes copy the image from each other:
-// only the first node asks the registry.
+// pullImage pulls an image to nodes and streams their progress. It stops if the client disconnects. Only the first node
+// downloads from the registry, and the rest copy the image from each other.
 func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamResponse, error) {
 	scope, err := importScope(v, in.Ref())
 	if err != nil {
@@ -71,8 +71,8 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	})
 }
 
-// digestToPull returns the digest of the imported image with a name, or else the registry's current digest. Unlike Pin, it
-// fails with the registry's own error instead of falling back to an older image.
+// digestToPull returns the digest of the imported image with the source's name, or else the registry's current digest.
+// Unlike Pin, it returns the registry's error instead of falling back to an older image.
 func digestToPull(ctx context.Context, v *api.View, owner oci.Scope, source model.ImageSource) (string, error) {
 	digest, err := api.Find(v, func() string { return findLocal(v, scopesOf(owner.Workspace, owner.Owner), source.Reference) })
 	if digest == "" && err == nil {
@@ -84,8 +84,8 @@ func digestToPull(ctx context.Context, v *api.View, owner oci.Scope, source mode
 	return digest, v.CheckNotWithdrawn(source.Reference, digest)
 }
 
-// chooseNodes returns the nodes with these ids or names, or all nodes that accept runs. Servers come first: the
-// others copy the image from them.
+// chooseNodes returns the nodes with the given IDs or names, or all schedulable nodes if refs is empty. Servers come
+// first, because the others copy the image from them.
 func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 	for _, ref := range refs {
 		n, err := v.FindNode(ref)
@@ -104,11 +104,12 @@ func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 		return nil, model.Errorf(model.CodeConflict, "no schedulable nodes").Advise("To see why: `berth admin node ls`")
 	}
 
-	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) }) // "server" < "worker"
+	// "server" sorts before "worker".
+	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) })
 	return nodes, nil
 }
 
-// pullOnNodes gets an image onto nodes, and writes the progress and the result of each node.
+// pullOnNodes pulls an image to nodes in parallel, and writes each node's progress and result to lines.
 func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source model.ImageSource, owner oci.Scope, lines *json.Encoder) {
 	var mu sync.Mutex // for lines
 	var pulls sync.WaitGroup
@@ -117,10 +118,12 @@ func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source m
 		slots <- struct{}{}
 		pulls.Go(func() {
 			defer func() { <-slots }()
+
 			write := func(e model.PullEvent) {
 				mu.Lock()
 				defer mu.Unlock()
-				_ = lines.Encode(model.NodePullEvent{Node: node.Name, PullEvent: e}) // ctx ends when the client is gone
+				// A write fails when the client is gone, which also cancels ctx.
+				_ = lines.Encode(model.NodePullEvent{Node: node.Name, PullEvent: e})
 			}
 
 			image, err := pullOnNode(ctx, v, node, nodes[:i], source, owner, write)
@@ -134,12 +137,14 @@ func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source m
 	pulls.Wait()
 }
 
+// pullOnNode pulls an image to one node and passes its progress to write. The node can copy the image from the nodes in
+// before, which started pulling earlier.
 func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*model.Node,
 	source model.ImageSource, owner oci.Scope, write func(model.PullEvent)) (model.NodeImage, error) {
 	for _, image := range node.Images {
 		if image.Digest == source.Digest && !image.Pulled && source.Scope.Has(image.Reference) {
 			_, image.Reference = oci.CutScope(image.Reference)
-			return image, nil // imported on this node, so it is never removed to free space
+			return image, nil // it was imported on this node, so it's never evicted to free up space
 		}
 	}
 
@@ -163,7 +168,6 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 			write(model.PullEvent{Progress: &p})
 		}
 	})
-
 	if err != nil {
 		return image, err
 	}

@@ -47,7 +47,8 @@ func getRegistry(_ context.Context, v *api.View, in *registryInput) (*model.Regi
 		Advise("To list registries: `berth admin registry ls`")
 }
 
-// setRegistry seals the password. No response and no log entry contains the password in clear.
+// setRegistry stores a registry's credentials. The password is encrypted first, so it never appears in plain text in a
+// response or the Raft log.
 func setRegistry(ctx context.Context, v *api.View, in *setRegistryInput) (*model.Registry, error) {
 	if in.Body.Password == "" {
 		return nil, model.InvalidField("password", "is required")

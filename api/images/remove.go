@@ -11,9 +11,6 @@ import (
 	"berth/state"
 )
 
-// An image belongs to a scope: the cluster (the zero oci.Scope), a workspace or one user in a workspace. Its "stored
-// name" on a node is the reference with a prefix for that scope.
-
 type removeImageInput struct {
 	api.Scope
 	Reference string `query:"reference" required:"true" doc:"image reference, e.g. python:3.12"`
@@ -21,8 +18,8 @@ type removeImageInput struct {
 	Node      string `query:"node" doc:"node ID or name (default: all nodes; for a cluster-wide image, the node that receives the request)"`
 }
 
-// removeImage removes an image from nodes. If no other node has an image of this name, removeImage also deletes the
-// name from the state.
+// removeImage removes an image from the selected nodes. If no other node has an image with that name, it also deletes
+// the name from the state.
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {
 	node, agent, err := findImageAgent(v, in.Node)
 	if err != nil {
@@ -40,7 +37,8 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	}
 
 	reference, err := oci.ParseReference(in.Reference)
-	if err != nil { // another program has stored the image under a name that berth doesn't use
+	if err != nil {
+		// berth wouldn't use this name, so another program must have stored the image.
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
 
@@ -62,7 +60,7 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	return nil, removeFromNodes(ctx, v, holders, stored)
 }
 
-// removeFromNodes goes on after an error of a node, and returns the first error.
+// removeFromNodes removes an image from each node. It keeps going if a node fails, and returns the first error.
 func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stored string) (first error) {
 	for _, n := range nodes {
 		agent, err := v.Service.Cluster.Node(n.ID)
@@ -93,12 +91,13 @@ func clusterImageName(node *model.Node, typed string, reference oci.Reference) s
 	return found
 }
 
-// isOnOtherNode reports whether a node other than the given nodes has an image with a name.
+// isOnOtherNode reports whether any node that isn't in nodes has an image with the given name.
 func isOnOtherNode(v state.View, nodes []*model.Node, name *model.ImageName) bool {
 	reference, _ := oci.ParseReference(name.Reference) // another program may have stored an image of the cluster under a short name
 	isSame := func(has model.NodeImage) bool {
 		return has.Reference == name.Reference || name.Workspace == "" && isSameReference(has.Reference, reference)
 	}
+
 	for n := range v.Nodes() {
 		if !hasNode(nodes, n.ID) && slices.ContainsFunc(n.Images, isSame) {
 			return true

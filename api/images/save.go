@@ -17,20 +17,25 @@ import (
 	"berth/state"
 )
 
-// Container is the container of an instance that Save reads.
+// Container is an instance's container, for Save to read.
 type Container struct {
 	Instance *model.Instance
 	Node     *model.Node
 	Agent    model.NodeService
-	Spec     *model.RunSpec                        // with the image of the container
-	Open     func(context.Context) (string, error) // returns the id of the container on its node
+
+	// Spec is the spec that the container was created from, including its image.
+	Spec *model.RunSpec
+
+	// Open returns the container's ID on its node.
+	Open func(context.Context) (string, error)
 }
 
-// Save saves a container as an image of the caller. The caller must be allowed to read the files of the instance.
+// Save saves a container as an image owned by the caller, who must be allowed to read the instance's files.
 func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageRequest) (*model.ImageOnNode, error) {
 	if r.Reference == "" && setupcache.IsCommand(c.Spec.Command) {
 		return saveSetup(ctx, v, c)
 	}
+
 	reference, err := parseNewName(r.Reference)
 	if err != nil {
 		return nil, err
@@ -41,7 +46,8 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	return save(ctx, v, c, reference, nil, nil)
 }
 
-// save adds env to the variables of the image. setup may be nil.
+// save saves a container under the given name, and adds env to the image's environment variables. setup is nil unless
+// the container is a setup job's.
 func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage, env []string) (_ *model.ImageOnNode, err error) {
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
 	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil { // the saved image would contain it
@@ -105,8 +111,8 @@ func parseNewName(name string) (oci.Reference, error) {
 	return reference, nil
 }
 
-// storeImage calls store, which stores an image of a scope on a node, and then names the image. A repeated request only
-// returns the image.
+// storeImage calls store to put an image on a node, and then records the image's name in the scope. If the request is a
+// replay of an earlier one, it only returns the image.
 func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope, reference oci.Reference,
 	setup *model.SetupImage, store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
 	stored := scope.StoredName(reference.String())
@@ -144,7 +150,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 	return describeNamedImage(v, stored)
 }
 
-// isKnownDigest reports whether a node had an image with the digest when the view was made.
+// isKnownDigest reports whether any node had an image with this digest when the view was taken.
 func isKnownDigest(v *api.View, digest string) bool {
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest }) {
@@ -154,7 +160,7 @@ func isKnownDigest(v *api.View, digest string) bool {
 	return false
 }
 
-// hasOtherName reports whether a node has an image under another name than stored.
+// hasOtherName reports whether any node has the image with this digest under a name other than stored.
 func hasOtherName(v *api.View, digest, stored string) bool {
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && has.Reference != stored }) {
@@ -164,8 +170,8 @@ func hasOtherName(v *api.View, digest, stored string) bool {
 	return false
 }
 
-// removeOldVersions frees the space of earlier images of the same name on other nodes. Those that instances need
-// stay under their oci.ReplacedName, as they do on the node that has the new image.
+// removeOldVersions frees up space by removing earlier images with the same name from other nodes. Versions that
+// instances still need are kept under their oci.ReplacedName, as they are on the node that has the new image.
 func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image model.NodeImage) {
 	for n := range v.Nodes() {
 		isOld := func(has model.NodeImage) bool {
@@ -178,8 +184,8 @@ func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image 
 	}
 }
 
-// findNamedImage returns the image that a stored name means, and a node with the image; nil: there is none. It prefers a
-// reachable node, and then the original to a copy, which may lack layers.
+// findNamedImage returns the image that a stored name refers to and a node that has it, or a nil node if there is none.
+// It prefers a reachable node, and then the original over a copy, which may be missing layers.
 func findNamedImage(v *api.View, stored string) (node *model.Node, image model.NodeImage) {
 	name := v.ImageName(stored)
 	if name == nil || strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
@@ -214,14 +220,14 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 	}, nil
 }
 
-// describeOmissions says what a user may expect in a saved image, and won't find there, or the reverse; empty: nothing.
+// describeOmissions returns a notice about what was left out of a saved image and which secrets ended up in it, or an
+// empty string if there's nothing to report.
 func describeOmissions(saved *model.SavedImage, dataDir string) string {
 	var notes []string
 	if len(saved.Packages) > 0 {
 		notes = append(notes, fmt.Sprintf("packages in %s weren't saved because they're in the data directory "+
 			"(install them outside %s and save again)", listPaths(dataDir, saved.Packages), dataDir))
 	}
-
 	if len(saved.Logins) > 0 {
 		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
 	}
@@ -231,7 +237,7 @@ func describeOmissions(saved *model.SavedImage, dataDir string) string {
 	return words.Sanitize(strings.Join(notes, "; "))
 }
 
-// maxListedPaths limits the length of a notice.
+// maxListedPaths limits how many paths a notice lists.
 const maxListedPaths = 12
 
 func listPaths(dir string, names []string) string {

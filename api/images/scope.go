@@ -10,18 +10,17 @@ import (
 	"berth/model/oci"
 )
 
-// A scope is a namespace of image names: the cluster (the zero oci.Scope), a workspace, or one member of a workspace. A
-// node keeps an image under its "stored name", which is the reference with a prefix for the scope.
+// A scope is a namespace for image names: the cluster (the zero oci.Scope), a workspace, or one member of a workspace.
+// A node keeps an image under its "stored name", which is the reference with a prefix for the scope.
 
-// scopesOf returns the scopes (namespaces of image names) in which the image of an instance is looked up, in this
-// order: the owner, the workspace, the cluster. An image that a member has imported never replaces an image of other
-// members.
+// scopesOf returns the scopes to search for an instance's image, in order: the owner's, the workspace's and the
+// cluster's. An image that one member imports therefore never shadows an image for other members.
 func scopesOf(workspace, owner string) []oci.Scope {
 	return []oci.Scope{{Workspace: workspace, Owner: owner}, {Workspace: workspace}, {}}
 }
 
-// importScope returns the scope of the images that the caller imports: cluster admins import for the
-// cluster, admins of a workspace for the workspace, and members for their own instances.
+// importScope returns the scope that the caller imports images into. Cluster admins import for the whole cluster,
+// workspace admins for the workspace, and members for their own instances.
 func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 	if v.IsClusterAdmin() {
 		return oci.Scope{}, nil
@@ -48,12 +47,12 @@ func checkNotArchived(w *model.Workspace) error {
 	return nil
 }
 
-// maxWorkspacesPerUser limits how many workspaces of the same creator may have imported images on one node. Each
+// maxWorkspacesPerUser limits how many workspaces created by the same user can have imported images on one node. Each
 // workspace has its own disk quota for images, so without this limit a user with many workspaces could fill the disk.
 const maxWorkspacesPerUser = 4
 
-// checkOtherWorkspaces refuses an import for a workspace if its creator has images in too many other workspaces on
-// the node. Workspaces that a cluster admin has created don't count.
+// checkOtherWorkspaces rejects an import into a workspace if too many other workspaces with the same creator have
+// images on the node. Workspaces created by a cluster admin are exempt.
 func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	creator := v.Workspace(workspace).CreatedBy
 	others := map[string]bool{}
@@ -74,9 +73,9 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 		Advise("Remove your images from one of those workspaces (`berth image rm IMAGE`), or ask a cluster admin to import this image")
 }
 
-// removalScope returns the scope of the image that the caller wants to remove. With an owner, it is the image of this user.
-// Otherwise it is the caller's own image, or else the image of the workspace; for cluster admins, an image of the cluster
-// comes first. Images of the cluster are looked for on n, and the others on all of nodes.
+// removalScope returns the scope of the image that the caller wants to remove. If the request names an owner, that's
+// the owner's scope. Otherwise it tries the caller's own images and then the workspace's, though for cluster admins a
+// cluster-wide image comes first. It looks for cluster-wide images on n, and for the others on all of nodes.
 func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
 	reference := in.Reference
 	owner := in.Owner
@@ -113,13 +112,12 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 	if in.Node != "" {
 		reference += " on node " + n.Name
 	}
-
 	return oci.Scope{}, model.Errorf(model.CodeNotFound, "image %[2]s not found in workspace %[1]s", w.Slug, reference).
 		Advise("To list images and their owners: `berth image ls`")
 }
 
-// findInScope returns those of the nodes that have an image of a scope, and the name under which they store the image;
-// empty: there is no such image.
+// findInScope returns the stored name of an image in a scope, and which of the nodes have it. The name is empty if
+// there is no such image.
 func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference string) (stored string, holders []*model.Node) {
 	parsed, err := oci.ParseReference(reference)
 	name := scope.StoredName(parsed.String())
@@ -136,8 +134,8 @@ func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference st
 	return stored, holders
 }
 
-// listedNodes returns the nodes whose images a request lists. Without a reference to a node, the first one is a stand-in that
-// has the images that are only in their backups.
+// listedNodes returns the nodes whose images a request should list. If ref is empty, that's all nodes, preceded by a
+// placeholder node that holds the images that exist only in backups.
 func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
 	nodes, err := v.SelectNodes(ref)
 	if ref != "" || err != nil {
@@ -155,9 +153,10 @@ func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
 	return append([]*model.Node{backups}, nodes...), nil
 }
 
-// Visible returns the images of a node that the caller may see, with their owners. Images of other members
-// have no digest in the result, because the digest would let the caller run the image: a registry of the caller
-// could answer with this digest, and the node would use the stored image.
+// Visible returns the images on a node that the caller can see, with their owners.
+//
+// Other members' images are listed without their digests. A caller who knew the digest could run the image, by having
+// their own registry answer with it so that the node uses its stored copy.
 func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 	rows := make([]*model.ImageOnNode, 0, len(n.Images))
 	for _, image := range n.Images {
@@ -167,7 +166,6 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 			NodeImage: image,
 			Workspace: oci.WorkspaceOf(image.Reference),
 		}
-
 		if !v.CanSee(row.Workspace) {
 			continue
 		}
@@ -185,13 +183,13 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 	return rows
 }
 
-// importerOf returns the member to whom a stored image belongs; empty: the image belongs to the whole workspace.
-// If an import was interrupted, the state doesn't have the name of the image. Then importerOf compares the stored
-// name with the scope of each member.
+// importerOf returns the member who owns a stored image, or an empty string if it belongs to the whole workspace.
 func importerOf(v *api.View, workspace, stored string) string {
 	if name := v.ImageName(stored); name != nil {
 		return name.Owner
 	}
+
+	// The state doesn't have the name if the import was interrupted, so try each member's scope.
 	for m := range v.Members(workspace) {
 		if (oci.Scope{Workspace: workspace, Owner: m.User}).Has(stored) {
 			return m.User

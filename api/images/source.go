@@ -14,7 +14,7 @@ import (
 	"berth/model/oci"
 )
 
-// Source returns the source of an image, with the stored login of its registry.
+// Source returns where to pull an image from, including any stored credentials for its registry.
 func Source(v *api.View, image string) (model.ImageSource, error) {
 	source := model.ImageSource{Reference: image}
 	reference, err := oci.ParseReference(image)
@@ -39,8 +39,8 @@ func Source(v *api.View, image string) (model.ImageSource, error) {
 // resolveTimeout limits how long a request waits for a registry.
 const resolveTimeout = 20 * time.Second
 
-// resolveDigest asks the registry of an image for the current digest. The agent of a server sends the
-// request, because a worker must not decide what other nodes run.
+// resolveDigest asks an image's registry for its current digest, and caches the answer. The request goes through a
+// server's agent, because a worker must not decide what other nodes run.
 func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (string, error) {
 	agent, err := v.ServerAgent()
 	if err != nil {
@@ -66,14 +66,16 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 }
 
 const (
-	// maxNodesBefore limits model.ImagePass.Before. That list has nodes that began to fetch the image earlier: a node may
-	// wait for them and copy the image from them.
+	// maxNodesBefore limits the length of model.ImagePass.Before, which lists nodes that started fetching the image
+	// earlier. A node can wait for them and then copy the image from them.
 	maxNodesBefore = 3
-	// passLifetime is how long a model.ImagePass is valid: the encrypted permission to copy one image from other nodes.
+
+	// passLifetime is how long a model.ImagePass is valid.
 	passLifetime = 24 * time.Hour
 )
 
-// SourceWithPass returns the source from which a node gets the image of a spec for an owner, without a run.
+// SourceWithPass returns a source that lets a node fetch a spec's image for an owner, even though no run on the node
+// uses it.
 func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Scope) (model.ImageSource, error) {
 	source, err := Source(v, spec.Image)
 	if err != nil {
@@ -84,7 +86,8 @@ func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Sco
 	return source, err
 }
 
-// NewPass lets a node copy an image from other nodes without a run. The nodes "before" are getting the image already.
+// NewPass returns an encrypted token that lets a node copy an image from other nodes without having a run that uses it.
+// before lists the nodes that are already fetching the image.
 func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (*model.SealedSecret, error) {
 	pass := model.ImagePass{
 		Node:      node,

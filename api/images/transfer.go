@@ -11,8 +11,8 @@ import (
 	"berth/state"
 )
 
-// Transfer is the private image of an instance or a volume, on its way to a new owner. The nodes' part happens here, and
-// the command that transfers the instance or the volume then names the image.
+// Transfer hands the private image of an instance or volume to a new owner. It only does the work on the nodes. The
+// command that transfers the instance or volume then records the image's new name in the state.
 type Transfer struct {
 	plan state.ImageTransfer
 	to   oci.Scope
@@ -20,10 +20,11 @@ type Transfer struct {
 	// These are set by locate.
 	node   *model.Node
 	agent  model.NodeService
-	stored string // the previous owner's name on the node
+	stored string // the image's stored name in the previous owner's scope
 }
 
-// NewTransfer returns the transfer of an image that owner uses, or nil if the user to can use the image already.
+// NewTransfer prepares to transfer an image from owner to another user. It returns nil if that user can already use the
+// image.
 func NewTransfer(v *api.View, owner oci.Scope, digest, to string) *Transfer {
 	plan := v.PlanImageTransfer(owner, digest, to)
 	if plan.From == nil {
@@ -32,8 +33,8 @@ func NewTransfer(v *api.View, owner oci.Scope, digest, to string) *Transfer {
 	return &Transfer{plan: plan, to: oci.Scope{Workspace: owner.Workspace, Owner: to}}
 }
 
-// CheckForSecrets refuses an image that contains one of values, or in which a save has found a secret. The findings of
-// saves are all that's left to go by once the owner is removed and her secrets are deleted.
+// CheckForSecrets returns an error if the image contains one of values, or if a secret was found in it when it was
+// saved. Those earlier findings are all there is to go by once the owner and their secrets have been deleted.
 func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[string][]string) error {
 	if err := t.locate(ctx, v); err != nil {
 		return err
@@ -51,7 +52,7 @@ func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[
 	return nil
 }
 
-// Store gives the image the new owner's name on a node. Call Discard if the transfer then fails.
+// Store stores the image on a node under the new owner's name. Call Discard if the transfer then fails.
 func (t *Transfer) Store(ctx context.Context, v *api.View) error {
 	if err := t.locate(ctx, v); err != nil {
 		return err
@@ -65,17 +66,18 @@ func (t *Transfer) Store(ctx context.Context, v *api.View) error {
 	return awaitImages(ctx, v, t.node.ID, []model.NodeImage{image})
 }
 
-// Discard undoes Store after the transfer has failed with cause, unless the state may have named the image after all.
+// Discard undoes Store after the transfer failed with cause. It keeps the image if the state has recorded the new name,
+// or might have, because the new owner would then depend on it.
 func (t *Transfer) Discard(ctx context.Context, v *api.View, cause error) {
 	name := t.to.StoredName(t.plan.Name)
 	outcomeUnknown := ctx.Err() != nil || model.CodeOf(cause) == model.CodeUnavailable
 	if t.agent == nil || outcomeUnknown || v.Service.Cluster.View().ImageName(name) != nil {
 		return
 	}
-	_ = t.agent.RemoveImage(ctx, name) // the node may not have got that far
+	_ = t.agent.RemoveImage(ctx, name) // the node may never have stored it
 }
 
-// name returns the previous owner's name of the image, for messages.
+// name returns the previous owner's name for the image, for use in messages.
 func (t *Transfer) name() string {
 	_, name := oci.CutScope(t.plan.From.Reference)
 	return name
@@ -87,7 +89,7 @@ func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
 		return nil
 	}
 
-	// Nodes know the images of a removed user by her old name.
+	// Nodes still store a removed user's images under the original username.
 	from := t.plan.From
 	scope := oci.Scope{Workspace: from.Workspace, Owner: strings.TrimPrefix(from.Owner, model.FormerUserPrefix)}
 	t.node, t.stored = findHolder(v.View, scope, from.Digest)
@@ -106,7 +108,7 @@ func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
 	return err
 }
 
-// restore copies the image from its backup to a node, where it gets a name in scope.
+// restore copies the image from its backup to a node, and stores it there in the given scope.
 func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) error {
 	nodes, err := chooseNodes(v, nil)
 	if err != nil {
@@ -126,8 +128,8 @@ func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) er
 	return v.ShutdownError(err)
 }
 
-// findHolder returns a reachable node that has an image of a scope, and the image's name there. It prefers the original to
-// a copy, which may lack layers. The node is nil if there is none.
+// findHolder returns a reachable node that has an image in a scope, and the image's stored name there. It prefers the
+// original over a copy, which may be missing layers. The node is nil if there is none.
 func findHolder(view state.View, scope oci.Scope, digest string) (holder *model.Node, stored string) {
 	for node := range view.Nodes() {
 		for _, image := range node.Images {

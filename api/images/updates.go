@@ -5,7 +5,8 @@ import (
 	"berth/model"
 )
 
-// DescribePin says whether the image of an instance is outdated or withdrawn. It doesn't wait for a registry.
+// DescribePin reports whether an instance's image is outdated or withdrawn, without waiting for a registry. It returns
+// nil if the image isn't pinned.
 func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 	pinned := &model.PinnedImage{Digest: inst.Spec.ImageDigest}
 	if pinned.Digest == "" {
@@ -23,8 +24,8 @@ func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 	return pinned
 }
 
-// knownDigest returns what the image name of an instance meant when this server last looked; empty: unknown. An old
-// answer of a registry is refreshed in the background, for the next read.
+// knownDigest returns the digest that an instance's image name had when this server last checked, or an empty string if
+// that's unknown. If the cached registry answer is stale, it's refreshed in the background for the next call.
 func knownDigest(v *api.View, inst *model.Instance) string {
 	if digest := findLocal(v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image); digest != "" {
 		return digest
@@ -35,10 +36,11 @@ func knownDigest(v *api.View, inst *model.Instance) string {
 
 	digest, due := v.Tags.Get(inst.Spec.Image)
 	if due {
-		own := *v // the request goes on to change v
+		own := *v // a copy, because the request may still modify v
 		go func() {
+			// resolveDigest updates the cache. After an error, the old answer stays.
 			if source, err := Source(&own, inst.Spec.Image); err == nil {
-				_, _ = resolveDigest(own.Shutdown, &own, source) // stores the answer; after an error, the old one stays
+				_, _ = resolveDigest(own.Shutdown, &own, source)
 			}
 		}()
 	}

@@ -34,6 +34,7 @@ func listWithdrawn(_ context.Context, v *api.View, in *api.Paging) (*api.PageRes
 	if err := v.RequireClusterAdmin("view withdrawn images"); err != nil {
 		return nil, err
 	}
+
 	all := func(yield func(*model.WithdrawnImage) bool) {
 		for w := range v.WithdrawnImages() {
 			if !yield(presentWithdrawn(v, *w)) {
@@ -54,6 +55,7 @@ func getWithdrawn(_ context.Context, v *api.View, in *withdrawnInput) (*model.Wi
 	return nil, model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", in.Digest)
 }
 
+// presentWithdrawn returns a copy of w that lists the instances still running the image.
 func presentWithdrawn(v *api.View, w model.WithdrawnImage) *model.WithdrawnImage {
 	for run := range v.ActiveRunsWith(w.Digest) {
 		if inst := v.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
