@@ -22,20 +22,22 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	copied, readImages := parseWhileReading(archive, name)
 	stored, err := agent.ImportImage(ctx, copied, name, needed...)
 	found, archiveErr := readImages()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case archiveErr != nil:
-		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(archiveErr.Error(), imagearchive.ErrInvalid.Error()+": "))
+	}
+	if archiveErr != nil {
+		reason := strings.TrimPrefix(archiveErr.Error(), imagearchive.ErrInvalid.Error()+": ")
+		return nil, model.Errorf(model.CodeInvalid, "%s", reason)
 	}
 
 	images := make([]model.NodeImage, len(found))
 	for i, image := range found {
-		at := slices.IndexFunc(stored, func(has model.NodeImage) bool {
-			return has.Reference == image.Name && has.Digest == image.Target.Digest.String()
+		at := slices.IndexFunc(stored, func(s model.NodeImage) bool {
+			return s.Reference == image.Name && s.Digest == image.Target.Digest.String()
 		})
 		if at < 0 {
-			return nil, model.Errorf(model.CodeInternal, "node %s reported a successful import, but image %s is missing", node.Name, image.Name)
+			return nil, model.Errorf(model.CodeInternal,
+				"node %s reported a successful import, but image %s is missing", node.Name, image.Name)
 		}
 		images[i] = stored[at]
 	}
@@ -44,10 +46,13 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 
 // parseWhileReading returns a reader that yields the archive and feeds the same bytes to a parser. The caller must call
 // readImages when it's done reading. That stops the parser and returns the images it found.
-func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readImages func() ([]imagearchive.Image, error)) {
-	reader, writer := io.Pipe()
+func parseWhileReading(archive io.Reader, name string) (
+	copied io.Reader, readImages func() ([]imagearchive.Image, error),
+) {
 	var found []imagearchive.Image
 	var err error
+
+	reader, writer := io.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

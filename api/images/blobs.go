@@ -23,12 +23,17 @@ const maxBlobs = 1024
 // manifests itself and verifies their digests, so a worker can't leave out a layer.
 func listBlobs(ctx context.Context, node model.NodeService, image string) ([]model.ImageBlob, error) {
 	l := &blobLister{node: node, image: image}
-	blobs, err := l.list(ctx, digest.Digest(image), false)
-	if model.CodeOf(err) == model.CodeNotFound { // the image runs on its node; berth status reports that its backup fails
+	blobs, err := l.list(ctx, digest.Digest(image), false /* optional */)
+	if model.CodeOf(err) == model.CodeNotFound {
+		// The image can still run on its node. `berth status` will report that its backup is failing.
 		return []model.ImageBlob{{Digest: image}}, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+
 	slices.SortFunc(blobs, func(a, b model.ImageBlob) int { return strings.Compare(a.Digest, b.Digest) })
-	return slices.Compact(blobs), err
+	return slices.Compact(blobs), nil
 }
 
 // blobLister walks the indexes and manifests of one image on a node.
@@ -55,13 +60,15 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 	if err := json.Unmarshal(text, &content); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
 	}
-	if l.count += len(content.Manifests) + len(content.Layers) + 1; l.count > maxBlobs {
+
+	l.count += len(content.Manifests) + len(content.Layers) + 1
+	if l.count > maxBlobs {
 		return nil, model.Errorf(model.CodeInvalid, "image has too many blobs (max %d)", maxBlobs)
 	}
 
 	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
 	for _, manifest := range content.Manifests {
-		more, err := l.list(ctx, manifest.Digest, true)
+		more, err := l.list(ctx, manifest.Digest, true /* optional */)
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}
@@ -101,9 +108,14 @@ func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) (
 
 // read returns a blob's data starting at offset. It retries while the node is busy with other blobs.
 func (l *blobLister) read(ctx context.Context, blob digest.Digest, offset int64) ([]byte, error) {
+	const retryDelay = 100 * time.Millisecond
+
 	for {
 		part, err := l.node.ReadBlob(ctx, oci.Blob{Image: l.image, Digest: blob.String()}, offset)
-		if model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, 100*time.Millisecond, nil) {
+		if model.CodeOf(err) != model.CodeUnavailable {
+			return part.Data, err
+		}
+		if !retry.Sleep(ctx, retryDelay, nil) {
 			return part.Data, err
 		}
 	}

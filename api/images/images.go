@@ -32,10 +32,11 @@ func Register(r *api.Router) {
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
 		api.ReturnContent("one NodePullEvent per line; each node's last line contains the image or an error",
 			api.TextType, api.JSONLines[model.NodePullEvent](r)))
-
 	api.AddObject(r, "POST /images/publish", "publish-image",
-		"Publish one of your images to the workspace. It gets a name like anna.berth/env", publishImage, api.ReturnCreated)
+		"Publish one of your images to the workspace. It gets a name like anna.berth/env",
+		publishImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
+
 	registerRegistries(r)
 	registerWithdrawals(r)
 }
@@ -61,29 +62,36 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		return nil, err
 	}
 
-	// A scope is the owner of an image: a user in a workspace, a workspace, or the cluster (the zero scope). The first
-	// scope that has an image with this name wins.
-	scopes := []oci.Scope{{}} // callers without a workspace see the images of the cluster
-	switch w, err := v.FindWorkspace(in.Ref()); {
+	// Choose the scopes to search. The first one that has an image with this name wins.
+	var scopes []oci.Scope
+	w, err := v.FindWorkspace(in.Ref())
+	switch {
 	case err == nil && in.Owner != "":
 		scopes = []oci.Scope{{Workspace: w.ID, Owner: in.Owner}}
 	case err == nil:
 		scopes = scopesOf(w.ID, v.Caller.User)
 	case in.Ref() != "" || in.Owner != "":
 		return nil, err
+	default:
+		scopes = []oci.Scope{{}} // callers without a workspace see the cluster's images
 	}
 
+	// A name that doesn't parse can still match exactly.
+	reference, parseErr := oci.ParseReference(in.Reference)
 	var named []*model.ImageOnNode
-	reference, err := oci.ParseReference(in.Reference)
 	for _, n := range nodes {
-		named = append(named, slices.DeleteFunc(Visible(v, n), func(i *model.ImageOnNode) bool {
-			return i.Reference != in.Reference && (err != nil || !isSameReference(i.Reference, reference))
-		})...)
+		for _, image := range Visible(v, n) {
+			if image.Reference == in.Reference || (parseErr == nil && isSameReference(image.Reference, reference)) {
+				named = append(named, image)
+			}
+		}
 	}
 
 	for _, scope := range scopes {
-		if i := slices.IndexFunc(named, func(i *model.ImageOnNode) bool { return i.Workspace == scope.Workspace && i.Owner == scope.Owner }); i >= 0 {
-			return named[i], nil
+		for _, image := range named {
+			if image.Workspace == scope.Workspace && image.Owner == scope.Owner {
+				return image, nil
+			}
 		}
 	}
 

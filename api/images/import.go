@@ -33,8 +33,10 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	if err != nil {
 		return nil, err
 	}
-	if _, err := oci.ParseReference(in.Name); in.Name != "" && err != nil {
-		return nil, model.InvalidField("name", "%v", err)
+	if in.Name != "" {
+		if _, err := oci.ParseReference(in.Name); err != nil {
+			return nil, model.InvalidField("name", "%v", err)
+		}
 	}
 
 	node, agent, err := findImageAgent(v, in.Node)
@@ -53,7 +55,8 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		defer release()
 	}
 
-	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), state.NeededImages(v, node, scope)...)
+	needed := state.NeededImages(v, node, scope)
+	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), needed...)
 	if err != nil {
 		body.DiscardRest()
 		return nil, err
@@ -67,12 +70,12 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	}
 
 	v.Refresh()
-	answer := &importResponse{Meta: v.Meta(), Body: api.Page[model.NodeImage]{Items: []*model.NodeImage{}}}
+	resp := &importResponse{Meta: v.Meta(), Body: api.Page[model.NodeImage]{Items: []*model.NodeImage{}}}
 	for i := range images {
 		_, images[i].Reference = oci.CutScope(images[i].Reference)
-		answer.Body.Items = append(answer.Body.Items, &images[i])
+		resp.Body.Items = append(resp.Body.Items, &images[i])
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // maxImportsPerUser limits one user's concurrent imports on each server, because a node accepts only a few at a time.
@@ -93,23 +96,29 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 //
 // If the names are rejected, for example because the user has since left the workspace, the node deletes the images
 // again, unless they were imported for the whole cluster.
-func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage, images []model.NodeImage) error {
+func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage,
+	images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
 
-	names := make([]state.NamedImage, len(images))
-	var err error
-	for i := 0; i < len(images) && err == nil; i++ {
-		_, reference := oci.CutScope(images[i].Reference)
-		names[i] = state.NamedImage{Reference: reference, Digest: images[i].Digest, Setup: setup}
-		names[i].Blobs, err = listBlobs(ctx, agent, images[i].Digest)
+	propose := func() error {
+		names := make([]state.NamedImage, len(images))
+		for i, image := range images {
+			blobs, err := listBlobs(ctx, agent, image.Digest)
+			if err != nil {
+				return err
+			}
+			_, reference := oci.CutScope(image.Reference)
+			names[i] = state.NamedImage{Reference: reference, Digest: image.Digest, Setup: setup, Blobs: blobs}
+		}
+		_, err := v.Propose(ctx, setImageNames(scope, names))
+		return err
 	}
+	err := propose()
 
-	if err == nil {
-		_, err = v.Propose(ctx, setImageNames(scope, names))
-	}
-
-	if err != nil && model.CodeOf(err) != model.CodeUnavailable && scope != (oci.Scope{}) {
+	// After CodeUnavailable the proposal may still have been applied, so the images have to stay.
+	rejected := err != nil && model.CodeOf(err) != model.CodeUnavailable
+	if rejected && scope != (oci.Scope{}) {
 		for _, image := range images {
 			_ = agent.RemoveImage(ctx, image.Reference) // the original error matters more
 		}
@@ -135,15 +144,8 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 	defer cancel()
 
 	for {
-		latest := v.Service.Cluster.View() // v itself must not change: several calls can share it
-		n := latest.Node(node)
-		missing := slices.ContainsFunc(images, func(want model.NodeImage) bool {
-			return n == nil || !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool {
-				return has.Digest == want.Digest && (want.Reference == "" || has.Reference == want.Reference)
-			})
-		})
-
-		if !missing {
+		latest := v.Service.Cluster.View() // don't refresh v, which concurrent calls can share
+		if hasReported(latest.Node(node), images) {
 			return nil
 		}
 
@@ -153,4 +155,17 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 				Advise("It should appear shortly in `berth image ls`")
 		}
 	}
+}
+
+// hasReported reports whether a node, which may be nil, lists all of the images.
+func hasReported(n *model.Node, images []model.NodeImage) bool {
+	for _, want := range images {
+		matches := func(image model.NodeImage) bool {
+			return image.Digest == want.Digest && (want.Reference == "" || image.Reference == want.Reference)
+		}
+		if n == nil || !slices.ContainsFunc(n.Images, matches) {
+			return false
+		}
+	}
+	return true
 }

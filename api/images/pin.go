@@ -82,7 +82,8 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
-		if digests := digestsOnServers(v, reference, true); len(digests) == 1 { // a server has pulled the image earlier
+		// Failing that, use the image that a server pulled earlier.
+		if digests := digestsOnServers(v, reference, true /* pulled */); len(digests) == 1 {
 			return digests[0], nil
 		}
 	}
@@ -107,7 +108,8 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 	}
 
 	for _, scope := range scopes {
-		if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOfOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
+		name := v.ImageName(scope.StoredName(reference.String()))
+		if name != nil && !isOfOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
 			return name.Digest
 		}
 	}
@@ -129,16 +131,23 @@ func isOfOtherInstance(v *api.View, name *model.ImageName) bool {
 // token.
 func IsSavedByCaller(v *api.View, image string) bool {
 	reference, err := oci.ParseReference(image)
-	name := v.ImageName(oci.Scope{Workspace: v.Caller.Workspace, Owner: v.Caller.User}.StoredName(reference.String()))
-	return err == nil && name != nil && name.SavedBy == v.Caller.Instance
+	if err != nil {
+		return false
+	}
+
+	scope := oci.Scope{Workspace: v.Caller.Workspace, Owner: v.Caller.User}
+	name := v.ImageName(scope.StoredName(reference.String()))
+	return name != nil && name.SavedBy == v.Caller.Instance
 }
 
 // hasImage reports whether a node or a backup has an image with this digest in one of the scopes. Other scopes don't
 // count, so nobody can run another user's image by its digest.
 func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	for n := range v.Nodes() {
-		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && isInScope(v, scopes, has) }) {
-			return true
+		for _, image := range n.Images {
+			if image.Digest == digest && isInScope(v, scopes, image) {
+				return true
+			}
 		}
 	}
 	return v.FindBackedUpImage(scopes[0], digest) != nil
@@ -161,9 +170,12 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 		if n.Role != model.NodeServer {
 			continue
 		}
-		for _, has := range n.Images {
-			if has.Pulled == pulled && !slices.Contains(digests, has.Digest) && isSameReference(has.Reference, reference) {
-				digests = append(digests, has.Digest)
+		for _, image := range n.Images {
+			if image.Pulled != pulled || slices.Contains(digests, image.Digest) {
+				continue
+			}
+			if isSameReference(image.Reference, reference) {
+				digests = append(digests, image.Digest)
 			}
 		}
 	}
@@ -174,12 +186,17 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 // empty string if there is none. New instances use it while the registry is unreachable. Only the same owner's runs
 // count, because other users may have imported a different image under the name.
 func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
-	isTried := map[string]bool{"": true}
-	for run := range v.NewestRuns(scopes[0].Workspace) {
-		if digest := run.Spec.ImageDigest; run.Spec.Image == image && !isTried[digest] && belongsTo(v, run, scopes[0]) {
-			if isTried[digest] = true; hasImage(v, scopes, digest) {
-				return digest
-			}
+	owner := scopes[0]
+	tried := map[string]bool{}
+	for run := range v.NewestRuns(owner.Workspace) {
+		digest := run.Spec.ImageDigest
+		if run.Spec.Image != image || digest == "" || tried[digest] || !belongsTo(v, run, owner) {
+			continue
+		}
+
+		tried[digest] = true
+		if hasImage(v, scopes, digest) {
+			return digest
 		}
 	}
 	return ""
@@ -189,7 +206,10 @@ func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 // inside the same instance, or outside of any.
 func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	inst := v.Instance(run.Instance)
-	return inst != nil && inst.Workspace == scope.Workspace && inst.Owner == scope.Owner && inst.Parent == v.Caller.Instance
+	if inst == nil {
+		return false
+	}
+	return inst.Workspace == scope.Workspace && inst.Owner == scope.Owner && inst.Parent == v.Caller.Instance
 }
 
 func isSameReference(text string, reference oci.Reference) bool {
@@ -206,18 +226,21 @@ const maxSuggestions = 3
 func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) string {
 	var names []string
 	for n := range v.Nodes() {
-		for _, has := range n.Images {
-			_, name := oci.CutScope(has.Reference)
+		for _, image := range n.Images {
+			_, name := oci.CutScope(image.Reference)
 			reference, err := oci.ParseReference(name)
-			isSimilar := err == nil && reference.Name() == missing.Name() && reference.Digest() == ""
-			if !isSimilar || slices.Contains(names, name) || !isInScope(v, scopes, has) {
+			similar := err == nil && reference.Name() == missing.Name() && reference.Digest() == ""
+			if !similar || slices.Contains(names, name) || !isInScope(v, scopes, image) {
 				continue
 			}
 
-			if reference == missing && isOfOtherInstance(v, v.ImageName(has.Reference)) {
-				return ". Your image with this name was saved from inside an instance, so only that instance can use it. Save it again from outside"
-			} else if reference == missing {
-				return fmt.Sprintf(". Node %s has an image with this name, but you need to import it first: berth image import FILE", n.Name)
+			if reference == missing {
+				if isOfOtherInstance(v, v.ImageName(image.Reference)) {
+					return ". Your image with this name was saved from inside an instance, so only that instance can use it. Save it again from outside"
+				}
+				return fmt.Sprintf(
+					". Node %s has an image with this name, but you need to import it first: berth image import FILE",
+					n.Name)
 			}
 			names = append(names, name)
 		}
@@ -246,11 +269,11 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	if err := checkSetupKept(v, job); err != nil {
 		return "", err
 	}
-	workspace := job.Workspace
-	owner := v.Caller.User
+
 	earlier := &job.Spec
-	if scopes := scopesOf(workspace, owner); !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
-		return Pin(ctx, v, workspace, owner, earlier.Image)
+	scopes := scopesOf(job.Workspace, v.Caller.User)
+	if !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
+		return Pin(ctx, v, job.Workspace, v.Caller.User, earlier.Image)
 	}
 	return earlier.ImageDigest, nil
 }
@@ -267,8 +290,9 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 	}
 
 	for n := range v.Nodes() {
-		for _, has := range n.Images { // a replaced image without a name in the state is about to be deleted
-			if has.Digest == digest && isInScope(v, scopes, has) && !oci.IsReplaced(has.Reference, digest) {
+		for _, image := range n.Images {
+			// A replaced image that has no name in the state is about to be deleted.
+			if image.Digest == digest && isInScope(v, scopes, image) && !oci.IsReplaced(image.Reference, digest) {
 				return true
 			}
 		}
@@ -288,15 +312,21 @@ func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 // CheckKept returns an error if a finished job can't start again because its saved or imported image was replaced and
 // then deleted.
 func CheckKept(v *api.View, inst *model.Instance) error {
-	scopes := scopesOf(inst.Workspace, inst.Owner)
-	current := findLocal(v, scopes, inst.Spec.Image)
-	job := state.JobOf(v, inst)
 	if err := checkSetupKept(v, inst); err != nil {
 		return err
 	}
-	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+	if job := state.JobOf(v, inst); job.EndedAt.IsZero() {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "can't start %s: the version of image %s that it uses was replaced and no longer exists", inst.Name, inst.Spec.Image).
+
+	scopes := scopesOf(inst.Workspace, inst.Owner)
+	current := findLocal(v, scopes, inst.Spec.Image)
+	if current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+		return nil
+	}
+
+	return model.Errorf(model.CodeConflict,
+		"can't start %s: the version of image %s that it uses was replaced and no longer exists",
+		inst.Name, inst.Spec.Image).
 		Advise("To use the current version: `%s`", inst.UpdateCommand())
 }

@@ -26,13 +26,17 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	if err != nil {
 		return nil, err
 	}
-	node, own := findNamedImage(v, oci.Scope{Workspace: w.ID, Owner: v.Caller.User}.StoredName(reference.String()))
-	if stored := (oci.Scope{Workspace: w.ID, Owner: v.Caller.User}).StoredName(reference.String()); node == nil && v.ImageName(stored) != nil {
+
+	ownScope := oci.Scope{Workspace: w.ID, Owner: v.Caller.User}
+	stored := ownScope.StoredName(reference.String())
+	node, own := findNamedImage(v, stored)
+	if node == nil && v.ImageName(stored) != nil {
 		return nil, model.Errorf(model.CodeConflict, "image %s isn't on any node", in.Body.Reference).
 			Advise("To restore the image from backup: `berth image pull %s`", in.Body.Reference)
 	}
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
+		return nil, model.Errorf(model.CodeNotFound,
+			"you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
 			Advise("To list images and their owners: `berth image ls`")
 	}
 
@@ -57,7 +61,7 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 		}
 
 		// The node checks the publisher's quota. Old versions only count toward it if the publisher still uses them.
-		needed := state.NeededImages(v, node, oci.Scope{Workspace: w.ID, Owner: v.Caller.User})
+		needed := state.NeededImages(v, node, ownScope)
 		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), needed...)
 		return own, err // keep the digest from the state, since workers aren't trusted
 	})
@@ -65,7 +69,8 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 
 // checkForSecrets returns an error if an image contains one of the caller's secrets, or if anyone's secret was found in
 // it when it was saved.
-func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string, image model.NodeImage, name string) error {
+func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string,
+	image model.NodeImage, name string) error {
 	values, err := v.PrivateValues(workspace, v.Caller.User, nil, nil)
 	if err != nil {
 		return err
@@ -78,7 +83,8 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 	})
 	if err != nil {
 		return api.SearchError("image "+name, err)
-	} else if len(found) > 0 {
+	}
+	if len(found) > 0 {
 		return model.Errorf(model.CodeConflict, "can't publish image %s: found %s", name, api.DescribeFindings(found)).
 			Advise("Start over from the base image and remove the secret before saving. To publish it anyway, add --allow-secrets")
 	}

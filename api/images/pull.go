@@ -52,8 +52,11 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 		owner.Owner = v.Caller.User
 	}
 
-	source.Workspace, source.User, source.StaysUntilUsed = scope.Workspace, v.Caller.User, v.IsClusterAdmin()
-	if source.Digest, err = digestToPull(ctx, v, owner, source); err != nil {
+	source.Workspace = scope.Workspace
+	source.User = v.Caller.User
+	source.StaysUntilUsed = v.IsClusterAdmin()
+	source.Digest, err = digestToPull(ctx, v, owner, source)
+	if err != nil {
 		return nil, err
 	}
 
@@ -65,21 +68,27 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	}
 
 	source.Scope = v.ImportScope(source.Digest, owner)
-	return v.Stream(ctx, &in.RawConnection, api.TextType, "", true, func(ctx context.Context, d *stream.Response) error {
-		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(d))
+	pull := func(ctx context.Context, resp *stream.Response) error {
+		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(resp))
 		return ctx.Err()
-	})
+	}
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "", true, pull)
 }
 
 // digestToPull returns the digest of the imported image with the source's name, or else the registry's current digest.
 // Unlike Pin, it returns the registry's error instead of falling back to an older image.
 func digestToPull(ctx context.Context, v *api.View, owner oci.Scope, source model.ImageSource) (string, error) {
-	digest, err := api.Find(v, func() string { return findLocal(v, scopesOf(owner.Workspace, owner.Owner), source.Reference) })
-	if digest == "" && err == nil {
-		digest, err = resolveDigest(ctx, v, source)
-	}
+	scopes := scopesOf(owner.Workspace, owner.Owner)
+	digest, err := api.Find(v, func() string { return findLocal(v, scopes, source.Reference) })
 	if err != nil {
 		return "", err
+	}
+
+	if digest == "" {
+		digest, err = resolveDigest(ctx, v, source)
+		if err != nil {
+			return "", err
+		}
 	}
 	return digest, v.CheckNotWithdrawn(source.Reference, digest)
 }
@@ -98,7 +107,11 @@ func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 	}
 
 	if len(refs) == 0 {
-		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns }))
+		for n := range v.Nodes() {
+			if n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns {
+				nodes = append(nodes, n)
+			}
+		}
 	}
 	if len(nodes) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "no schedulable nodes").Advise("To see why: `berth admin node ls`")
@@ -110,8 +123,9 @@ func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 }
 
 // pullOnNodes pulls an image to nodes in parallel, and writes each node's progress and result to lines.
-func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source model.ImageSource, owner oci.Scope, lines *json.Encoder) {
-	var mu sync.Mutex // for lines
+func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source model.ImageSource, owner oci.Scope,
+	lines *json.Encoder) {
+	var mu sync.Mutex // guards lines
 	var pulls sync.WaitGroup
 	slots := make(chan struct{}, maxPulls)
 	for i, node := range nodes {
@@ -152,18 +166,15 @@ func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*mo
 	if err != nil {
 		return model.NodeImage{}, err
 	}
-	if source.Pass, err = NewPass(v, node.ID, source, owner, before...); err != nil {
+	source.Pass, err = NewPass(v, node.ID, source, owner, before...)
+	if err != nil {
 		return model.NodeImage{}, err
 	}
-	return pullAndAwait(ctx, v, node, agent, source, write)
-}
 
-// pullAndAwait returns when instances can use the image. write gets the progress.
-func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService,
-	source model.ImageSource, write func(model.PullEvent)) (model.NodeImage, error) {
 	var last time.Time
 	image, err := agent.PullImage(ctx, source, func(p oci.PullProgress) {
-		if now := time.Now(); now.Sub(last) >= progressInterval {
+		now := time.Now()
+		if now.Sub(last) >= progressInterval {
 			last = now
 			write(model.PullEvent{Progress: &p})
 		}
@@ -172,6 +183,10 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 		return image, err
 	}
 
-	image.Reference, image.Digest = source.Reference, source.Digest // don't trust the values from the node
+	// Don't trust the name and digest that the node returned.
+	image.Reference = source.Reference
+	image.Digest = source.Digest
+
+	// Instances can use the image once the state shows it.
 	return image, awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
 }

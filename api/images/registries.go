@@ -24,9 +24,11 @@ type removeRegistryInput struct {
 
 func registerRegistries(r *api.Router) {
 	api.AddRoute(r, "GET /registries", "list-registries", "List registry credentials, sorted by host", listRegistries)
-	api.AddObject(r, "GET /registries/{host}", "get-registry", "Get registry credentials, without the password", getRegistry)
+	api.AddObject(r, "GET /registries/{host}", "get-registry",
+		"Get registry credentials, without the password", getRegistry)
 	api.AddObject(r, "PUT /registries/{host}", "set-registry", "Set registry credentials", setRegistry, api.Conditional)
-	api.AddRoute(r, "DELETE /registries/{host}", "delete-registry", "Delete registry credentials", removeRegistry, api.Conditional)
+	api.AddRoute(r, "DELETE /registries/{host}", "delete-registry",
+		"Delete registry credentials", removeRegistry, api.Conditional)
 }
 
 func listRegistries(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Registry], error) {
@@ -57,7 +59,9 @@ func setRegistry(ctx context.Context, v *api.View, in *setRegistryInput) (*model
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, &state.SetRegistry{Host: in.Host, Username: in.Body.Username, Password: sealed}); err != nil {
+
+	cmd := &state.SetRegistry{Host: in.Host, Username: in.Body.Username, Password: sealed}
+	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
 	return getRegistry(ctx, v, &registryInput{Host: in.Host})

@@ -1,7 +1,6 @@
 package images
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -48,14 +47,14 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 		holders = []*model.Node{node}
 	}
 
-	// The name goes first, because the state refuses to take the image away from an instance.
-	if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOnOtherNode(v.View, holders, name) {
-		if _, err := v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})); err != nil { // no digest: deletes the name
+	// Delete the name before the image, so that the state can refuse if an instance still needs it.
+	name := v.ImageName(scope.StoredName(reference.String()))
+	if name != nil && !isOnOtherNode(v.View, holders, name) {
+		deletion := setImageNames(scope, []state.NamedImage{{Reference: in.Reference}}) // an empty digest deletes
+		if _, err := v.Propose(ctx, deletion); err != nil {
 			return nil, err
 		}
-		holders = slices.DeleteFunc(holders, func(n *model.Node) bool {
-			return !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == stored })
-		})
+		holders = slices.DeleteFunc(holders, func(n *model.Node) bool { return !hasReference(n, stored) })
 	}
 	return nil, removeFromNodes(ctx, v, holders, stored)
 }
@@ -67,7 +66,9 @@ func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stor
 		if err == nil {
 			err = agent.RemoveImage(ctx, stored, state.ImagesToKeep(v, n, stored)...)
 		}
-		first = cmp.Or(first, err)
+		if first == nil {
+			first = err
+		}
 	}
 	return first
 }
@@ -76,8 +77,13 @@ func hasNode(nodes []*model.Node, id string) bool {
 	return slices.ContainsFunc(nodes, func(n *model.Node) bool { return n.ID == id })
 }
 
-// clusterImageName returns the name under which a node has stored an image of the whole cluster. The
-// node may have stored "demo" where the user wrote "demo:latest", or the reverse.
+// hasReference reports whether a node stores an image under exactly this name.
+func hasReference(n *model.Node, stored string) bool {
+	return slices.ContainsFunc(n.Images, func(image model.NodeImage) bool { return image.Reference == stored })
+}
+
+// clusterImageName returns the name under which a node stores a cluster-wide image. The node may have "demo" where the
+// user typed "demo:latest", or the reverse.
 func clusterImageName(node *model.Node, typed string, reference oci.Reference) string {
 	found := typed
 	for _, image := range node.Images {
@@ -93,9 +99,12 @@ func clusterImageName(node *model.Node, typed string, reference oci.Reference) s
 
 // isOnOtherNode reports whether any node that isn't in nodes has an image with the given name.
 func isOnOtherNode(v state.View, nodes []*model.Node, name *model.ImageName) bool {
-	reference, _ := oci.ParseReference(name.Reference) // another program may have stored an image of the cluster under a short name
-	isSame := func(has model.NodeImage) bool {
-		return has.Reference == name.Reference || name.Workspace == "" && isSameReference(has.Reference, reference)
+	// Another program may have stored a cluster-wide image under a short form of its name, so those are also compared
+	// as parsed references. Any other name only has to match exactly, so it doesn't matter if it fails to parse.
+	reference, _ := oci.ParseReference(name.Reference)
+	clusterWide := name.Workspace == ""
+	isSame := func(image model.NodeImage) bool {
+		return image.Reference == name.Reference || (clusterWide && isSameReference(image.Reference, reference))
 	}
 
 	for n := range v.Nodes() {

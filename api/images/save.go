@@ -1,7 +1,6 @@
 package images
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -48,12 +47,14 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 
 // save saves a container under the given name, and adds env to the image's environment variables. setup is nil unless
 // the container is a setup job's.
-func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage, env []string) (_ *model.ImageOnNode, err error) {
-	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil { // the saved image would contain it
+func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage,
+	env []string) (_ *model.ImageOnNode, err error) {
+	// The saved image would contain the withdrawn one.
+	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil {
 		return nil, err
 	}
 
+	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
 	order := model.SaveOrder{
 		Owner: oci.Scope{
 			Workspace: scope.Workspace,
@@ -63,23 +64,26 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		Needed: state.NeededImages(v, c.Node, scope),
 		Env:    env,
 	}
-
-	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
-		return nil, err
-	}
-
-	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, slices.Concat(c.Instance.Spec.Env, c.Spec.Env))
+	order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner)
 	if err != nil {
 		return nil, err
 	}
 
-	if v.Caller.Run != "" { // a finding would confirm a guess; publishing searches again
+	// Have the node search the image for the owner's secrets.
+	instanceEnv := slices.Concat(c.Instance.Spec.Env, c.Spec.Env)
+	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, instanceEnv)
+	if err != nil {
+		return nil, err
+	}
+	if v.Caller.Run != "" {
+		// A container could use the findings to confirm a guess at a secret. Publishing searches the image again.
 		values = nil
 	}
-
 	order.Search = secretscan.NewSearch(values)
+
 	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
-		if order.Container, err = c.Open(ctx); err != nil {
+		order.Container, err = c.Open(ctx)
+		if err != nil {
 			return model.NodeImage{}, err
 		}
 
@@ -88,9 +92,12 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 			return saved.Image, err
 		}
 
-		// The digest of a saved image is new. With a known digest, a worker could give the name the image of another user.
-		if isKnownDigest(v, saved.Image.Digest) && (setup == nil || hasOtherName(v, saved.Image.Digest, order.Name)) {
-			return saved.Image, model.Errorf(model.CodeInternal, "node %s returned an existing image instead of the newly saved one", c.Node.Name)
+		// A saved image has a new digest. By reporting a known one, a worker could point the name at another user's
+		// image. The exception is a setup, which can be saved again under the same name.
+		digest := saved.Image.Digest
+		if isKnownDigest(v, digest) && (setup == nil || hasOtherName(v, digest, order.Name)) {
+			return saved.Image, model.Errorf(model.CodeInternal,
+				"node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
 
 		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
@@ -113,16 +120,22 @@ func parseNewName(name string) (oci.Reference, error) {
 
 // storeImage calls store to put an image on a node, and then records the image's name in the scope. If the request is a
 // replay of an earlier one, it only returns the image.
-func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope, reference oci.Reference,
-	setup *model.SetupImage, store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
+func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope,
+	reference oci.Reference, setup *model.SetupImage, store func() (model.NodeImage, error),
+) (*model.ImageOnNode, error) {
 	stored := scope.StoredName(reference.String())
-	if earlier, err := v.ReplayedResult(ctx); err != nil {
+	earlier, err := v.ReplayedResult(ctx)
+	if err != nil {
 		return nil, err
-	} else if earlier != nil {
+	}
+	if earlier != nil {
 		return describeNamedImage(v, stored)
 	}
 
-	if err := cmp.Or(checkNotArchived(v.Workspace(scope.Workspace)), v.CheckImageReplacement(v.Caller.StateCaller(), stored)); err != nil {
+	if err := checkNotArchived(v.Workspace(scope.Workspace)); err != nil {
+		return nil, err
+	}
+	if err := v.CheckImageReplacement(v.Caller.StateCaller(), stored); err != nil {
 		return nil, err
 	}
 
@@ -153,7 +166,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 // isKnownDigest reports whether any node had an image with this digest when the view was taken.
 func isKnownDigest(v *api.View, digest string) bool {
 	for n := range v.Nodes() {
-		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest }) {
+		if slices.ContainsFunc(n.Images, func(image model.NodeImage) bool { return image.Digest == digest }) {
 			return true
 		}
 	}
@@ -163,8 +176,10 @@ func isKnownDigest(v *api.View, digest string) bool {
 // hasOtherName reports whether any node has the image with this digest under a name other than stored.
 func hasOtherName(v *api.View, digest, stored string) bool {
 	for n := range v.Nodes() {
-		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && has.Reference != stored }) {
-			return true
+		for _, image := range n.Images {
+			if image.Digest == digest && image.Reference != stored {
+				return true
+			}
 		}
 	}
 	return false
@@ -173,14 +188,18 @@ func hasOtherName(v *api.View, digest, stored string) bool {
 // removeOldVersions frees up space by removing earlier images with the same name from other nodes. Versions that
 // instances still need are kept under their oci.ReplacedName, as they are on the node that has the new image.
 func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image model.NodeImage) {
+	isOld := func(other model.NodeImage) bool {
+		return other.Reference == image.Reference && other.Digest != image.Digest
+	}
+
+	// Errors are ignored. An old version that's left behind is still listed, so its owner can remove it.
 	for n := range v.Nodes() {
-		isOld := func(has model.NodeImage) bool {
-			return has.Reference == image.Reference && has.Digest != image.Digest
+		agent, err := v.Service.Cluster.Node(n.ID)
+		if err != nil || !slices.ContainsFunc(n.Images, isOld) {
+			continue
 		}
-		if agent, err := v.Service.Cluster.Node(n.ID); err == nil && slices.ContainsFunc(n.Images, isOld) {
-			needed := state.NeededImages(v, n, scope)
-			_ = agent.RemoveImage(ctx, image.Reference, needed...) // an image that stays is listed, and its owner can remove it
-		}
+		needed := state.NeededImages(v, n, scope)
+		_ = agent.RemoveImage(ctx, image.Reference, needed...)
 	}
 }
 
@@ -193,10 +212,15 @@ func findNamedImage(v *api.View, stored string) (node *model.Node, image model.N
 	}
 
 	for n := range v.Nodes() {
-		for _, has := range n.Images {
-			if has.Reference == stored && has.Digest == name.Digest && (node == nil || n.Reachable && (!node.Reachable || image.Pulled)) {
+		for _, candidate := range n.Images {
+			if candidate.Reference != stored || candidate.Digest != name.Digest {
+				continue
+			}
+
+			better := node == nil || (n.Reachable && (!node.Reachable || image.Pulled))
+			if better {
 				node = n
-				image = has
+				image = candidate
 			}
 		}
 	}
@@ -232,7 +256,8 @@ func describeOmissions(saved *model.SavedImage, dataDir string) string {
 		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
 	}
 	if len(saved.Secrets) > 0 {
-		notes = append(notes, "you can use the image, but can't publish it because it contains "+api.DescribeFindings(saved.Secrets))
+		findings := api.DescribeFindings(saved.Secrets)
+		notes = append(notes, "you can use the image, but can't publish it because it contains "+findings)
 	}
 	return words.Sanitize(strings.Join(notes, "; "))
 }

@@ -1,8 +1,6 @@
 package images
 
 import (
-	"cmp"
-	"slices"
 	"strings"
 
 	"berth/api"
@@ -27,14 +25,14 @@ func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 	}
 
 	w, err := v.FindWorkspace(workspaceRef)
-	if err == nil {
-		err = checkNotArchived(w)
+	if err != nil {
+		return oci.Scope{}, err
+	}
+	if err := checkNotArchived(w); err != nil {
+		return oci.Scope{}, err
 	}
 
-	switch {
-	case err != nil:
-		return oci.Scope{}, err
-	case v.CanManage(w.ID):
+	if v.CanManage(w.ID) {
 		return oci.Scope{Workspace: w.ID}, nil
 	}
 	return oci.Scope{Workspace: w.ID, Owner: v.Caller.User}, nil
@@ -57,8 +55,11 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	creator := v.Workspace(workspace).CreatedBy
 	others := map[string]bool{}
 	for _, image := range n.Images {
-		// Pulled images don't count: the node removes them when it needs the space.
-		if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && w.ID != workspace && w.CreatedBy == creator && !image.Pulled {
+		if image.Pulled {
+			continue // the node evicts pulled images when it needs the space
+		}
+		w := v.Workspace(oci.WorkspaceOf(image.Reference))
+		if w != nil && w.ID != workspace && w.CreatedBy == creator {
 			others[w.ID] = true
 		}
 	}
@@ -79,8 +80,7 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
 	reference := in.Reference
 	owner := in.Owner
-	isOfCluster := slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == reference })
-	if v.IsClusterAdmin() && owner == "" && isOfCluster {
+	if v.IsClusterAdmin() && owner == "" && hasReference(n, reference) {
 		return oci.Scope{}, nil
 	}
 
@@ -91,18 +91,27 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 
 	scopes := []oci.Scope{{Workspace: w.ID, Owner: strings.TrimPrefix(owner, model.FormerUserPrefix)}}
 	if owner == "" {
-		scopes = scopesOf(w.ID, v.Caller.User)[:2]
+		scopes = []oci.Scope{{Workspace: w.ID, Owner: v.Caller.User}, {Workspace: w.ID}}
 	}
 
 	for _, scope := range scopes {
 		stored, _ := findInScope(v, nodes, scope, reference)
-		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
-		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
-			if scope.Owner == "" && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
-				return scope, nil
-			}
-			return scope, v.CheckOwner(name)
+		if stored == "" {
+			continue
 		}
+
+		name := v.ImageName(stored)
+		if name == nil {
+			name = &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner}
+		}
+		if owner == "" && name.Owner != scope.Owner {
+			continue // it belongs to a removed user who had the caller's name
+		}
+
+		if scope.Owner == "" && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
+			return scope, nil
+		}
+		return scope, v.CheckOwner(name)
 	}
 
 	if v.IsClusterAdmin() && owner == "" {
@@ -118,15 +127,22 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 
 // findInScope returns the stored name of an image in a scope, and which of the nodes have it. The name is empty if
 // there is no such image.
-func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference string) (stored string, holders []*model.Node) {
+func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference string) (
+	stored string, holders []*model.Node,
+) {
 	parsed, err := oci.ParseReference(reference)
+	if err != nil {
+		return "", nil
+	}
+
+	// An image that's on no node may still exist in a backup.
 	name := scope.StoredName(parsed.String())
-	if err == nil && v.ImageName(name) != nil { // it may be only in its backup
+	if v.ImageName(name) != nil {
 		stored = name
 	}
 
 	for _, n := range nodes {
-		if err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == name }) {
+		if hasReference(n, name) {
 			stored = name
 			holders = append(holders, n)
 		}
@@ -191,7 +207,8 @@ func importerOf(v *api.View, workspace, stored string) string {
 
 	// The state doesn't have the name if the import was interrupted, so try each member's scope.
 	for m := range v.Members(workspace) {
-		if (oci.Scope{Workspace: workspace, Owner: m.User}).Has(stored) {
+		scope := oci.Scope{Workspace: workspace, Owner: m.User}
+		if scope.Has(stored) {
 			return m.User
 		}
 	}

@@ -155,7 +155,10 @@ func readReport(ctx context.Context, c Container) (report setupcache.Report, _ e
 	if err == nil {
 		_, err = file.WriteTo(&text)
 	}
-	if err = cmp.Or(err, json.Unmarshal(text.data, &report)); err != nil {
+	if err == nil {
+		err = json.Unmarshal(text.data, &report)
+	}
+	if err != nil {
 		return report, model.Errorf(model.CodeConflict, "can't read the report of %s: %v", c.Instance.Name, err)
 	}
 	return report, nil

@@ -53,16 +53,19 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 	defer cancel()
 
 	digest, err := agent.ResolveImage(ctx, source)
-	switch {
-	case err == nil && digest == "":
-		return "", model.Errorf(model.CodeNotFound, "registry returned no digest for image %s", source.Reference)
-	case errors.Is(err, context.DeadlineExceeded):
+	if errors.Is(err, context.DeadlineExceeded) {
 		return "", model.Errorf(model.CodeUnavailable, "can't resolve image %s: registry timed out after %s",
 			source.Reference, words.Duration(resolveTimeout)).Advise("Check the network connection to the registry")
-	case err == nil:
-		v.Tags.Put(source.Reference, digest)
 	}
-	return digest, err
+	if err != nil {
+		return digest, err
+	}
+	if digest == "" {
+		return "", model.Errorf(model.CodeNotFound, "registry returned no digest for image %s", source.Reference)
+	}
+
+	v.Tags.Put(source.Reference, digest)
+	return digest, nil
 }
 
 const (
@@ -81,14 +84,18 @@ func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Sco
 	if err != nil {
 		return source, err
 	}
-	source.Digest, source.Scope = spec.ImageDigest, v.ImportScope(spec.ImageDigest, owner)
+
+	source.Digest = spec.ImageDigest
+	source.Scope = v.ImportScope(spec.ImageDigest, owner)
 	source.Pass, err = NewPass(v, node, source, owner)
 	return source, err
 }
 
 // NewPass returns an encrypted token that lets a node copy an image from other nodes without having a run that uses it.
 // before lists the nodes that are already fetching the image.
-func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (*model.SealedSecret, error) {
+func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (
+	*model.SealedSecret, error,
+) {
 	pass := model.ImagePass{
 		Node:      node,
 		Image:     source.Reference,
@@ -97,7 +104,8 @@ func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope
 		ExpiresAt: time.Now().Add(passLifetime),
 	}
 
-	for _, i := range rand.Perm(len(before))[:min(len(before), maxNodesBefore)] {
+	shuffled := rand.Perm(len(before))
+	for _, i := range shuffled[:min(len(before), maxNodesBefore)] {
 		pass.Before = append(pass.Before, before[i].ID)
 	}
 

@@ -40,13 +40,14 @@ func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[
 		return err
 	}
 
-	order := model.SecretSearch{Image: t.stored, Digest: t.plan.From.Digest, Search: secretscan.NewSearch(values)}
-	found, err := t.agent.FindSecrets(ctx, order)
+	search := model.SecretSearch{Image: t.stored, Digest: t.plan.From.Digest, Search: secretscan.NewSearch(values)}
+	found, err := t.agent.FindSecrets(ctx, search)
 	if err != nil {
 		return api.SearchError("image "+t.name(), v.ShutdownError(err))
 	}
 	if len(found) > 0 {
-		return model.Errorf(model.CodeConflict, "can't transfer image %s: found %s", t.name(), api.DescribeFindings(found)).
+		return model.Errorf(model.CodeConflict,
+			"can't transfer image %s: found %s", t.name(), api.DescribeFindings(found)).
 			Advise("To transfer it anyway, add --allow-secrets")
 	}
 	return nil
@@ -100,7 +101,8 @@ func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
 		t.node, t.stored = findHolder(v.Service.Cluster.View(), scope, from.Digest)
 	}
 	if t.node == nil {
-		return model.Errorf(model.CodeConflict, "can't transfer image %s: no reachable node or backup has it", t.name()).
+		return model.Errorf(model.CodeConflict,
+			"can't transfer image %s: no reachable node or backup has it", t.name()).
 			Advise("Try again when its node is back. To see which node that is: `berth image ls`")
 	}
 

@@ -15,11 +15,14 @@ func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 
 	current := knownDigest(v, inst)
 	pinned.IsOutdated = current != "" && current != pinned.Digest && v.WithdrawnImage(current) == nil
-	switch err := v.CheckNotWithdrawn(inst.Spec.Image, pinned.Digest); {
-	case err != nil:
-		pinned.IsWithdrawn, pinned.Notice, pinned.Command = true, model.ErrorOf(err).Brief(), inst.UpdateCommand()
-	case pinned.IsOutdated:
-		pinned.Notice, pinned.Command = "a newer "+inst.Spec.Image+" is available", inst.UpdateCommand()
+
+	if err := v.CheckNotWithdrawn(inst.Spec.Image, pinned.Digest); err != nil {
+		pinned.IsWithdrawn = true
+		pinned.Notice = model.ErrorOf(err).Brief()
+		pinned.Command = inst.UpdateCommand()
+	} else if pinned.IsOutdated {
+		pinned.Notice = "a newer " + inst.Spec.Image + " is available"
+		pinned.Command = inst.UpdateCommand()
 	}
 	return pinned
 }

@@ -23,11 +23,14 @@ type reinstateInput struct {
 }
 
 func registerWithdrawals(r *api.Router) {
-	api.AddRoute(r, "GET /withdrawn-images", "list-withdrawn-images", "List withdrawn images, sorted by digest", listWithdrawn)
+	api.AddRoute(r, "GET /withdrawn-images", "list-withdrawn-images",
+		"List withdrawn images, sorted by digest", listWithdrawn)
 	api.AddObject(r, "GET /withdrawn-images/{digest}", "get-withdrawn-image", "Get a withdrawn image", getWithdrawn)
 	api.AddObject(r, "PUT /withdrawn-images/{digest}", "withdraw-image",
-		"Withdraw an image. New runs can't use it, nodes delete it, and its users are notified. Running containers aren't affected", withdrawImage)
-	api.AddRoute(r, "DELETE /withdrawn-images/{digest}", "reinstate-image", "Reinstate a withdrawn image", reinstateImage)
+		"Withdraw an image. New runs can't use it, nodes delete it, and its users are notified. Running containers aren't affected",
+		withdrawImage)
+	api.AddRoute(r, "DELETE /withdrawn-images/{digest}", "reinstate-image",
+		"Reinstate a withdrawn image", reinstateImage)
 }
 
 func listWithdrawn(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.WithdrawnImage], error) {
