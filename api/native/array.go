@@ -11,17 +11,18 @@ import (
 	"berth/state"
 )
 
-// An array is one job that is repeated with different values; each repetition is a task. Both are a model.Instance:
-// an array has JobArray set, and a task has the id of its array in Array. The state has rows only for the tasks
-// that are in the queue or on nodes (StoredTasks).
+// An array is a job that's repeated with different values, and each repetition is a task. Both are a model.Instance: an
+// array has JobArray set, and a task has its array's ID in Array. The state only has rows for the tasks that are queued
+// or on a node (see StoredTasks).
 
-// taskKey returns a key for the name of a task that sorts task 9 before task 10, and doesn't change with the
-// name of the array.
+// taskKey returns a sort key for a task's name. It puts task 9 before task 10, and doesn't change if the array is
+// renamed.
 func taskKey(name string) string {
 	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
 }
 
-// addJobFields adds the job's expiry to a task or rank, and the values of its task.
+// addJobFields copies a job's retention settings to one of its tasks or ranks. For a task, it also adds the task's
+// values if the caller can read them.
 func addJobFields(v *api.View, inst *model.Instance) {
 	job := state.JobOf(v, inst)
 	inst.Expiry = job.Expiry
@@ -32,8 +33,8 @@ func addJobFields(v *api.View, inst *model.Instance) {
 	}
 }
 
-// addArrayProgress adds a summary of the tasks to an array: the cost, the earliest warning, whether another workspace
-// may take back any of their GPUs (Borrowed), and why the next task waits.
+// addArrayProgress adds a summary of its tasks to an array: their cost, the most urgent warning, whether any of them
+// borrow GPUs from another workspace, and why the next task is waiting.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
@@ -66,7 +67,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 }
 
-// nextTask returns the first task of an array in the queue; nil: no task is in the queue, or the instance is no array.
+// nextTask returns an array's first queued task. It returns nil if no task is queued or the instance isn't an array.
 func nextTask(v *api.View, array *model.Instance) *model.Instance {
 	for m := range v.StoredTasks(array.ID) {
 		if v.Run(m.Run).Phase == model.PhasePending {
@@ -76,7 +77,7 @@ func nextTask(v *api.View, array *model.Instance) *model.Instance {
 	return nil
 }
 
-// addArrayPrice adds the price of the tasks to a copy of an array.
+// addArrayPrice adds the price of its tasks to an array. inst must be a copy, not a row from the state.
 func addArrayPrice(v *api.View, inst *model.Instance) {
 	if inst.JobArray != nil {
 		priced := *inst.JobArray

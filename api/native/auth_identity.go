@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// maxIdentityWorkspaces limits the workspaces in an Identity. Only cluster admins see so many.
+// maxIdentityWorkspaces limits how many workspaces an Identity lists. Only cluster admins can see that many.
 const maxIdentityWorkspaces = 1000
 
 func registerIdentity(r *api.Router) {
@@ -60,10 +60,10 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 	return me, nil
 }
 
-// maxIdentityColours limits the users in an Identity.
+// maxIdentityColours limits how many users an Identity lists colors for.
 const maxIdentityColours = 1000
 
-// memberColours returns the number of the colour in which clients show each user.
+// memberColours maps each member of the workspaces to the number of the color that clients show them in.
 func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
 	colours := map[string]int{}
 	for _, w := range workspaces {

@@ -87,13 +87,14 @@ func newKeySecret() string {
 	return hex.EncodeToString(b)
 }
 
-// issueKey returns a key with its secret. A repeated request gets the secret of the first request.
-// "Repeated" means with the same Idempotency-Key header.
+// issueKey proposes cmd and returns the resulting key with its secret. A retry with the same Idempotency-Key header
+// gets the secret from the first request.
 func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string) (*model.IssuedKey, error) {
 	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
 		return nil, err
 	}
+
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
 		return nil, model.Errorf(model.CodeConflict, "API key %s was rotated again, so this secret is no longer valid", res.Object).
@@ -113,27 +114,26 @@ func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error
 	return nil, model.Errorf(model.CodeNotFound, "API key %q not found", in.ID).Advise("To list keys: `berth key ls`")
 }
 
-// VisibleKeys returns the API keys that the caller may revoke, in order of id, also expired ones.
+// VisibleKeys returns the API keys that the caller can revoke, including expired ones, sorted by ID.
 func VisibleKeys(v *api.View) iter.Seq[*model.Key] {
 	return api.Filter(v.Keys(), func(k *model.Key) bool { return CanSeeKey(v, k) })
 }
 
-// CanSeeKey reports whether a key is the caller's own, or of a workspace that the caller manages.
-// Cluster admins see all keys.
+// CanSeeKey reports whether a key is the caller's own or belongs to a workspace that the caller manages. Cluster admins
+// see all keys.
 func CanSeeKey(v *api.View, k *model.Key) bool {
 	switch {
 	case !v.IsInScope(k.Workspace):
 		return false
 	case v.IsClusterAdmin():
 		return true
-	// The caller's credential is valid for only one workspace, and the key isn't of that workspace.
 	case v.Caller.Workspace != "" && v.Caller.Workspace != k.Workspace:
 		return false
 	}
 	return k.User == v.Caller.User || k.Workspace != "" && v.CanManage(k.Workspace)
 }
 
-// checkKeyScope refuses the API key of a workspace if the URL names another workspace (api.WorkspacePrefix).
+// checkKeyScope reports a key as not found if the URL is scoped to another workspace (see api.WorkspacePrefix).
 func checkKeyScope(v *api.View, id string) error {
 	if k := v.Key(id); k != nil && !v.IsInScope(k.Workspace) {
 		return model.Errorf(model.CodeNotFound, "API key %.40q not found in this workspace", id)
@@ -149,8 +149,8 @@ func revokeKey(ctx context.Context, v *api.View, in *revokeKeyInput) (*struct{},
 	return nil, err
 }
 
-// CallerKey returns the API key of the request. The error is CodeNotFound for a request without an API key,
-// such as a request with a token of an identity provider.
+// CallerKey returns the API key that authenticated the request. It fails with CodeNotFound if the request used
+// something else, such as an identity provider's token.
 func CallerKey(v *api.View) (*model.Key, error) {
 	if k := v.Key(v.Caller.Key); k != nil {
 		return k, nil
@@ -159,7 +159,7 @@ func CallerKey(v *api.View) (*model.Key, error) {
 		Advise("To create one: `berth key create`")
 }
 
-// RotateCallerKey replaces the secret of the request's API key. The old secret is invalid at once.
+// RotateCallerKey replaces the secret of the request's API key. The old secret stops working immediately.
 func RotateCallerKey(ctx context.Context, v *api.View) (*model.IssuedKey, error) {
 	k, err := CallerKey(v)
 	if err != nil {

@@ -62,7 +62,7 @@ func removeSSHKey(ctx context.Context, v *api.View, in *removeSSHKeyInput) (*str
 	return nil, RemoveSSHKey(ctx, v, in.ID, in.Key)
 }
 
-// SSHKeys returns the SSH keys of the caller in a workspace, the oldest first.
+// SSHKeys returns the caller's SSH keys in a workspace, oldest first.
 func SSHKeys(v *api.View, workspaceID string) (keys []*model.SSHKey) {
 	if all := v.AuthorizedKeys(workspaceID, v.Caller.User); all != nil {
 		for i := range all.Keys {
@@ -72,12 +72,12 @@ func SSHKeys(v *api.View, workspaceID string) (keys []*model.SSHKey) {
 	return keys
 }
 
-// ValidSSHKeys returns the keys of SSHKeys that haven't expired.
+// ValidSSHKeys is like SSHKeys, but leaves out expired keys.
 func ValidSSHKeys(v *api.View, workspaceID string) []*model.SSHKey {
 	return slices.DeleteFunc(SSHKeys(v, workspaceID), func(k *model.SSHKey) bool { return k.HasExpired(v.Now()) })
 }
 
-// AddSSHKey stores an SSH key of the caller in a workspace.
+// AddSSHKey adds an SSH key for the caller in a workspace.
 func AddSSHKey(ctx context.Context, v *api.View, w *model.Workspace, r *model.AddSSHKeyRequest) (*model.SSHKey, error) {
 	key, comment, err := parsePublicKey(r.PublicKey)
 	if err != nil {
@@ -95,10 +95,12 @@ func AddSSHKey(ctx context.Context, v *api.View, w *model.Workspace, r *model.Ad
 			return k, nil
 		}
 	}
-	return &model.SSHKey{ID: res.Object, Name: name, PublicKey: key}, nil // deleted meanwhile
+
+	// Another request has already deleted the key.
+	return &model.SSHKey{ID: res.Object, Name: name, PublicKey: key}, nil
 }
 
-// parsePublicKey returns the type and the key of a line of authorized_keys, and the comment.
+// parsePublicKey splits an authorized_keys line into the key, including its type, and the comment.
 func parsePublicKey(line string) (key, comment string, err error) {
 	parsed, comment, options, rest, err := ssh.ParseAuthorizedKey([]byte(line))
 	switch {
@@ -116,17 +118,19 @@ func parsePublicKey(line string) (key, comment string, err error) {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(parsed))), comment, nil
 }
 
-// RemoveSSHKey deletes the SSH key of the caller with this id or name.
+// RemoveSSHKey deletes the caller's SSH key with the given ID or name.
 func RemoveSSHKey(ctx context.Context, v *api.View, workspaceRef, ref string) error {
 	w, err := v.FindWorkspace(workspaceRef)
 	if err != nil {
 		return err
 	}
+
 	id := model.CanonicalID(ref)
 	keys := SSHKeys(v, w.ID)
 	if i := slices.IndexFunc(keys, func(k *model.SSHKey) bool { return k.Name == ref }); i >= 0 {
 		id = keys[i].ID
 	}
+
 	_, err = v.Propose(ctx, &state.RemoveAuthorizedKey{Workspace: w.ID, ID: id})
 	return err
 }

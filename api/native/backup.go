@@ -11,12 +11,12 @@ import (
 	"berth/state"
 )
 
-// BackupTarget is a backup of a volume in the path of a request.
+// BackupTarget identifies a volume backup in a request's path.
 type BackupTarget struct {
 	ID string `path:"id"`
 }
 
-// Find returns a backup of a volume that the caller may change.
+// Find returns the backup. The caller must be allowed to change its volume.
 func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
 	c, err := api.Find(v, func() *model.Backup { return visibleBackup(v, t.ID) })
 	if c == nil {

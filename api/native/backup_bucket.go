@@ -11,15 +11,17 @@ import (
 	"berth/model"
 )
 
+// probeTimeout limits how long testing a bucket can take.
 const probeTimeout = 20 * time.Second
 
-// prepareBucket returns UpdateCluster.Bucket for a request, after a test of the bucket.
+// prepareBucket tests the backup bucket in a request and returns the value for UpdateCluster.Bucket. That's nil to keep
+// the current bucket, or an empty Bucket to remove it.
 func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequest) (*model.Bucket, error) {
 	if in.Bucket == nil && !in.TakesOverBucket {
 		return nil, nil
 	}
 
-	// The state checks the caller too, but only after this server would have connected to the caller's address.
+	// The state also checks the caller, but by then this server would have connected to an address of their choosing.
 	if err := v.RequireClusterAdmin("set the cluster's backup bucket"); err != nil {
 		return nil, err
 	}
@@ -63,7 +65,7 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed, Claim: claim}, err
 }
 
-// takeOverDirectory returns the cluster's backup directory with a new claim. The directory may be on a new, empty disk.
+// takeOverDirectory returns the cluster's backup directory with a new claim. The directory can be on a new, empty disk.
 func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*model.Bucket, error) {
 	if err := backupstore.CheckMounted(dir, "/"); err != nil {
 		return nil, err
@@ -86,8 +88,8 @@ func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*mode
 	return &model.Bucket{URL: dir, Claim: claim}, nil
 }
 
-// testBucket returns the claim with which a cluster may use a bucket. The first write stores the claim, so a refused
-// request leaves the bucket as it is.
+// testBucket checks that the cluster can use a bucket, and returns the claim to use it with. The claim is only stored
+// with the cluster's first write to the bucket, so a rejected request leaves the bucket unchanged.
 func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, takesOver bool) (none model.BucketClaim, _ error) {
 	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
 	if err != nil {

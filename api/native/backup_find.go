@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// visibleBackup returns a backup of a volume that the caller may know about, or nil.
+// visibleBackup returns the volume backup with the given ID, or nil if there is none or the caller can't see it.
 func visibleBackup(v *api.View, id string) *model.Backup {
 	b := v.Backup(model.CanonicalID(id))
 	if b == nil || !b.Subject.IsDisk() || visibleVolume(v, b.Subject.ID) == nil {
@@ -22,9 +22,10 @@ func visibleBackup(v *api.View, id string) *model.Backup {
 	return b
 }
 
-// findBackups returns the backups of a volume, or of all volumes of an instance, oldest first. They have one owner. inst is
-// nil unless ref names an existing instance.
+// findBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. They all have the same
+// owner. inst is nil unless ref names an existing instance.
 func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, inst *model.Instance, err error) {
+	// Look for withdrawn backups second, because findOwnVolumes may refresh a stale view.
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
 	withdrawn := findWithdrawnBackups(v, ref, workspaceRef)
 	switch {
@@ -36,7 +37,6 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 	case len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner):
 		all = withdrawn
 	}
-
 	for _, volume := range volumes {
 		for c := range v.Backups(volume.ID) {
 			if c.Phase != model.BackupDeleting && !volume.IsErased() {
@@ -44,14 +44,15 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 			}
 		}
 	}
+
 	slices.SortFunc(all, compareBackups)
 	return all, inst, nil
 }
 
 func compareBackups(a, b *model.Backup) int { return cmp.Compare(a.Number, b.Number) }
 
-// findWithdrawnBackups returns the backups that stayed with the caller, or with the OWNER in ref, when a volume with that
-// name or ID was transferred. The oldest comes first.
+// findWithdrawnBackups returns the backups that stayed with the previous owner when a volume with the given name or ID
+// was transferred, oldest first. That owner is the caller, unless ref has the form OWNER/NAME.
 func findWithdrawnBackups(v *api.View, ref, workspaceRef string) (found []*model.Backup) {
 	w := v.VisibleWorkspace(workspaceRef)
 	if w == nil {
@@ -69,8 +70,9 @@ func findWithdrawnBackups(v *api.View, ref, workspaceRef string) (found []*model
 	return found
 }
 
-// findOwnVolumes returns the volumes for findBackups. Several people may have used a name, but the result has one owner:
-// the owner of the existing instance if the caller may change that instance, and otherwise the caller.
+// findOwnVolumes returns the volumes whose backups findBackups lists. Several users may have used the same name, but
+// the result has a single owner. That's the owner of the existing instance if the caller can change it. Otherwise it's
+// the owner named in ref, or the caller.
 func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *model.Instance, error) {
 	if volume := visibleVolume(v, ref); volume != nil {
 		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
@@ -111,12 +113,13 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	return nil, nil, err
 }
 
-// volumesOf returns the volumes of an instance, and of its owner's earlier instances with the same name.
+// volumesOf returns an instance's volumes, and those of its owner's earlier instances with the same name.
 func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
 	return slices.DeleteFunc(v.VolumesNamed(inst.Workspace, inst.Name, inst.ID), func(x *model.Volume) bool { return x.Owner != inst.Owner || x.ShowsBackup != "" })
 }
 
-// findBackup returns one of the results of findBackups: the backup with an id, or the newest usable backup up to a time.
+// findBackup picks one of the backups that findBackups returns. when is a backup ID, a time, or model.LatestBackup. The
+// last two select the newest usable backup, as of that time or overall.
 func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, error) {
 	all, inst, err := findBackups(v, ref, workspaceRef)
 	if err != nil {

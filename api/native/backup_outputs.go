@@ -24,12 +24,14 @@ import (
 	"berth/state"
 )
 
-// The log, the metrics and the results of a job come from its node. If the node can't send them, they come from their backup.
+// A job's log, metrics and results normally come from its node. If the node can't send them, they're read from a
+// backup.
 
-// outputWriter writes a log, or the tar archive of results.
+// outputWriter writes a log, or a tar archive of results.
 type outputWriter func(context.Context, io.Writer) error
 
-// readSavedOutput calls read with the head of a backup. An error names the backup.
+// readSavedOutput opens a backup of a job's output and passes it to read. Unless ctx is done, an error says that
+// neither the node nor the backup could be read.
 func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read func(*backupstore.Output) error) error {
 	var saved *backupstore.Output
 	store, err := backupstore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Target)
@@ -45,7 +47,8 @@ func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read fun
 	return model.Errorf(model.CodeConflict, "can't read from the job's node or its backup: %s", model.ErrorOf(err).Message)
 }
 
-// withFallback returns a writer that reads the backup if the node is unreachable, or fails before its first byte.
+// withFallback returns a writer that reads from the node, but falls back to the backup if the node is unreachable or
+// fails before sending any data.
 func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWriter) outputWriter {
 	if node == nil || !node.Reachable {
 		return fromBackup
@@ -56,7 +59,8 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 		reading, cancel := context.WithCancel(ctx)
 		defer cancel()
 
-		go func() { // the read itself would wait for the node to come back
+		// Give up on the node if it drops out before sending anything. The read would wait for it to come back.
+		go func() {
 			for retry.Sleep(reading, time.Second, nil) && !watched.hasData.Load() {
 				if _, err := v.Service.Cluster.Node(node.ID); err != nil {
 					cancel()
@@ -71,6 +75,7 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 	}
 }
 
+// watchedWriter records whether anything has been written to it.
 type watchedWriter struct {
 	io.Writer
 	hasData atomic.Bool
@@ -81,7 +86,7 @@ func (w *watchedWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// findLog returns the writer for a part of a run's log.
+// findLog returns a writer for the part of a run's log that spec selects.
 func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, error) {
 	agent, err := v.Service.Cluster.Node(run.Node)
 	fromNode := func(ctx context.Context, w io.Writer) error { return agent.Logs(ctx, run.ID, spec, w) }
@@ -101,7 +106,8 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	return withFallback(v, v.Node(run.Node), fromNode, fromBackup), nil
 }
 
-// savedResults returns the writer for the backup of results. After the files of an outdated backup, it fails with what they lack.
+// savedResults returns a writer for a backup of results. If the backup is outdated, the writer sends its files and then
+// fails with an error that says so.
 func savedResults(v *api.View, c *model.Backup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
 		err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
@@ -113,8 +119,9 @@ func savedResults(v *api.View, c *model.Backup) outputWriter {
 	}
 }
 
-// findInSavedResults returns the writer for a path below $BERTH_RESULTS, if the caller's volume is out of reach and its
-// results have a backup. Otherwise both results are nil.
+// findInSavedResults returns the caller's volume and a writer that reads the requested path from its results backup. It
+// only does so if the path is under $BERTH_RESULTS, the volume can't be reached, and such a backup exists. Otherwise it
+// returns nil for both.
 func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWriter) {
 	name := path.Clean(in.Path)
 	volume := visibleVolume(v, in.ID)
@@ -165,7 +172,7 @@ const (
 	parallelSavedMetrics = 16
 )
 
-// fetchSavedMetrics fills reports from the backups of their runs. Reports without a backup stay unchanged.
+// fetchSavedMetrics fills in reports from their runs' backups. Reports without a backup are left unchanged.
 func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, savedMetricsTimeout)
 	defer cancel()
@@ -192,5 +199,5 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 			})
 		}
 	}
-	_ = requests.Wait() // the reports have the errors
+	_ = requests.Wait() // errors are recorded in the reports
 }

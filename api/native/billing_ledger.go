@@ -20,12 +20,11 @@ type ledgerInput struct {
 
 func registerLedger(r *api.Router) {
 	api.AddRoute(r, "GET /ledger", "export-ledger",
-		"Export daily costs per run as newline-delimited JSON. Each line is a LedgerEntry. Entries that aren't final may still increase", exportLedger,
-		api.ReturnStream(api.TextType, api.JSONLines[model.LedgerEntry](r)), api.ReturnsMetadata)
+		"Export daily costs per run as newline-delimited JSON. Each line is a LedgerEntry. Entries that aren't final may still increase",
+		exportLedger, api.ReturnStream(api.TextType, api.JSONLines[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
-// exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are
-// buffered: otherwise each line would be a packet of its own.
+// exportLedger streams the ledger from a single snapshot of the state, no matter how long the export takes.
 func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.StreamResponse, error) {
 	q, err := usageQuery(v, &in.DateRange)
 	if err != nil {

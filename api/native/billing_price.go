@@ -48,12 +48,14 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 			return &p, nil
 		}
 	}
-	want.Node = in.Node // as the caller wrote it
+
+	want.Node = in.Node // name the node the way the caller did
 	return nil, model.Errorf(model.CodeNotFound, "no price set for %s", want.Label()).
 		Advise("To list prices: `berth admin price ls`")
 }
 
-// nodeOfPrice returns the id of a node. An unknown ref stays as it is, since the node may have been removed from the cluster.
+// nodeOfPrice returns the ID of the node that ref names. An unknown ref is returned as is, since a price can outlive
+// its node.
 func nodeOfPrice(v *api.View, ref string) string {
 	if ref != "" {
 		if n, err := v.FindNode(ref); err == nil {
@@ -63,7 +65,7 @@ func nodeOfPrice(v *api.View, ref string) string {
 	return ref
 }
 
-// unpricedGPUTypes returns the types of GPUs without a price, in order.
+// unpricedGPUTypes returns the sorted types of the GPUs that have no price.
 func unpricedGPUTypes(v *api.View, prices []model.Price) []string {
 	types := []string{}
 	for d := range v.Devices() {
@@ -75,7 +77,7 @@ func unpricedGPUTypes(v *api.View, prices []model.Price) []string {
 	return slices.Compact(types)
 }
 
-// unusedGPUTypes returns the GPU types of prices that apply to no GPU.
+// unusedGPUTypes returns the GPU types that have a price but match no GPU.
 func unusedGPUTypes(v *api.View, prices []model.Price) []string {
 	types := []string{}
 	devices := slices.Collect(v.Devices())
@@ -101,6 +103,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price
 		}
 		p.Node = n.ID
 	}
+
 	_, err := v.Propose(ctx, &state.SetPrice{Resource: p.Resource, GPUType: p.GPUType, Node: p.Node, Amount: p.Amount})
 	return &p, err
 }

@@ -59,19 +59,21 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 		report.By = append(report.By, by)
 	}
 
+	// A run token only sees its own user's costs.
 	if v.Caller.Run != "" {
 		q.User = v.Caller.User
 	}
+
+	// Query once without grouping for the total, and then again for the rows.
 	if total := v.LiveCosts().Usage(q); len(total) > 0 {
 		report.Total = total[0]
 	}
-
 	q.By = report.By
 	report.Items = append(report.Items, v.LiveCosts().Usage(q)...)
 	return report, nil
 }
 
-// getFairShare returns the order of the users in the queue, for the same workspaces as getUsage.
+// getFairShare returns the order of users in the queue. It covers the same workspaces as getUsage.
 func getFairShare(_ context.Context, v *api.View, in *scopeInput) (*model.FairShare, error) {
 	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
 	if err != nil {
@@ -80,7 +82,7 @@ func getFairShare(_ context.Context, v *api.View, in *scopeInput) (*model.FairSh
 	return queue.Report(v.View, v.Now(), q.HasWorkspace), nil
 }
 
-// getSpending returns the sums and forecasts for the same workspaces as getUsage.
+// getSpending returns spending totals and forecasts. It covers the same workspaces as getUsage.
 func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spending, error) {
 	q, err := usageQuery(v, &DateRange{Scope: in.Scope})
 	if err != nil {
@@ -103,9 +105,8 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 	return v.LiveCosts().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
-// usageQuery selects entries of the ledger, the record of all costs. Cluster admins who name no workspace get all
-// entries, other callers the entries of their workspace. With the workspace *, a caller gets the entries of all
-// workspaces that the caller sees.
+// usageQuery returns the ledger query for a request. If the request names no workspace, cluster admins get all entries
+// and other callers get their own workspace's. The workspace "*" selects every workspace that the caller can see.
 func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	if q.Since, err = parseDay("since", in.Since); err != nil {
 		return q, err
@@ -117,7 +118,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		return q, model.InvalidField("until", "%s is before the start date (%s)", q.Until, q.Since)
 	}
 
-	// v.Chosen is set if the URL limits the request to one workspace.
+	// Cluster admins can also query deleted workspaces, unless the URL limits the request to one workspace.
 	ref := in.Ref()
 	seesAll := v.IsClusterAdmin() && v.Chosen == ""
 	if seesAll && (ref == "" || ref == "*") {
@@ -146,8 +147,8 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	return q, nil
 }
 
-// deletedWorkspace returns the latest deleted workspace with a slug, or nil. The ledger entries of
-// deleted workspaces stay.
+// deletedWorkspace returns the newest deleted workspace with the given slug, or nil if there is none. Ledger entries
+// outlive their workspace.
 func deletedWorkspace(v *api.View, slug string) (latest *model.Workspace) {
 	for w := range v.Workspaces("") {
 		if w.Slug == slug && !w.DeletedAt.IsZero() {

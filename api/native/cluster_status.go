@@ -16,8 +16,8 @@ import (
 	"berth/state"
 )
 
-// clockWarning is the difference between the cluster's time and this server's clock from which
-// the status contains a warning. Small differences between the clocks of servers are normal.
+// clockWarning is how far cluster time can be ahead of this server's clock before the status warns about it. Small
+// differences between servers' clocks are normal.
 const clockWarning = time.Minute
 
 func registerStatus(r *api.Router) {
@@ -84,8 +84,9 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	warnAboutReservations(v, s)
 	warnAboutShares(v, s)
 	countBackups(v, s)
+
 	late := v.LateBackups(v.Now())
-	warnAboutBackups(v, s, &model.Workspace{}, late)
+	warnAboutBackups(v, s, &model.Workspace{}, late) // for cluster-wide images
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
@@ -129,8 +130,8 @@ func countDevice(s *model.Overview, d *gpu.Device) {
 	}
 }
 
-// longestWaiting returns the oldest visible run that waits for resources, or nil. Runs that only wait for the
-// end of their restart delay don't count.
+// longestWaiting returns the oldest visible run that's waiting for resources, or nil if there is none. Runs that are
+// only waiting out a restart delay don't count.
 func longestWaiting(v *api.View) *model.WaitingRun {
 	for run := range v.PendingRuns() {
 		inst := v.Instance(run.Instance)
@@ -153,10 +154,10 @@ func longestWaiting(v *api.View) *model.WaitingRun {
 	return nil
 }
 
-// maxEndings limits the list of objects that end soon in the cluster's status.
+// maxEndings limits how many expiring objects the cluster's status lists.
 const maxEndings = 20
 
-// endingSoon returns the instances that end soon, the earliest first.
+// endingSoon returns the visible instances that are about to be stopped or deleted, soonest first.
 func endingSoon(v *api.View) []model.ExpiringObject {
 	candidates := map[string]*model.Instance{}
 	for inst := range v.WarnedInstances() {

@@ -10,12 +10,13 @@ import (
 	"berth/model"
 )
 
-// warn appends a copy of about, with a message, to the warnings of s.
+// warn adds a warning to s. It takes the message from text and all other fields from about.
 func warn(s *model.Overview, about model.StatusWarning, text message.Text) {
 	about.Text = text
 	s.Warnings = append(s.Warnings, about)
 }
 
+// aboutNode returns a warning about a node, without a message.
 func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
 	return model.StatusWarning{
 		Severity: severity,
@@ -60,10 +61,11 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	if n.Waiting != nil {
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
 		accept.More = "berth admin node accept " + n.Name
-		warn(s, accept,
-			message.New("node %s has new or changed hardware that can't be used until a cluster admin accepts it", n.Name).
-				Advise("To accept it: `%s`", accept.More))
+		warn(s, accept, message.New(
+			"node %s has new or changed hardware that can't be used until a cluster admin accepts it", n.Name).
+			Advise("To accept it: `%s`", accept.More))
 	}
+
 	warnAboutHost(s, n)
 }
 
@@ -90,7 +92,8 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 			message.New("node %s has SIMULATED GPUs, not real hardware", n.Name))
 	}
 
-	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" { // a host without GPUs needs no warning
+	// A node without GPUs doesn't need a driver.
+	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" {
 		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
 	}
 
@@ -102,11 +105,12 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 	}
 }
 
-// newServerTime is how long berth status shows that a server has joined. Operators who look once a day see it.
+// newServerTime is how long `berth status` reports that a server has joined. It's long enough for operators who check
+// once a day.
 const newServerTime = 24 * time.Hour
 
-// warnAboutNewServer tells cluster admins that a server has joined. A stranger with a stolen join token could do that
-// too, and then read all secrets of the cluster.
+// warnAboutNewServer tells cluster admins that a server has joined. A stranger with a stolen join token could add a
+// server too, and would then be able to read all of the cluster's secrets.
 func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
@@ -121,13 +125,13 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		Name:     n.Name,
 		More:     "berth admin cluster token ls",
 	}
-
 	warn(s, about, message.New("server %s joined from %s on %s and can decrypt all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Advise("If you don't recognize it, a join token may have been stolen. To list tokens: `%s`", about.More))
 }
 
-// warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
+// warnAboutWorkspace adds a workspace's warnings: its kill switch, rejected cost reports, expiring jobs, and
+// limits that are nearly reached or have no effect.
 func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	about := model.StatusWarning{
 		Severity: model.SeverityWarning,
@@ -161,7 +165,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 }
 
-// warnAboutPrices adds a warning for each GPU type that workspaces with a budget can't use.
+// warnAboutPrices adds a warning for each GPU type without a price, since workspaces with a budget can't use it.
 func warnAboutPrices(v *api.View, s *model.Overview) {
 	prices := v.Prices()
 	if len(prices) == 0 && !hasMoneyLimit(v) {
@@ -178,15 +182,13 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 			Name:     name,
 			More:     fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name)),
 		}
-
 		warn(s, about,
 			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
 				Advise("To set a price: `%s`", about.More))
 	}
 }
 
-// hasMoneyLimit reports whether any visible workspace or the cluster has a budget or a spending
-// limit.
+// hasMoneyLimit reports whether the cluster or any visible workspace has a budget or a spending limit.
 func hasMoneyLimit(v *api.View) bool {
 	for w := range v.VisibleWorkspaces() {
 		if !w.IsArchived() && model.HasBudget(&w.Limits.LimitTable) {

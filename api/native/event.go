@@ -41,8 +41,7 @@ func registerEvents(r *api.Router) {
 			&huma.Schema{Type: "string"}))
 }
 
-// heartbeat is the interval of SSE comment lines on a quiet event stream. These lines show clients and proxies that the
-// stream is alive.
+// heartbeat is how often a quiet event stream sends a comment line, to show clients and proxies that it's still alive.
 const heartbeat = 15 * time.Second
 
 func listEvents(_ context.Context, v *api.View, in *listEventsInput) (*api.PageResponse[model.Event], error) {
@@ -69,24 +68,24 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 		Advise("To list events: `berth events`")
 }
 
-// eventKey returns a text that sorts events by time.
+// eventKey returns a key that sorts events chronologically.
 func eventKey(e *model.Event) string {
 	index, n, _ := strings.Cut(e.ID, ".")
 	return fmt.Sprintf("%020s.%020s", index, n)
 }
 
-// showsEvent reports whether the caller may see an event and, unless object is empty, whether
-// the event concerns that object.
+// showsEvent reports whether the caller can see an event. If object isn't empty, the event must also be about that
+// object.
 func showsEvent(v *api.View, e *model.Event, object string) bool {
 	about := []string{e.Object, e.Workspace, e.Instance, e.Job, e.Run, e.Node}
 	return v.IsInScope(e.Workspace) && v.MayRead(v.Caller.StateCaller(), e) && (object == "" || slices.Contains(about, object))
 }
 
-// WorkspaceEvents returns the stored events of a workspace that the caller may see, latest first.
+// WorkspaceEvents returns a workspace's stored events that the caller can see, newest first.
 func WorkspaceEvents(v *api.View, workspaceID string) []*model.Event {
 	rows, err := v.Events("")
 	if err != nil {
-		return nil // only a malformed id is an error
+		return nil // Events only fails on a malformed ID
 	}
 	found := slices.Collect(api.Filter(rows, func(e *model.Event) bool { return e.Workspace == workspaceID && showsEvent(v, e, "") }))
 	slices.Reverse(found)
@@ -97,10 +96,11 @@ func WorkspaceEvents(v *api.View, workspaceID string) []*model.Event {
 func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*huma.StreamResponse, error) {
 	after := cmp.Or(in.LastEventID, in.After)
 	if after == "now" {
-		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
+		// An event ID has the form LOG_INDEX.NUMBER, so this one sorts after every event in the current state.
 		after = fmt.Sprintf("%d.%d", v.Index(), uint32(math.MaxUint32))
 	}
 
+	// Reject a malformed ID while it's still possible to respond with an error.
 	if _, err := v.Events(after); err != nil {
 		return nil, err
 	}
@@ -109,6 +109,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 		c.SetHeader("Content-Type", "text/event-stream")
 		c.SetHeader("Cache-Control", "no-store")
 		c.SetStatus(http.StatusOK)
+
 		ctx, cancel := v.WithShutdown(ctx)
 		defer cancel()
 
@@ -122,7 +123,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 
 const gapMessage = "some events may be missing: only the latest 10,000 are kept. Older events are in the berthd log on each server"
 
-// sendEvents sends events until ctx ends or a write fails.
+// sendEvents sends the events that follow the ID after, until ctx is done or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {
 	if err := s.write(": berth\n\n"); err != nil {
 		return err
@@ -153,6 +154,7 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 			return err
 		}
 
+		// Wait for more events, and send a heartbeat if none arrive in time.
 		quiet, cancel := context.WithTimeout(ctx, heartbeat)
 		err = v.Wait(quiet, state.TopicEvents)
 		cancel()
@@ -162,6 +164,7 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
+
 		v.Refresh()
 	}
 }
@@ -172,7 +175,7 @@ type eventStream struct {
 	control *http.ResponseController
 }
 
-// writeTimeout ends the stream of a client that doesn't read any more.
+// writeTimeout is how long a write can block before the stream gives up on a client that has stopped reading.
 const writeTimeout = 30 * time.Second
 
 func (s *eventStream) event(e *model.Event) error {
@@ -184,7 +187,7 @@ func (s *eventStream) event(e *model.Event) error {
 }
 
 func (s *eventStream) write(format string, args ...any) error {
-	// Connections without deadlines, such as test recorders, return an error here.
+	// This only fails for connections that don't support deadlines, such as test recorders.
 	_ = s.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, err := fmt.Fprintf(s.w, format, args...)
 	return err

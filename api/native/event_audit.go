@@ -39,7 +39,7 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 		Name: "audit",
 		From: func(key string) iter.Seq[*model.AuditRecord] {
 			number, err := strconv.ParseUint(key, 10, 64)
-			if err != nil { // the first page
+			if err != nil { // the first page has no key
 				number = math.MaxUint64
 			}
 			if !v.IsClusterAdmin() && !slices.ContainsFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return v.CanManage(w.ID) }) {
@@ -62,18 +62,20 @@ func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*mode
 		if rec.Number == in.Number && auditVisibility(v)(rec) {
 			return presentAudit(v, rec), nil
 		}
-		break
+		break // only the first record can match
 	}
 	return nil, model.Errorf(model.CodeNotFound, "audit record %d not found", in.Number).Advise("To list records: `berth admin audit`")
 }
 
-// auditVisibility returns a function that reports whether the caller may see a record.
+// auditVisibility returns a function that reports whether the caller can see a record. It caches the answer for each
+// workspace.
 func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 	managed := map[string]bool{}
 	return func(rec *model.AuditRecord) bool {
 		if v.IsClusterAdmin() {
 			return v.IsInScope(rec.Workspace)
 		}
+
 		sees, known := managed[rec.Workspace]
 		if !known {
 			sees = rec.Workspace != "" && v.CanManage(rec.Workspace)
@@ -83,7 +85,7 @@ func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 	}
 }
 
-// presentAudit removes the id of an API key that the caller may not see.
+// presentAudit hides the ID of a record's API key if the caller can't see that key.
 func presentAudit(v *api.View, rec *model.AuditRecord) *model.AuditRecord {
 	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && CanSeeKey(v, k) {
 		return rec

@@ -30,7 +30,6 @@ func registerNotifications(r *api.Router) {
 	api.AddRoute(r, "GET /notification-targets", "list-notification-targets",
 		"List your notification targets, oldest first. URLs are omitted. Cluster admins see all users' targets",
 		listTargets)
-
 	api.AddObject(r, "POST /notification-targets", "add-notification-target",
 		"Add a chat, email or webhook target for your notifications. It expires with the credentials used to add it. "+
 			"A webhook's signing secret is returned only in this response", addTarget, api.ReturnCreated)
@@ -39,12 +38,11 @@ func registerNotifications(r *api.Router) {
 	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
 		"Send a test notification. Poll the target until pending_test is cleared, then check last_error",
 		testTarget, api.Conditional)
-
 	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target",
 		"Remove a notification target and its pending notifications", removeTarget, api.Conditional)
 }
 
-// visibleTargets returns the targets (chats, mailboxes and webhooks that get notifications) that the caller may see.
+// visibleTargets returns the notification targets (chats, mailboxes and webhooks) that the caller can see.
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
 	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
 }
@@ -53,8 +51,8 @@ func listTargets(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespo
 	return api.Paginate(v, "notification targets", in, visibleTargets(v), func(t *model.NotificationTarget) string { return t.ID })
 }
 
-// findTarget returns a target by its id, or a target of the caller by its name. Targets that were added with credentials
-// for different workspaces can have the same name; then the target for the caller's credential comes first.
+// findTarget returns a target by ID, or one of the caller's targets by name. Targets added with credentials for
+// different workspaces can share a name, in which case the one for the caller's current workspace wins.
 func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 	found, err := api.Find(v, func() (named *model.NotificationTarget) {
 		for t := range visibleTargets(v) {
@@ -103,8 +101,8 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 		}
 	}
 
-	// The state checks the kinds and the name too, but even a refused command stays in the Raft log. A user may have put
-	// the secret URL into one of these fields by mistake, so they are checked before the command is proposed.
+	// The state validates the kinds and the name too, but even a rejected command stays in the Raft log. Check them
+	// first, in case the user put the secret URL in one of these fields by mistake.
 	if _, err := model.ChooseNotificationKinds(in.Body.On, true); err != nil {
 		return nil, err
 	}
@@ -129,10 +127,12 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	return &model.AddedTarget{NotificationTarget: *added, Secret: secret}, nil
 }
 
+// fingerprintPurpose selects the derived keys that sign URL fingerprints.
 const fingerprintPurpose = "notification targets"
 
-// fingerprintURL returns model.Destination.Fingerprint for a URL of the caller. The state compares fingerprints as text, so
-// a URL that the caller already has keeps its fingerprint, even if that names an older key.
+// fingerprintURL returns the model.Destination.Fingerprint for one of the caller's URLs. The state compares
+// fingerprints as strings, so a URL that the caller has already added keeps its fingerprint, even if an older key
+// signed it.
 func fingerprintURL(v *api.View, url model.Secret) string {
 	keys := v.Service.Cluster.DeriveKeys(fingerprintPurpose)
 	data := v.Caller.User + "\x00" + url.Reveal()
@@ -160,7 +160,7 @@ func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{},
 	return nil, v.ProposeDeletion(ctx, err, func() state.Command { return &state.RemoveTarget{ID: t.ID} })
 }
 
-// warnAboutTargets tells the caller which of the caller's targets get no notifications.
+// warnAboutTargets warns the caller about any of their own targets that aren't receiving notifications.
 func warnAboutTargets(v *api.View, s *model.Overview) {
 	for t := range visibleTargets(v) {
 		about := model.StatusWarning{
@@ -173,9 +173,9 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		switch {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):
-			warn(s, about,
-				message.New("notification target %s expired because the credentials used to add it are no longer valid", t.Name).
-					Advise("To add it again: `berth notify add`"))
+			warn(s, about, message.New(
+				"notification target %s expired because the credentials used to add it are no longer valid", t.Name).
+				Advise("To add it again: `berth notify add`"))
 		case t.LastError != "":
 			warn(s, about, message.New("notification target %s has been failing since %s: %s",
 				t.Name, words.Time(t.FailingSince), t.LastError).

@@ -10,8 +10,7 @@ import (
 	"berth/state"
 )
 
-// addRanks adds to a gang what present says about its ranks. The rank with the gang's latest run speaks for all, unless
-// another has a problem that isn't in the state, such as an unreachable node.
+// addRanks summarizes a gang's ranks in the gang. It calls present to get each rank as clients see it.
 func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) {
 	var ranks []*model.Instance
 	for m := range state.PartsOf(v, gang) {
@@ -73,7 +72,8 @@ func addRank(gang, m *model.Instance) {
 	}
 }
 
-// priceOfAll returns the price of the active runs of all ranks, with the earliest end of a budget; nil: no run has a price.
+// priceOfAll returns the combined price of the ranks' active runs, or nil if none has a price. The rate is the sum over
+// all ranks, and the other fields come from the rank whose budget runs out first.
 func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
 	rate := int64(0)
 	for _, m := range ranks {
@@ -88,12 +88,12 @@ func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
 	return sum
 }
 
-// isPaidShorter reports whether the budget for a ends before the budget for b. A zero PaidUntil means no end.
+// isPaidShorter reports whether a's budget runs out before b's. A zero PaidUntil means that it never does.
 func isPaidShorter(a, b *model.RunPrice) bool {
 	return !a.PaidUntil.IsZero() && (b.PaidUntil.IsZero() || a.PaidUntil.Before(b.PaidUntil))
 }
 
-// withFirstRank returns a handler for a request about one container. For a whole gang, handle gets the first rank.
+// withFirstRank wraps a handler that acts on a single container, so that it gets rank 0 when a request names a gang.
 func withFirstRank[I, O any](
 	handle func(context.Context, *api.View, *model.Instance, *I) (*O, error),
 ) func(context.Context, *api.View, *model.Instance, *I) (*O, error) {

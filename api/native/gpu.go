@@ -17,7 +17,7 @@ type listDevicesInput struct {
 	State string `query:"state" enum:"free,reserved,held,releasing,stuck,unavailable" doc:"filter by state"`
 }
 
-// DeviceTarget is a GPU in the path of a request.
+// DeviceTarget identifies a GPU in a request's path.
 type DeviceTarget struct {
 	Ref string `path:"uuid" doc:"GPU UUID, NODE/INDEX or NODE/PCI_ADDRESS, e.g. gpu-1/3 or gpu-1/0000:3b:00.0; escaping the slash is optional"`
 }
@@ -78,8 +78,8 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 		func(d *gpu.Device) *gpu.Device { return presentDevice(v, d) })
 }
 
-// presentDevice adds the name, the reservation, and the reason why no run can start on the GPU. In Holders (the runs that use the
-// GPU), presentDevice clears the ids of runs that the caller may not see.
+// presentDevice returns a copy of a GPU with its name, its reservation, and any reason that runs can't start on it. It
+// hides the IDs of runs on the GPU that the caller can't see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown := *state.WithReservation(v.View, d)
 	problem := d.ShownProblem()
@@ -129,7 +129,7 @@ type enableDeviceInput struct {
 	Body model.EnableDeviceRequest
 }
 
-// changeDevice proposes a command for a GPU and returns the GPU.
+// changeDevice proposes a command for a GPU and returns the updated GPU.
 func changeDevice(ctx context.Context, v *api.View, d *gpu.Device, command state.Command) (*gpu.Device, error) {
 	if _, err := v.Propose(ctx, command); err != nil {
 		return nil, err

@@ -44,8 +44,8 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		q.Instance = state.FirstRank(v.View, inst).ID
 	}
 
-	// Each caller computes only one timeline at a time.
-	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1) // a long period takes much CPU time
+	// A long period takes a lot of CPU time, so each caller gets one timeline at a time.
+	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,8 @@ import (
 	"berth/model"
 )
 
-// A sample is a current measurement of a GPU or a run, such as its utilization. Only the nodes have samples.
+// A sample is a current measurement of a GPU or a run, such as its utilization. Samples aren't part of the state, so
+// these handlers get them from the nodes.
 
 func registerMetrics(r *api.Router) {
 	api.AddObject(r, "GET /runs/metrics", "list-run-metrics", "List current resource usage for running instances in a workspace (* for all)", listRunSamples)
@@ -23,11 +24,11 @@ func registerMetrics(r *api.Router) {
 	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics", "Get a GPU's metrics for the last hour", api.WithTarget(getDeviceMetrics))
 }
 
-// sampleTimeout limits the wait for a node, whose GPU driver may hang.
+// sampleTimeout limits how long to wait for a node's GPU samples, since its driver can hang.
 const sampleTimeout = 5 * time.Second
 
-// listDeviceMetrics asks the nodes, since measurements aren't part of the state. Without a node in
-// the query, nodes that don't respond are left out.
+// listDeviceMetrics returns a current sample for each GPU. Nodes that don't respond are left out, unless the request
+// names one.
 func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[gpu.Sample], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
@@ -50,7 +51,6 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 			samples = append(samples, &r)
 		}
 	})
-
 	if in.Node != "" && err != nil {
 		return nil, err
 	}
@@ -59,8 +59,8 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 	return api.Paginate(v, "metrics", &in.Paging, slices.Values(samples), func(x *gpu.Sample) string { return x.UUID })
 }
 
-// askNodes calls ask for all nodes concurrently, and calls add for each sample, one call at a time. It returns the
-// nodes that don't answer, and the error of one of these nodes.
+// askNodes calls ask on all nodes concurrently, and passes each sample to add, one call at a time. It returns the nodes
+// that didn't respond, and the error from one of them.
 func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
 	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T)) (unavailable []string, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -97,15 +97,15 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 	return unavailable, failure
 }
 
-// getDeviceMetrics returns the last hour from the memory of the GPU's node.
+// getDeviceMetrics returns a GPU's samples for the last hour, which its node keeps in memory.
 func getDeviceMetrics(ctx context.Context, v *api.View, d *gpu.Device, _ *deviceInput) (*model.MetricsHistory, error) {
 	return metricsHistory(ctx, v, d.Node, d.UUID)
 }
 
-// rateOf returns what the visible runs on a device pay for an hour of the device, in micro-USD.
+// rateOf returns what the runs that the caller can see pay per hour for a GPU, in micro-USD.
 func rateOf(v *api.View, d *gpu.Device) (rate int64) {
 	if d.Problem().Severity.IsBroken() {
-		return 0 // not charged
+		return 0 // a broken GPU isn't billed
 	}
 	for _, h := range d.Holders {
 		if run := v.Run(h.Run); run != nil && v.CanSee(run.Workspace) && len(run.Devices) > 0 {
@@ -115,7 +115,7 @@ func rateOf(v *api.View, d *gpu.Device) (rate int64) {
 	return rate
 }
 
-// runSamplesTimeout limits the wait for a node, which answers from its memory.
+// runSamplesTimeout limits how long to wait for samples that a node has in memory.
 const runSamplesTimeout = 2 * time.Second
 
 type runSamplesInput struct {
@@ -123,7 +123,7 @@ type runSamplesInput struct {
 	api.ReadOptions
 }
 
-// listRunSamples returns all samples at once, so that berth's web page can show them next to its list of instances.
+// listRunSamples returns all samples without paging, so that the web UI can show them in its list of instances.
 func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*model.RunMetrics, error) {
 	active, err := workspaceRows(v, in.Ref(), func(workspaceID, _ string) iter.Seq[*model.Run] { return v.ActiveRuns(workspaceID) })
 	if err != nil {
@@ -154,15 +154,15 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	return body, nil
 }
 
-// hasContainer reports whether a run has reached the phase "starting", and hasn't ended yet.
+// hasContainer reports whether a run has reached the starting phase and hasn't finished yet.
 func hasContainer(run *model.Run) bool {
 	return run != nil && !run.Phase.IsTerminal() && !run.Phase.CanBecome(model.PhaseStarting)
 }
 
-// runOnNode identifies a sample, so that a node can't report samples of other nodes' runs.
+// runOnNode is the key for a run's sample. It includes the node, so that a node can't report on other nodes' runs.
 type runOnNode struct{ run, node string }
 
-// getInstanceUtilization returns the last hour from the memory of the run's node.
+// getInstanceUtilization returns the current run's samples for the last hour, which its node keeps in memory.
 func getInstanceUtilization(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.MetricsHistory, error) {
 	run := v.Run(inst.Run)
 	if !hasContainer(run) {
@@ -171,14 +171,16 @@ func getInstanceUtilization(ctx context.Context, v *api.View, inst *model.Instan
 	return metricsHistory(ctx, v, run.Node, run.ID)
 }
 
-// metricsHistory returns the measurements of a run or a GPU of a node.
+// metricsHistory asks a node for the recent samples of the run or GPU with the given ID.
 func metricsHistory(ctx context.Context, v *api.View, node, id string) (*model.MetricsHistory, error) {
 	agent, err := v.Service.Cluster.Node(node)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, runSamplesTimeout)
 	defer cancel()
+
 	history, err := agent.MetricsHistory(ctx, id)
 	return &history, err
 }

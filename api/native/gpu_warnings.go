@@ -14,15 +14,15 @@ import (
 	"berth/state"
 )
 
-// These warnings are part of berth status. A problem of a GPU keeps runs away; a notice, such as a slow PCIe link,
-// doesn't. A drain takes a GPU out of use on purpose, and an eviction stops a run on a broken GPU.
+// These warnings are part of `berth status`. A problem keeps runs off a GPU, while a notice, such as a slow PCIe link,
+// doesn't. A drain takes a GPU out of service on purpose, and an eviction stops a run on a broken GPU.
 
-// warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
-// problem of the first GPU. A MIG slice isn't counted if its parent GPU has the same problem.
+// warnAboutDevices adds one warning for each kind of problem among a node's GPUs, using the details of the first GPU
+// that has it. A MIG slice isn't counted if its parent GPU has the same problem.
 func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
-	affected := map[string][]*gpu.Device{} // by reason
-	reasonOf := map[string]string{}        // by UUID
-	var reasons []string                   // in the order of the devices
+	affected := map[string][]*gpu.Device{} // keyed by reason
+	reasonOf := map[string]string{}        // keyed by GPU UUID
+	var reasons []string                   // in order of first appearance
 	for d := range v.NodeDevices(n.ID) {
 		if p := d.ShownProblem(); p != (gpu.Fault{}) && !p.IsIntended() {
 			reasonOf[d.UUID] = p.Reason
@@ -46,10 +46,10 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	}
 }
 
-// warnAboutNotices adds a warning for each kind of notice that GPUs of a node have, with the message of the first GPU.
+// warnAboutNotices adds one warning for each kind of notice among a node's GPUs, using the first GPU's message.
 func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
-	affected := map[string][]*gpu.Device{} // by reason
-	var firsts []gpu.Notice
+	affected := map[string][]*gpu.Device{} // keyed by reason
+	var firsts []gpu.Notice                // the first notice for each reason
 	for d := range v.NodeDevices(n.ID) {
 		for _, notice := range d.Notices {
 			if affected[notice.Reason] == nil {
@@ -65,10 +65,10 @@ func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
 	}
 }
 
-// warnAboutDrains adds a warning for the drained GPUs of a node, also if they have a fault. GPUs with the same text
-// share a warning.
+// warnAboutDrains adds warnings for a node's drained GPUs, including faulty ones. GPUs whose drains have the same
+// description share a warning.
 func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
-	affected := map[string][]*gpu.Device{} // by text
+	affected := map[string][]*gpu.Device{} // keyed by description
 	for d := range v.NodeDevices(n.ID) {
 		if d.IsDrained() && d.Parent == "" {
 			affected[d.DescribeDrains()] = append(affected[d.DescribeDrains()], d)
@@ -84,7 +84,7 @@ func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 	}
 }
 
-// warnAboutGPUs adds one warning about GPUs of a node. text follows the names of the GPUs.
+// warnAboutGPUs adds a single warning about some of a node's GPUs. The message names the GPUs and continues with text.
 func warnAboutGPUs(v *api.View, s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
 	subject := v.DeviceName(gpus[0])
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
@@ -93,12 +93,12 @@ func warnAboutGPUs(v *api.View, s *model.Overview, about model.StatusWarning, n 
 		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name
 		text = text.UpToCommand()
-		text.Command = about.More // not the command for the first GPU
+		text.Command = about.More
 	}
 	warn(s, about, text.Prefix("%s", subject))
 }
 
-// warnAboutEvictions adds a warning if runs stay on broken GPUs because of the limit on evictions.
+// warnAboutEvictions adds a warning if the eviction limit is keeping runs on broken GPUs.
 func warnAboutEvictions(v *api.View, to *model.Overview) {
 	plan := v.PlanEvictions(v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if plan.Waiting == 0 {
@@ -117,8 +117,8 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
 }
 
-// warnAboutGuarantees adds a warning if the reachable nodes have fewer working GPUs than are guaranteed to all
-// workspaces together.
+// warnAboutGuarantees adds a warning if the workspaces' GPU guarantees add up to more than the working GPUs on
+// reachable nodes.
 func warnAboutGuarantees(v *api.View, to *model.Overview) {
 	guaranteed := state.GuaranteedGPUs(v.View)
 	working := int64(0)

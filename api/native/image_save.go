@@ -21,6 +21,7 @@ func registerSaveImage(r *api.Router) {
 }
 
 func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.ImageOnNode, error) {
+	// A run token doesn't own its instance, so this case has to come before the error check.
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
 	if inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run {
 		return saveCaller(ctx, v, inst, in.Body)
@@ -33,7 +34,6 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		ContainerTarget: ContainerTarget{InstanceTarget: in.InstanceTarget},
 		Path:            "/",
 	})
-
 	if err != nil {
 		return nil, err
 	}
@@ -58,10 +58,11 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		return nil, err
 	}
 	defer cancel()
+
 	return images.Save(ctx, v, container, in.Body)
 }
 
-// saveCaller saves the container that the request comes from. That's all a run token can do to its own instance.
+// saveCaller saves the container that sent the request. That's the only thing a run token can do to its own instance.
 func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.SaveImageRequest) (*model.ImageOnNode, error) {
 	run := v.Run(inst.Run)
 	agent, err := v.Service.Cluster.Node(run.Node)

@@ -9,11 +9,12 @@ import (
 	"berth/state"
 )
 
-// An instance is a container with its settings, which can be stopped and started again. Two kinds of jobs look like one
-// instance but have members: an array (one job, repeated with different values) and a gang (containers that start
-// together). The functions present… add computed fields to an instance, and hide what the caller may not see.
+// An instance is a container with its settings, and can be stopped and started again. Two kinds of jobs look like a
+// single instance but have several parts: an array (one job repeated with different values) and a gang (containers that
+// start together). Functions whose names start with "present" add computed fields to an instance and hide what the
+// caller can't see.
 
-// InstanceTarget is an instance in the path of a request.
+// InstanceTarget identifies an instance in a request's path.
 type InstanceTarget struct {
 	api.Target
 	api.Scope

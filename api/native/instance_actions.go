@@ -22,7 +22,7 @@ type restartInput struct {
 	PullOption
 }
 
-// PullOption is part of the requests that start an instance.
+// PullOption is the pull parameter of requests that start an instance.
 type PullOption struct {
 	Pull bool `query:"pull" doc:"pull the latest version of the image and reset the root filesystem (keeps the data and home directories)"`
 }
@@ -42,7 +42,8 @@ func registerInstanceActions(r *api.Router) {
 		"Delete an instance. Its ID remains valid until its run has finished", onInstance(DeleteCommand), api.Conditional)
 }
 
-// A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
+// A CommandBuilder returns the command that changes an instance. It's called after the caller's permissions have been
+// checked.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
 // StartCommand builds the command that starts an instance.
@@ -50,7 +51,7 @@ func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.C
 	return &state.StartInstance{ID: inst.ID}, images.CheckKept(v, inst)
 }
 
-// chooseDigest returns the digest to which a start pins an instance; empty: it keeps its image.
+// chooseDigest returns the image digest to start an instance with, or an empty string to keep its current image.
 func (o PullOption) chooseDigest(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
 	if !o.Pull {
 		return "", images.CheckKept(v, inst)
@@ -75,13 +76,14 @@ func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.
 	return &state.DeleteInstance{ID: inst.ID}, nil
 }
 
-// FinalDeleteCommand is DeleteCommand for an API that promises that the storage policy delete leaves nothing.
+// FinalDeleteCommand is like DeleteCommand, but for APIs that promise that an instance with the "delete" storage policy
+// leaves no data behind.
 func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.DeleteInstance{ID: inst.ID, IsFinal: true}, nil
 }
 
-// ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
-// instance.
+// ChangeInstance proposes a command for the instance with the given ID. Unlike the native API, it doesn't accept an
+// instance's name.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {
 	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
@@ -99,8 +101,8 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 	}
 }
 
-// changeInstance finds an instance, checks the caller's permission, and builds and proposes a command. A replay (a
-// repeated request with the same Idempotency-Key) gets the instance of the first request instead.
+// changeInstance finds an instance, checks the caller's permissions, and then builds and proposes a command. A replay
+// (a retry with the same Idempotency-Key) gets the instance from the first request instead.
 func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder) (*model.Instance, error) {
 	// Find must come first: it updates an outdated view, which may lack the result of the first request. Its error must
 	// come second, because the first request may have deleted the instance.
@@ -111,7 +113,9 @@ func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, comman
 	if findErr != nil {
 		return nil, findErr
 	}
-	if err := v.CheckOwner(inst); err != nil { // before the registry is asked for the image
+
+	// The state checks this too, but building the command may contact a registry.
+	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
 
@@ -155,8 +159,8 @@ func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Insta
 	})
 }
 
-// instanceOrDeleted returns an instance after a change. When the instance is gone, the result
-// is a copy of lastKnown with status DELETED.
+// instanceOrDeleted returns an instance after a change. If the instance is gone, it returns a copy of lastKnown with
+// the status DELETED.
 func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model.Instance {
 	if inst := v.Instance(id); inst != nil {
 		return presentWithPrice(v, inst)
@@ -164,9 +168,8 @@ func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model
 	return presentWithPrice(v, asDeleted(lastKnown))
 }
 
-// replayedInstance returns the instance of an earlier request with the same Idempotency-Key, or
-// nil when there was none. When that instance has been deleted since, the response is
-// lastKnown with the ids of the first response.
+// replayedInstance returns the instance from an earlier request with the same Idempotency-Key, or nil if there was no
+// such request. If that instance has since been deleted, it returns lastKnown with the IDs from the first response.
 func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
 	old, err := v.ReplayedResult(ctx)
 	if old == nil || err != nil {

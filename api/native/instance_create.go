@@ -25,14 +25,15 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 	return CreateInstance(ctx, v, in.WorkspaceHeader, &in.Body)
 }
 
-// CreateInstance creates an instance. workspaceRef is the id or slug of a workspace for a request that names none; when both are
-// empty, the caller's key decides.
+// CreateInstance creates an instance. workspaceRef is the ID or slug of the workspace to use if the request doesn't
+// name one. If both are empty, the caller's key determines the workspace.
 func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest) (*model.Instance, error) {
 	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
 	// A repeated request with the same Idempotency-Key gets the instance of the first request.
 	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
 		return answer, err
 	}
+
 	if b.HasLauncher && b.Ranks == 0 {
 		return nil, model.InvalidField("launcher", "only applies to gangs; set the gang size or omit the launcher")
 	}
@@ -70,7 +71,8 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 	}), nil
 }
 
-// createCommand renders the template, encrypts the secrets and resolves the name of the image to a digest.
+// createCommand builds the command that creates an instance. It renders the template, encrypts the secrets and resolves
+// the image name to a digest.
 func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest) (*state.CreateInstance, error) {
 	t, err := findTemplate(v, b.Template.Name)
 	if err != nil {
@@ -149,8 +151,8 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	}, nil
 }
 
-// chooseOverrides returns the settings that a replacement of the instance keeps. Only berth up has other sources of
-// settings than the user's own choice, so the default is the whole request.
+// chooseOverrides returns the settings to keep if the instance is recreated. By default that's the whole request,
+// because only `berth up` mixes the user's own choices with settings from other sources.
 func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.Overrides {
 	if t.Kind == model.KindJob {
 		return nil
@@ -158,8 +160,9 @@ func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.O
 	return cmp.Or(b.Overrides, b.AsOverrides()).WithoutSecrets(t)
 }
 
-// chooseImage returns the digest for a new instance. One that continues on a volume or a backup (from, an ID) under the
-// same image name keeps the image that the files belong to. Likewise, a child gets its parent's version.
+// chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that it starts from,
+// if any. If the image name is unchanged, the instance keeps the version that those files were used with. In the same
+// way, a child instance gets its parent's version.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if c := v.Backup(from); c != nil {
@@ -182,8 +185,8 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	return digest, err
 }
 
-// choosePolicies returns the policies of a new instance. A job gets the default readers of the workspace, unless it takes over
-// a volume, which may have the results of a closed job.
+// choosePolicies returns the policies for a new instance. A job's results get the workspace's default access, unless
+// the job takes over a volume, which may hold another job's private results.
 func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) model.Policies {
 	p := t.PoliciesOfNew(b)
 	if t.Kind == model.KindJob && b.ResultsAccess == "" && t.ResultsAccess == "" && b.Volume == "" {
@@ -192,7 +195,8 @@ func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstan
 	return p
 }
 
-// chooseResources completes the requested resources. An instance that starts from a backup gets the size of the backup by default.
+// chooseResources fills in defaults for the requested resources. An instance that starts from a backup defaults to the
+// backup's storage size.
 func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequest) model.Resources {
 	r := b.Resources
 	if c := visibleBackup(v, b.Volume); c != nil && r.StorageMiB == nil {
@@ -201,8 +205,8 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 	return r.WithDefaults(t.Resources)
 }
 
-// ChooseIdleTimeout gives an instance or a job with GPUs the workspace's idle timeout, if neither the request nor
-// the template sets one. An idle timeout for an instance without GPUs is an error.
+// ChooseIdleTimeout gives an instance or job with GPUs the workspace's idle timeout, unless the request or the template
+// sets one. It returns an error if an instance without GPUs has an idle timeout.
 func ChooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && spec.GetsDefaultIdleTimeout(t.Kind, gpus) {

@@ -15,11 +15,11 @@ import (
 	"berth/state"
 )
 
-// An endpoint says how to reach a port of an instance. A published port (Instance.Access) has an address on its host;
-// other ports need berth port-forward. An HTTP port also has a "page": a URL at berth's proxy, which checks the
-// visitor.
+// An endpoint describes how to reach one of an instance's ports. A published port (Instance.Access) has an address on
+// its node, and the others need `berth port-forward`. An HTTP port can also be opened as a web app, through a URL on
+// berth's proxy, which authorizes the visitor.
 
-// accessResponse contains secrets in clear, so no cache may store the response.
+// accessResponse contains secrets in plain text, so it must never be cached.
 type accessResponse struct {
 	api.Meta
 	Cache string `header:"Cache-Control"`
@@ -80,8 +80,8 @@ func hasEndpoints(inst *model.Instance) bool {
 	return inst.Status == model.StatusRunning || inst.Spec.IsService()
 }
 
-// sharedWebApps returns the endpoints of an instance with shared pages for the other members of the workspace: only the
-// addresses of the pages, without paths and secrets.
+// sharedWebApps returns the endpoints that other members see when an instance's web apps are shared with them. These
+// only have the web apps' URLs, without paths or secrets.
 func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
 	out := &model.InstanceEndpoints{
 		Instance:  inst.ID,
@@ -105,8 +105,8 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 	return out
 }
 
-// allEndpoints returns how to reach each port of a running instance, first the published ports. expand fills in or
-// removes the secrets of a path.
+// allEndpoints returns an endpoint for each port of a running instance, starting with the published ports. expand
+// either fills in the secrets in a path or removes them.
 func allEndpoints(inst *model.Instance, expand func(path string) string) (all []model.Endpoint) {
 	for _, i := range inst.Access {
 		all = append(all, endpointOf(inst, i, expand))
@@ -122,7 +122,6 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 			Protocol: port.Protocol,
 			Command:  "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number)),
 		}
-
 		if port.HasWebApp() {
 			endpoint.Path = expand(port.Path)
 		}
@@ -131,15 +130,15 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 	return all
 }
 
-// InstanceEndpoints returns how to reach each port, first the ports of inst.Access in their order. The URLs contain the
-// secrets that they need, so callers check View.CheckOwner first.
+// InstanceEndpoints returns an endpoint for each of an instance's ports, starting with those in inst.Access, in order.
+// The URLs include any secrets they need, so callers must call View.CheckOwner first.
 func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
 	secrets, err := revealSecrets(ctx, v, inst)
 	return allEndpoints(inst, withSecrets(secrets)), err
 }
 
-// revealSecrets is openSecrets with an audit record. With a notebook's token, the caller can enter through a published
-// port, where berth records nothing. Read-only callers get no values, so they need no record.
+// revealSecrets is like openSecrets, but also writes an audit record. That's because a notebook's token lets the caller
+// in through a published port, where berth records nothing. Read-only callers get no values, so they need no record.
 func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
 	secrets, err := openSecrets(v, inst)
 	if err == nil && len(secrets) > 0 && !v.Caller.ReadOnly {
@@ -148,8 +147,8 @@ func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[
 	return secrets, err
 }
 
-// secretNames returns an empty value for each secret that a user needs to reach an instance: those that berth has
-// generated, and those that are part of a URL.
+// secretNames returns the secrets that a user needs to connect to an instance, each with an empty value. These are the
+// ones that berth generated and the ones that appear in a URL.
 func secretNames(v *api.View, inst *model.Instance) map[string]string {
 	names := map[string]string{}
 	for name := range inst.Secrets {
@@ -160,7 +159,7 @@ func secretNames(v *api.View, inst *model.Instance) map[string]string {
 	return names
 }
 
-// openSecrets decrypts the secrets of secretNames. All other secrets stay encrypted. Read-only callers get empty values.
+// openSecrets decrypts the secrets that secretNames lists, and no others. Read-only callers get empty values.
 func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 	open := secretNames(v, inst)
 	if v.Caller.ReadOnly {
@@ -178,7 +177,7 @@ func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 	return open, nil
 }
 
-// StartPath returns the path of a port's page with its secrets, such as Jupyter's token.
+// StartPath returns the path at which a port's web app opens, with secrets such as Jupyter's token filled in.
 func StartPath(v *api.View, inst *model.Instance, port *model.Port) (string, error) {
 	secrets, err := openSecrets(v, inst)
 	if err != nil || port.Path == "" {
@@ -192,6 +191,7 @@ func isGenerated(v *api.View, inst *model.Instance, variable string) bool {
 	return t != nil && slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == variable && v.Generate })
 }
 
+// isUsedInURL reports whether a variable appears in the path of one of the instance's ports.
 func isUsedInURL(inst *model.Instance, variable string) bool {
 	uses := func(path string) bool { return strings.Contains(path, "${"+variable+"}") }
 	return slices.ContainsFunc(inst.Spec.Ports, func(p model.Port) bool { return uses(p.Path) }) ||
@@ -210,8 +210,7 @@ func endpointOf(inst *model.Instance, i model.AccessInfo, expand func(path strin
 	return e
 }
 
-// webAppPath returns the path that the node has reported for a port, or else the path in the
-// instance's spec.
+// webAppPath returns the path that the node reported for a port, or else the path in the instance's spec.
 func webAppPath(inst *model.Instance, i model.AccessInfo) string {
 	if at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == i.Name }); i.Path == "" && at >= 0 {
 		return inst.Spec.Ports[at].Path
@@ -219,7 +218,8 @@ func webAppPath(inst *model.Instance, i model.AccessInfo) string {
 	return i.Path
 }
 
-// withSecrets returns a function that fills secrets into a path, escaped for both the path and the query of a URL.
+// withSecrets returns a function that substitutes secrets into a path. The values are escaped so that they're valid in
+// both the path and the query of a URL.
 func withSecrets(secrets map[string]string) func(path string) string {
 	out := map[string]string{}
 	for name, value := range secrets {

@@ -17,8 +17,8 @@ import (
 	"berth/state"
 )
 
-// ContainerTarget is the instance whose container a request uses. The handlers read and write the connection directly,
-// since huma, the HTTP framework, would keep whole bodies in memory.
+// ContainerTarget identifies the instance for a request that reaches into its container. Such handlers use the
+// connection directly, because huma, the HTTP framework, would hold entire bodies in memory.
 type ContainerTarget struct {
 	InstanceTarget
 	api.RawConnection
@@ -40,6 +40,7 @@ func registerExec(r *api.Router) {
 		"Connect to a port in an instance (WebSocket)", forward, returnWebSocket(r, forwardFrames))
 }
 
+// These describe the WebSocket protocols in the OpenAPI document.
 const (
 	frames = "Each binary message is a frame: one channel byte followed by the payload. " +
 		"Up to 512 KiB per channel may be unacknowledged. The receiver acknowledges data with a frame on channel 6 " +
@@ -55,11 +56,12 @@ const (
 	forwardFrames = frames + "Channels: 0 data (both directions), 4 end of the sender's data, 5 close both directions."
 )
 
-// returnWebSocket describes an operation that upgrades to a websocket.
+// returnWebSocket returns a route option that documents an upgrade to a WebSocket.
 func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
-	// SchemaOf adds the types of the websocket's messages to the OpenAPI document.
+	// Calling SchemaOf adds the message types to the OpenAPI document.
 	api.SchemaOf[process.ExecSpec](r)
 	api.SchemaOf[stream.End](r)
+
 	return func(op *huma.Operation) {
 		op.DefaultStatus = http.StatusSwitchingProtocols
 		op.Description = description
@@ -69,7 +71,8 @@ func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
 
 func exec(ctx context.Context, v *api.View, in *execInput) (*huma.StreamResponse, error) {
 	var to stream.Target
-	if in.Terminal != 0 { // the server chooses the name, so that no request names the terminal of another user
+	if in.Terminal != 0 {
+		// The server picks the name, so that a request can't name another user's terminal.
 		to.Terminal = fmt.Sprintf("%x-%d", sha256.Sum256([]byte(v.Caller.User)), in.Terminal)
 	}
 	return serveStream(ctx, v, &in.ContainerTarget, to)
@@ -80,7 +83,7 @@ func forward(ctx context.Context, v *api.View, in *forwardInput) (*huma.StreamRe
 }
 
 // serveStream connects the client to a port or a process in an instance's container. Errors before the upgrade, such as
-// a closed port, are normal HTTP error responses. The node of the container reads and writes all frames.
+// a closed port, are ordinary HTTP error responses. After that, the container's node handles all frames.
 func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target) (*huma.StreamResponse, error) {
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
@@ -125,8 +128,8 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	return api.Answered(), nil
 }
 
-// findContainer returns the run of an instance and the agent of the run's node. It fails when the run has no container
-// now. findContainer checks no permissions.
+// findContainer returns an instance's run and the agent on the run's node. It fails if the run doesn't currently have a
+// container. It doesn't check permissions.
 func findContainer(v *api.View, inst *model.Instance) (*model.Run, model.NodeService, error) {
 	run := v.Run(inst.Run)
 	if err := inst.CheckContainer(run); err != nil {

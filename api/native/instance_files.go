@@ -52,11 +52,13 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, func(ctx context.Context, w *stream.Response) error { return pack(ctx, w) })
 }
 
-// findArchive returns the writer for a file or directory as a tar archive, and the id of its instance or volume.
+// findArchive returns a writer that packs the requested file or directory as a tar archive, and the ID of the instance
+// or volume that it comes from.
 func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID string, pack outputWriter, err error) {
 	if volume, pack := findInSavedResults(v, in); pack != nil {
 		return volume.ID, pack, nil
 	}
+
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
 		return "", nil, err
@@ -64,9 +66,7 @@ func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID str
 	return files.objectID, func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, path.Clean(in.Path), w) }, nil
 }
 
-// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS. In a request for
-// $BERTH_RESULTS, clients take the error not_found to mean that the run has left no files. A not_found of the node can
-// mean something else, such as a missing image, so it becomes a conflict.
+// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
 	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped { // it may be writing a last checkpoint
 		f = cmp.Or(f.afterExit(ctx, maxStopWait), f)
@@ -106,7 +106,8 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 		return nil, model.Errorf(model.CodeConflict, "volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
 
-	// A container chooses the names of its jobs, and could pick that of an instance that its owner has deleted.
+	// A container chooses its jobs' names, and could reuse the name of an instance that its owner has deleted. So such
+	// a job only receives files when it's addressed by ID. The lookup fails for a volume ID, which is fine.
 	if named, _ := v.FindInstance(in.ID, in.Ref()); named != nil && named.Parent != "" && named.ID != in.ID {
 		return nil, model.Errorf(model.CodeConflict, "%s was submitted from inside an instance, which could read these files", named.Name).
 			Advise("To copy them anyway, use its ID: %s", named.ID)
@@ -150,8 +151,8 @@ func listFiles(ctx context.Context, v *api.View, in *filesInput) (*api.Response[
 	return &api.Response[*listing.Listing]{Body: found}, v.ShutdownError(err)
 }
 
-// getFile answers with the content of a regular file. The header has the size of the file: if the copy ends
-// early, the client notices the missing bytes.
+// getFile responds with the contents of a regular file. It sends the file's size in a header, so the client can tell if
+// the copy ends early.
 func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResponse, error) {
 	objectID, pack, err := findArchive(ctx, v, in)
 	if err != nil {
@@ -162,7 +163,7 @@ func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResp
 	})
 }
 
-// sendFile sends the content of a regular file, which pack writes as an archive.
+// sendFile extracts a single regular file from the archive that pack writes, and sends its contents.
 func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Response) error {
 	ctx, cancel := context.WithCancel(ctx)
 	packed, writer := io.Pipe()
@@ -192,7 +193,7 @@ func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Res
 	return err
 }
 
-// describeDownload makes browsers save the file under its own name.
+// describeDownload sets the headers that make a browser save the file under its own name.
 func describeDownload(header http.Header, name string, size int64) {
 	header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	header.Set("Content-Length", strconv.FormatInt(size, 10))

@@ -15,16 +15,22 @@ import (
 	"berth/state"
 )
 
-// instanceFiles says where the files of an instance are: in its running container, or on its disk. The disk, also
-// called volume, is a file on one node that keeps the instance's data between runs.
+// instanceFiles locates an instance's files, which are either in its running container or on its volume. A volume is a
+// disk image on one node that keeps the instance's data between runs.
 type instanceFiles struct {
-	objectID string // id of the instance or volume whose owner may copy the files
+	// objectID is the ID of the instance or volume. Its owner is allowed to copy the files.
+	objectID string
 	agent    model.NodeService
-	run      *model.Run        // the active or last run; it has no ID if only its settings are known
-	disk     *model.StoredDisk // nil: the container of the run is running
-	// For a running container only:
-	state  func() state.View
-	reader string // the caller
+
+	// run is the active or most recent run. It has no ID if only its settings are known.
+	run *model.Run
+
+	// disk is the volume to open, or nil if the run's container is running.
+	disk *model.StoredDisk
+
+	// These are only set for a running container, so that afterExit can switch to its volume.
+	state  func() state.View // returns the latest state
+	reader string            // the calling user
 }
 
 // runningFiles returns the files in a run's container.
@@ -64,8 +70,8 @@ func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *i
 	return &instanceFiles{objectID: f.objectID, agent: f.agent, run: f.run, disk: &disk}
 }
 
-// open returns the id to pass to the agent's CopyFrom, CopyTo and ListFiles. For a running container, this is the id of
-// the run. Otherwise the agent starts a short-lived helper container with the disk.
+// open returns the ID to pass to the agent's CopyFrom, CopyTo and ListFiles. For a running container, that's the run's
+// ID. Otherwise the agent starts a short-lived container with the volume mounted, and open returns that container's ID.
 func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
 	if f.disk == nil {
 		return f.run.ID, nil
@@ -73,7 +79,7 @@ func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
 	return f.agent.OpenDisk(ctx, *f.disk)
 }
 
-// findFiles finds the files of an instance, or of a volume with this id, that the caller may read.
+// findFiles locates the files of the instance or volume that a request names. The caller must be allowed to read them.
 func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles, error) {
 	if !path.IsAbs(in.Path) || strings.ContainsRune(in.Path, 0) {
 		return nil, model.InvalidField("path", "%q must be an absolute path", in.Path)
@@ -104,19 +110,21 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	return runningFiles(v, inst.ID, agent, run), nil
 }
 
-// maxStopWait is longer than the usual grace period of a process.
+// maxStopWait limits how long to wait for a run to stop. It's longer than a process's usual grace period.
 const maxStopWait = 45 * time.Second
 
-// maxExitWait is how long a node may take to report that a process has exited, since it first syncs the run's files.
+// maxExitWait is how long a node can take to report that a process has exited. It has to sync the run's files first.
 const maxExitWait = 10 * time.Second
 
-// waitForStop waits for a stopping instance with a disk, because the end of its container would interrupt a copy. If
-// the container still runs after maxStopWait, waitForStop returns without an error, and the copy uses that container.
+// waitForStop waits until a stopping instance with a volume has stopped, because its container's exit would interrupt a
+// copy. It returns the updated instance. Timing out after maxStopWait isn't an error, and the copy then uses the
+// container that's still running.
 func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model.Instance, error) {
 	waiting, cancel := context.WithTimeout(ctx, maxStopWait)
 	defer cancel()
 	for isStopping(v, inst) && v.Wait(waiting, state.TopicRuns) == nil {
 		v.Refresh()
+
 		var err error
 		if inst, err = v.FindOwnInstance(inst.ID, ""); err != nil {
 			return nil, err
@@ -125,13 +133,14 @@ func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model
 	return inst, nil
 }
 
+// isStopping reports whether an instance's run has been asked to stop and will leave its files on a volume.
 func isStopping(v *api.View, inst *model.Instance) bool {
 	run := v.Run(inst.Run)
 	volume := v.Volume(inst.Volume)
 	return run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredStopped && volume != nil && volume.OnDisk
 }
 
-// findFilesOnDisk finds the files of an instance without an active run. The instance may wait for its next run.
+// findFilesOnDisk locates the files of an instance that has no active run, though it may have one queued.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	switch volume := v.Volume(inst.Volume); {
 	case volume != nil && (volume.MayHaveData() || volume.Incoming != nil):
@@ -167,7 +176,7 @@ func startDirOf(v *api.View, inst *model.Instance) string {
 	return run.Spec.StartDir()
 }
 
-// findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.
+// findDetachedFiles locates the files on a volume without an instance, such as one opened from a backup.
 func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
@@ -175,10 +184,11 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 	return findStoredFiles(v, volume, runOfDetached(v, volume))
 }
 
-// unknownDataDir is where the data directory of a volume is shown if its path isn't known anymore.
+// unknownDataDir is where a volume's data directory appears if its original path is no longer known.
 const unknownDataDir = "/workspace"
 
-// runOfDetached returns what is known about the last run on a detached volume.
+// runOfDetached reconstructs the last run on a detached volume from whatever is left: the run itself, the instance, or
+// a backup. It never returns nil.
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	c := v.Backup(volume.ShowsBackup)
 	run := model.Run{}
@@ -206,8 +216,8 @@ func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	return &run
 }
 
-// lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
-// deleted.
+// lastRunOn returns the most recent run that used a volume, or nil if there is none. It works even if the volume's
+// instance has been deleted.
 func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 	for run := range v.RunsOn(volume) {
 		last = run
@@ -215,7 +225,7 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 	return last
 }
 
-// findStoredFiles returns the files on a volume that no run uses. last is the latest run that has used the volume.
+// findStoredFiles locates the files on a volume that no run is using. last is the most recent run that used it.
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
@@ -238,7 +248,8 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last, disk: &disk}, nil
 }
 
-// offerBackup returns the end of an error about a volume that is out of reach; empty: the volume has no backup.
+// offerBackup returns advice to append to an error about an unavailable volume, or an empty string if the volume has no
+// backup.
 func offerBackup(v *api.View, volume *model.Volume) (offer string) {
 	if v.SavedResults(volume) != nil {
 		offer = ". To download the backed-up results: berth job results " + volume.Name

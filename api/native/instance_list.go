@@ -12,8 +12,8 @@ import (
 	"berth/state"
 )
 
-// A workspace can have 100,000 ended jobs, and each one is expensive to read. So a list reads them only as far as its
-// answer needs them.
+// A workspace can have 100,000 finished jobs, and each one is expensive to read. So a list only reads as many of them
+// as the response needs.
 
 type listInstancesInput struct {
 	api.Scope
@@ -30,13 +30,15 @@ type listInstancesInput struct {
 	Array      string `query:"array" doc:"array or gang (ID or name) whose tasks or ranks to list, or * to include all queued and active tasks and ranks; by default, each job is one row"`
 }
 
-// allArrays is the query array=*, which also lists the tasks and ranks that are in the queue or on nodes.
+// allArrays is the value of the array parameter that adds all queued and active tasks and ranks to the list.
 const allArrays = "*"
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
 	listName := "instances" + in.Array // a cursor is valid only for the list with this name
 	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) && !v.Hides(i) }
 	present := func(i *model.Instance) *model.Instance { return PresentInstance(v, i) }
+
+	// List the tasks or ranks of a single job.
 	if in.Array != "" && in.Array != allArrays {
 		array, err := v.FindInstance(in.Array, in.Ref())
 		if err != nil {
@@ -54,6 +56,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		return nil, err
 	}
 
+	// Without a limit on finished jobs, the list can be very long, so read it one page at a time.
 	if in.mayHaveEndedJobs() && in.MaxEnded == 0 {
 		isListed := matches
 		if in.MaxWaiting > 0 {
@@ -73,13 +76,13 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		return list.Page(v, &in.Paging)
 	}
 
+	// Otherwise the list is short enough to collect and sort.
 	var ended []*model.Instance
 	for _, w := range workspaces {
 		if in.mayHaveEndedJobs() {
 			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
 		}
 	}
-
 	if in.Search == "" {
 		ended = newestJobs(ended, in.MaxEnded)
 	}
@@ -93,7 +96,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 
 func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
 
-// matches reports whether an instance passes the filters of the query.
+// matches reports whether an instance passes the request's filters.
 func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
 	if inst.IsPart() && in.Array == "" { // tasks and ranks are listed only on request
 		return false
@@ -101,6 +104,7 @@ func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool 
 	if in.Current && !inst.IsCurrent() {
 		return false
 	}
+
 	count := model.StatusCount{Owner: inst.Owner, Kind: inst.Kind, Status: inst.JobStatus()}
 	return in.matchesCount(&count, caller) && matchesFilter(in.Name, inst.Name) && strings.Contains(inst.Name, in.Search)
 }
@@ -114,11 +118,12 @@ func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) 
 	return hasStatus && matchesFilter(in.Kind, string(c.Kind)) && matchesFilter(in.Owner, c.Owner)
 }
 
+// mayHaveEndedJobs reports whether finished jobs can pass the request's filters.
 func (in *listInstancesInput) mayHaveEndedJobs() bool {
 	return !in.Current && in.Kind != string(model.KindInteractive) && in.Status != string(model.StatusPending) && in.Status != string(model.StatusRunning)
 }
 
-// count returns the number of all matching instances; nil: only reading them tells.
+// count returns the number of matching instances, or nil if that can't be known without reading them.
 func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) *int {
 	if in.Name != "" || in.Search != "" || in.Array != "" || in.MaxWaiting > 0 || v.Caller.Run != "" {
 		return nil
@@ -126,7 +131,8 @@ func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) 
 	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool { return in.matchesCount(c, v.Caller.User) })
 }
 
-// selectLive returns the matching instances within max_waiting, without ended jobs, in no useful order.
+// selectLive returns the matching instances other than finished jobs, in no particular order. It includes at most
+// max_waiting queued jobs.
 func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
 	var waiting []*model.Instance
 	for _, w := range workspaces {
@@ -153,7 +159,7 @@ func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Worksp
 	return append(rows, newestJobs(waiting, in.MaxWaiting)...)
 }
 
-// selectEndedJobs returns max_ended of a workspace's matching ended jobs.
+// selectEndedJobs returns up to max_ended of a workspace's matching finished jobs.
 func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, matches func(*model.Instance) bool) (jobs []*model.Instance) {
 	// Without this count, a list with a rare owner or status would always read all jobs.
 	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
@@ -169,16 +175,16 @@ func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, m
 	return jobs
 }
 
-// newestJobs returns a number of the newest jobs; 0: all.
+// newestJobs returns the newest count jobs, or all of them if count is 0.
 func newestJobs(jobs []*model.Instance, count int) []*model.Instance {
 	if count == 0 || len(jobs) <= count {
 		return jobs
 	}
-	slices.SortFunc(jobs, func(a, b *model.Instance) int { return cmp.Compare(a.ID, b.ID) }) // ids sort by time
+	slices.SortFunc(jobs, func(a, b *model.Instance) int { return cmp.Compare(a.ID, b.ID) }) // IDs sort by time
 	return jobs[len(jobs)-count:]
 }
 
-// sumCounts adds up the counts for which matches is true.
+// sumCounts adds up the matching counts across workspaces. The result is never nil.
 func sumCounts(workspaces []*model.Workspace, countsOf func(workspaceID string) iter.Seq[*model.StatusCount], matches func(*model.StatusCount) bool) *int {
 	sum := 0
 	for _, w := range workspaces {

@@ -12,15 +12,15 @@ import (
 	"berth/state"
 )
 
-// This file says what a starting instance waits for: the pull of its image, or the other ranks of its gang (a job
-// whose containers start together). A rank is "missing" until it is ready, and then until its pings reach the others.
+// This file describes what a starting instance is waiting for: its image pull, or the other ranks of its gang (a job
+// whose containers start together). A rank counts as missing until it's ready and its pings have reached the others.
 
-// maxPullTime limits the total time that a request waits for nodes to report the progress of pulls and moves. Without this
-// limit, a node that hangs would delay a list once for each of its instances.
+// maxPullTime limits the total time that a request spends asking nodes for the progress of image pulls and volume
+// moves. Without it, a hung node would delay a list once for each of its instances.
 const maxPullTime = 2 * time.Second
 
-// addPullProgress adds the progress of the image pull to an instance. The progress isn't part of the
-// state, so the modify index stays the same.
+// addPullProgress adds the progress of an instance's image pull. Progress isn't part of the state, so it doesn't change
+// the modify index.
 func addPullProgress(v *api.View, inst *model.Instance) {
 	run := inst.LatestRun
 	if run == nil || run.Phase != model.PhasePulling {
@@ -33,6 +33,8 @@ func addPullProgress(v *api.View, inst *model.Instance) {
 	}
 }
 
+// askPullProgress asks a node how far a run's image pull has gotten. pulling is false if there's no pull, the node is
+// unavailable, or the request has used up maxPullTime.
 func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, pulling bool) {
 	if v.PullTime >= maxPullTime {
 		return p, false
@@ -41,16 +43,17 @@ func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, pulling
 	if err != nil {
 		return p, false
 	}
+
 	start := time.Now()
 	p, pulling = agent.Pulling(run)
 	v.PullTime += time.Since(start)
 	return p, pulling
 }
 
-// maxNamedRanks is how many missing ranks of a gang a message names.
+// maxNamedRanks limits how many missing ranks a message names.
 const maxNamedRanks = 3
 
-// addMissingRanks replaces the message of a ready rank of a gang by a message that names the missing ranks.
+// addMissingRanks replaces the message of a rank that's ready with one that names the ranks it's waiting for.
 func addMissingRanks(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil {
@@ -72,18 +75,17 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	for _, m := range missing[:min(len(missing), maxNamedRanks)] {
 		inst.Message += "; " + run.Ranks[m.Rank].Name + " " + describeMissingRank(v, m)
 	}
-
 	if more := len(missing) - maxNamedRanks; more > 0 {
 		inst.Message += fmt.Sprintf(" (+%d more)", more)
 	}
 }
 
-// isPinging reports whether a missing rank of a gang is ready itself, so that only its pings are outstanding.
+// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through.
 func isPinging(v *api.View, rank *model.Run) bool {
 	return len(state.MissingRanks(v.View, rank)) > 0
 }
 
-// describeMissingRank says what a rank of a gang does instead of being ready.
+// describeMissingRank explains why a rank isn't ready, as a phrase that follows its name.
 func describeMissingRank(v *api.View, run *model.Run) string {
 	switch node, volume := v.Node(run.Node), v.Volume(run.Volume); {
 	case !node.Reachable:
@@ -107,7 +109,7 @@ func describeMissingRank(v *api.View, run *model.Run) string {
 	return "isn't ready (" + words.Reason(run.Reason) + ")"
 }
 
-// pullPercent returns the downloaded part of an image, 0 while the size of the image isn't known.
+// pullPercent returns how much of an image has been downloaded, or 0 if its size isn't known yet.
 func pullPercent(p oci.PullProgress) int {
 	switch {
 	case p.Unpacking:

@@ -36,7 +36,7 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 			return nil, err
 		}
 
-		// The scans can take minutes, so the state's refusals come first.
+		// Scanning for secrets can take minutes, so first find out whether the state would reject the command.
 		trial := *cmd
 		trial.NewID = api.NewID()
 		if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &trial); err != nil {
@@ -62,8 +62,8 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 	return inst, err
 }
 
-// transferCommand renders the template of an instance again with new random secrets, so that neither owner knows the
-// secrets of the other.
+// transferCommand builds the command that transfers an instance. It renders the template again with new random secrets,
+// so that neither owner knows the other's.
 func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.TransferInstance, err error) {
 	secrets := map[string]model.Secret{}
 	for name, sealed := range inst.Secrets {
@@ -80,6 +80,7 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 	}
 	template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
 	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
+
 	for name, secret := range secrets {
 		if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
 			return nil, err
@@ -116,7 +117,8 @@ func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Vol
 		}
 	}
 
-	// A volume is useful without its image, and this is the way to save the files of an instance whose image can't go.
+	// Transfer the volume even if its image can't go along. The files are useful without it, and this is how to rescue
+	// them from an instance whose image can't be transferred.
 	var imageErr error
 	image := images.NewTransfer(v, oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}, cmd.ImageDigest, cmd.To)
 	if image != nil {

@@ -9,11 +9,12 @@ import (
 	"berth/state"
 )
 
-// maxIdleWait is how long a node may need to report that a volume is unmounted.
+// maxIdleWait is how long a node can take to report that a volume is unmounted.
 const maxIdleWait = 30 * time.Second
 
-// refreshBackups precedes a transfer, and replaces the outdated backups of some volumes. If the node of a volume is lost
-// before the next backup, the new owner gets the last one, which may have secrets that the previous owner has deleted since.
+// refreshBackups replaces the outdated backups of volumes that are about to be transferred. If a volume's node were
+// lost before the next backup, the new owner would get the last one, which may hold secrets that the previous owner has
+// since deleted.
 func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) error {
 	for _, volume := range volumes {
 		if isBackupOutdated(v.View, volume.ID) {
@@ -30,6 +31,7 @@ func isBackupOutdated(view state.View, volume string) bool {
 	return last != nil && view.Volume(volume) != nil && state.HasChangedSince(view.Volume(volume), last)
 }
 
+// refreshBackup backs up the volume with the given ID, and waits until the backup is complete.
 func refreshBackup(ctx context.Context, v *api.View, id string) error {
 	await := func(ctx context.Context, isDone func(state.View) bool) (view state.View) {
 		for view = v.Service.Cluster.View(); !isDone(view) && view.Wait(ctx, state.TopicVolumes, state.TopicBackups) == nil; {
@@ -52,7 +54,6 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 			b := view.Backup(begun.Object)
 			return view.Index() >= begun.Index && (b == nil || b.Phase != model.BackupOpen)
 		})
-
 		if !isBackupOutdated(view, id) {
 			return nil
 		}

@@ -20,11 +20,12 @@ import (
 	"berth/runtime"
 )
 
-// generatedValue matches the values of rand.Text.
+// generatedValue matches the secrets that berth generates with rand.Text.
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
-// checkInstanceForSecrets refuses a transfer that would give the new owner a secret of the old owner. variables are the
-// template variables that he gets. image is nil unless he also gets a private image.
+// checkInstanceForSecrets returns an error if transferring an instance would hand one of its owner's secrets to the new
+// owner. variables holds the template variables that the new owner will get. image is nil unless a private image is
+// transferred too.
 func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer) error {
 	values, err := privateValuesOf(v, inst)
 	if err != nil {
@@ -45,7 +46,8 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 	return refreshBackups(ctx, v, givenVolumes(v, inst))
 }
 
-// checkSecretsExist refuses if a secret that an instance has used is deleted, as those of a removed user are.
+// checkSecretsExist returns an error if an instance used a secret that has since been deleted, since there's no way to
+// search for its value. That happens to all of a removed user's secrets.
 func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
@@ -55,13 +57,15 @@ func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	return nil
 }
 
-// privateValuesOf returns the private values of an instance's owner that its files or its image may contain.
+// privateValuesOf returns the owner's private values that an instance's files or image may contain.
 func privateValuesOf(v *api.View, inst *model.Instance) (map[string][]string, error) {
 	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets, envOfInstance(v, inst))
 	if err != nil {
 		return nil, err
 	}
-	for name := range inst.Secrets { // a notebook's token is in its files, and is worthless once the transfer has replaced it
+
+	// Skip generated secrets. A notebook's token is in its files, but it's worthless once the transfer replaces it.
+	for name := range inst.Secrets {
 		if isGenerated(v, inst, name) {
 			values[name] = slices.DeleteFunc(values[name], generatedValue.MatchString)
 		}
@@ -94,7 +98,8 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
 }
 
-// envOfInstance returns the environment of an instance and of its latest run, which differ after a change.
+// envOfInstance returns the environment variables of both an instance and its latest run, which can differ after an
+// update.
 func envOfInstance(v *api.View, inst *model.Instance) []process.EnvVar {
 	return slices.Concat(inst.Spec.Env, cmp.Or(v.Run(inst.Run), &model.Run{}).Spec.Env)
 }
@@ -117,11 +122,11 @@ func scanUpload(ctx context.Context, v *api.View, scanner *secretscan.Scanner, u
 	return scanner.ScanTar(ctx, archive)
 }
 
-// chunkReader calls read until it returns no bytes.
+// chunkReader is an io.Reader that fetches its data in chunks by calling read. An empty chunk marks the end.
 type chunkReader struct {
 	read   func(offset int64) ([]byte, error)
 	offset int64
-	chunk  []byte
+	chunk  []byte // the unread part of the current chunk
 }
 
 func (r *chunkReader) Read(p []byte) (n int, err error) {
@@ -130,13 +135,14 @@ func (r *chunkReader) Read(p []byte) (n int, err error) {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}
+
 	n = copy(p, r.chunk)
 	r.chunk = r.chunk[n:]
 	r.offset = r.offset + int64(n)
 	return n, nil
 }
 
-// givenSettings returns the free texts that the new owner of an instance gets.
+// givenSettings returns all of the free-form text that an instance's new owner gets, joined into one string.
 func givenSettings(inst *model.Instance, variables map[string]string) string {
 	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description}, slices.Collect(maps.Values(variables)))
 	if inst.JobArray != nil {
@@ -147,7 +153,7 @@ func givenSettings(inst *model.Instance, variables map[string]string) string {
 	return strings.Join(texts, " ")
 }
 
-// givenVolumes returns the volumes that go along with an instance, or with all tasks or ranks of a job.
+// givenVolumes returns the volumes that are transferred with an instance, including those of a job's tasks or ranks.
 func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 	disks := disksByInstance(v, inst)
 	for _, id := range slices.Sorted(maps.Keys(disks)) {
@@ -156,7 +162,7 @@ func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 	return slices.DeleteFunc(given, func(volume *model.Volume) bool { return volume.Detached && volume.Job == "" })
 }
 
-// checkVolumeForSecrets is checkInstanceForSecrets for a detached volume.
+// checkVolumeForSecrets is like checkInstanceForSecrets, but for a detached volume.
 func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
 	what := "the volume for " + volume.Name
 	last := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
@@ -205,7 +211,7 @@ func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search
 	return found, err
 }
 
-// pathInContainer translates a path on a volume to the path that the owner knows.
+// pathInContainer translates a path on a volume to the path that its owner sees in the container.
 func pathInContainer(name, dataDir string) string {
 	for dir, mountPoint := range map[string]string{
 		runtime.DiskData: dataDir, runtime.DiskResults: runtime.ResultsPath, runtime.DiskPrevious: runtime.PreviousPath,

@@ -100,7 +100,7 @@ func checkStatusAndVolume(ctx context.Context, shown *model.Instance) error {
 		api.RefuseChanges(ctx, shown, "create a new instance with this volume", "volume"))
 }
 
-// checkNoNull refuses null for a setting that can't be removed. In a JSON merge patch, null asks for the removal.
+// checkNoNull rejects null for any setting that can't be removed. In a JSON merge patch, null means "remove this".
 func checkNoNull(body []byte) error {
 	var sent map[string]any
 	if err := json.Unmarshal(body, &sent); err != nil {
@@ -118,7 +118,8 @@ func checkNoNull(body []byte) error {
 	return nil
 }
 
-// findNull returns the path of the first null in a JSON value, or "". path is the path of value itself.
+// findNull returns the path of the first null in a JSON value, or an empty string if there is none. path is the path of
+// value itself.
 func findNull(path string, value any) (found string) {
 	if value == nil {
 		return path

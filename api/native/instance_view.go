@@ -11,9 +11,9 @@ import (
 	"berth/state"
 )
 
-// PresentInstance returns an instance as the caller may see it, with information that isn't stored:
-// the latest run, the cost, the progress of a pull or a move, the runs that use the missing resources, the
-// consequences of an unreachable node or a full disk, and warnings.
+// PresentInstance returns an instance as the caller is allowed to see it, along with information that isn't stored in
+// it: the latest run, the cost, the progress of a pull or a move, the runs it's waiting on, the effects of an
+// unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	return presentWithRanks(v, inst, PresentInstance)
 }
@@ -40,6 +40,8 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	addNextStart(v, &out)
 	addPublicPorts(v, &out)
 	addRemedy(v, &out)
+
+	// Each of these can replace the message, so the order matters.
 	addPullProgress(v, &out)
 	addMissingRanks(v, &out)
 	addWaitMessage(v, &out)
@@ -53,11 +55,13 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	return &out
 }
 
-// addIDs keeps the advice about an instance and its dependencies from leading to another repository's job.
+// addIDs makes out's message and advice refer to the instance and its dependencies by ID wherever a name could resolve
+// to a job from another repository.
 func addIDs(v *api.View, inst, out *model.Instance) {
 	if out.NeedsID = v.NeedsID(inst); out.NeedsID {
 		out.Message, out.Advice = inst.WithID(out.Message), inst.WithID(out.Advice)
 	}
+
 	if inst.Status != model.StatusPending {
 		return
 	}
@@ -74,7 +78,7 @@ func setMessage(inst *model.Instance, text message.Text) {
 	inst.Advice = text.Advice
 }
 
-// addLatestRun adds the latest run, the cost of all runs and the earliest known end to an instance.
+// addLatestRun adds an instance's latest run, its total cost, and the earliest time it's known to end.
 func addLatestRun(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	inst.Cost = inst.PastCost
@@ -100,14 +104,14 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	}
 }
 
-// addUnchargedCost adds to the cost of an instance or an array what a run has cost since its latest charge.
+// addUnchargedCost adds what a run has cost since it was last charged to the cost of an instance or array.
 func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
 	cost, rate := v.UnchargedCost(run, v.Now())
 	inst.Cost = inst.Cost + cost
 	inst.CostRate = inst.CostRate + rate
 }
 
-// addNextStart adds the settings that the active run of an instance doesn't have.
+// addNextStart adds the changed settings that won't take effect until the instance's next start.
 func addNextStart(v *api.View, inst *model.Instance) {
 	inst.NextStart = v.ChangesAtNextStart(inst)
 	title := func(id any) string {
@@ -141,7 +145,7 @@ func addPublicPorts(v *api.View, inst *model.Instance) {
 	inst.PublicPorts = slices.Compact(names)
 }
 
-// addRemedy adds how to start an instance again after its run has reached a limit, such as the memory limit.
+// addRemedy adds advice on how to restart an instance whose run hit a limit, such as the memory limit.
 func addRemedy(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
@@ -204,11 +208,12 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 	}
 }
 
-// presentWithPrice is PresentInstance plus the price of the active run and the time until which the budgets can pay for
-// it. Lists don't use presentWithPrice, because this calculation is too slow for many instances.
+// presentWithPrice is like PresentInstance, but also adds the active run's price and how long the budgets can pay for
+// it. Lists don't use it, because that's too slow to calculate for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := presentWithRanks(v, inst, presentWithPrice)
 	addArrayPrice(v, out)
+
 	for job := range v.ActiveChildren(inst.ID) {
 		ref := job.Name
 		if job.Owner != v.Caller.User || v.NeedsID(job) {
@@ -223,7 +228,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	return out
 }
 
-// addWaitMessage replaces the message of a pending instance by one that names the runs that use the missing resources.
+// addWaitMessage replaces a pending instance's message with one that names the runs holding the resources it needs.
 func addWaitMessage(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if inst.Status != model.StatusPending || run == nil {
@@ -235,8 +240,8 @@ func addWaitMessage(v *api.View, inst *model.Instance) {
 	setMessage(inst, message.Split(inst.Message, run.Advice))
 }
 
-// nameOfRun returns the name and the owner of a run's instance, or "" if the caller may not see the
-// workspace.
+// nameOfRun returns the name and owner of a run's instance, or the run's ID and user if it has no instance. Both are
+// empty if the caller can't see the run's workspace.
 func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	if !v.CanSee(run.Workspace) {
 		return "", ""
@@ -247,9 +252,9 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	return run.ID, run.User
 }
 
-// withoutContents returns the part of an instance that all members may see. Only the owner and the managers
-// of the workspace also see the values of variables, the addresses of ports, the digest of the image and the
-// folder on the owner's machine. Readers also see the values of a sweep.
+// withoutContents returns the part of an instance that the caller can see. Only its owner and the workspace's managers
+// see the values of variables, the addresses of ports, the image digest, and the directory on the owner's machine. A
+// sweep's values are also visible to anyone who can read the job's results.
 func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	if v.CheckOwner(inst) == nil {
 		return inst

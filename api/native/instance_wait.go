@@ -18,6 +18,7 @@ type waitInput struct {
 	After   uint64 `query:"after" doc:"last seen modify_index; returns as soon as the instance changes"`
 }
 
+// maxWait is the longest timeout that a long poll accepts.
 const maxWait = 10 * time.Minute
 
 func registerWait(r *api.Router) {
@@ -25,20 +26,21 @@ func registerWait(r *api.Router) {
 	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a node finishes draining or its list of runs changes", waitForNode)
 }
 
-// limitWait returns the context of a long poll, which ends after a timeout such as 60s.
+// limitWait returns the context for a long poll. It's canceled after a timeout such as "60s", or when the server shuts
+// down.
 func limitWait(ctx context.Context, v *api.View, timeout string) (context.Context, context.CancelFunc, error) {
 	d, err := time.ParseDuration(timeout)
 	if err != nil || d < 0 || d > maxWait {
 		return nil, nil, model.InvalidField("timeout", "%q isn't a duration between 0s and %s", timeout, maxWait)
 	}
+
 	ctx, stop := v.WithShutdown(ctx)
 	ctx, cancel := context.WithTimeout(ctx, d)
 	return ctx, func() { cancel(); stop() }, nil
 }
 
-// waitForInstance is a long poll. It returns when the instance has reached the phase, when the
-// instance has changed since in.After, or after the timeout. An instance that can't reach the
-// phase by itself causes CodeConflict.
+// waitForInstance is a long poll. It returns when the instance reaches the phase, when it has changed since in.After,
+// or after the timeout. It fails with CodeConflict if the instance can't reach the phase on its own.
 func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in *waitInput) (*model.Instance, error) {
 	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
 	if err != nil {
@@ -58,6 +60,7 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 		}
 
 		v.Refresh()
+
 		next := v.Instance(inst.ID)
 		switch {
 		case next != nil:
@@ -70,12 +73,12 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 	}
 }
 
-// checkPhase reports whether an instance has reached a phase. It fails when the instance can't
-// reach the phase without another request.
+// checkPhase reports whether an instance has reached a phase. It returns an error if the instance can't get there
+// without another request.
 func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	switch model.Desired(phase) {
 	case model.DesiredDeleted:
-		return false, nil // deleted instances aren't in the state any more
+		return false, nil // a deleted instance would no longer be in the state
 	case model.DesiredStopped:
 		if inst.Status == model.StatusStopped {
 			return true, nil
@@ -111,8 +114,8 @@ type waitNodeInput struct {
 	Timeout string `query:"timeout" default:"60s" doc:"how long to wait, e.g. 60s (max 10m)"`
 }
 
-// waitForNode is a long poll for a drained node. It returns when the node has no runs, when the
-// runs have changed, or after the timeout.
+// waitForNode is a long poll for a draining node. It returns when the node has no runs left, when its runs change, or
+// after the timeout.
 func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.Node, error) {
 	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
 	if err != nil {
@@ -120,7 +123,7 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 	}
 	defer cancel()
 
-	var first *model.Node // as it was at the start of the request
+	var first *model.Node // the node at the start of the request
 	for {
 		n, err := v.FindNode(in.ID)
 		if err != nil {

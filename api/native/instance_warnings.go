@@ -7,10 +7,10 @@ import (
 	"berth/model"
 )
 
-// A warning announces that berth will end a run or an instance, for example because it is idle or a budget runs out.
-// Its Fix has the command that prevents the end.
+// A warning announces that berth is going to stop a run or delete an instance, for example because it's idle or a
+// budget is running out. The warning's Fix holds the command that prevents this.
 
-// instanceWarnings returns the warnings of an instance and of its run, the earliest end first.
+// instanceWarnings returns the warnings for an instance and its run, most urgent first.
 func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
@@ -22,6 +22,7 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 		all = append(all, runWarnings(v, run)...)
 	}
 
+	// Don't suggest fixes to a caller who can't apply them.
 	if len(all) > 0 && v.CheckOwner(inst) != nil {
 		for i := range all {
 			all[i].Fix = model.Fix{}
@@ -32,7 +33,7 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	return all
 }
 
-// runWarnings returns the warnings of a run with their fixes, and the expected end of a budget if the end is near.
+// runWarnings returns a run's warnings with their fixes. That includes a warning if a budget will run out soon.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range all {
@@ -53,7 +54,8 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	return all
 }
 
-// budgetWarning returns the warning that a budget will end a run; nil: the budgets suffice, or the run ends anyway.
+// budgetWarning returns a warning that a run will be stopped when a budget runs out. It returns nil if the budgets are
+// sufficient or the run is stopping anyway.
 func budgetWarning(v *api.View, run *model.Run) *model.Warning {
 	if run.Rate == 0 || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
 		return nil

@@ -51,6 +51,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
+
+	// If the changes make the default idle timeout apply, for example by adding GPUs, the copy gets it.
 	wasExempt := !job.Spec.GetsDefaultIdleTimeout(job.Kind, job.Resources.GPUCount)
 	if wasExempt && cmd.Spec.IdleTimeout == 0 && cmd.Spec.GetsDefaultIdleTimeout(cmd.Kind, cmd.Resources.GPUCount) {
 		cmd.Spec.IdleTimeout = v.Workspace(job.Workspace).DefaultIdleTimeout
@@ -61,13 +63,15 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job); err != nil {
 		return nil, err
 	}
+
 	if in.Body.DryRun {
 		return planInstance(v, cmd, "")
 	}
 	return proposeInstance(ctx, v, cmd)
 }
 
-// originalOf returns the job as it was submitted. A task of an array becomes a job with the task's values.
+// originalOf returns a job as it was submitted. For a rank, that's the whole gang. An array's task becomes a standalone
+// job with the task's values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	job = cmp.Or(v.Instance(job.Group), job)
 	original := *job
@@ -97,8 +101,9 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 	}, nil
 }
 
-// checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get
-// the colleague's secret variables, or would give the caller's stored secrets to the colleague's code.
+// checkRepeatable returns an error if the caller can't resubmit a job, either because its code is gone or because it's
+// someone else's job and uses secrets or SSH keys. The copy would get that person's secret variables, or would hand the
+// caller's stored secrets to that person's code.
 func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
 	keys, _ := job.Spec.SplitSSHKeys()
 	code := job.Spec.Upload
@@ -123,8 +128,8 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	return err
 }
 
-// againCommand returns the command for a new job like the given job, without a name. The new job has its own disk,
-// waits for no other job, and has no time of deletion.
+// againCommand returns the command that creates a copy of a job, except for its name. The copy gets its own volume, and
+// has no dependencies and no deletion time.
 func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInstance {
 	cmd := &state.CreateInstance{
 		Workspace:          job.Workspace,
@@ -164,49 +169,51 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	if len(b.Command) > 0 {
 		cmd.Spec.Command = b.Command
 		cmd.Template.Variables = maps.Clone(job.Template.Variables)
-		delete(cmd.Template.Variables, "command") // has the old command
+		delete(cmd.Template.Variables, "command") // it holds the old command
 	}
 	return cmd
 }
 
-// dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
+// dropUninheritedSettings removes the settings that a copy of a job must not inherit.
 func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
-	if old.Owner != v.Caller.User { // a colleague's code must not act for the caller
+	// Someone else's code must not call the API on the caller's behalf.
+	if old.Owner != v.Caller.User {
 		cmd.Spec.API = ""
 	}
 
-	if old.Owner != v.Caller.User || old.Parent != v.Caller.Instance { // a colleague or a container can claim any repository or cache
+	// Another user or a container could have claimed any repository or cache.
+	if old.Owner != v.Caller.User || old.Parent != v.Caller.Instance {
 		cmd.Spec.Cache = ""
 		cmd.LocalFolder = model.LocalFolder{}
 	}
 
-	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
+	// A revoked SSH key would become valid again in the new job.
+	if old.SSHKeyRestrictions.HasExpired(v.Now()) {
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}
 
-	// Only a cluster admin may give a priority above 0, and gives it to one job.
+	// Only a cluster admin can grant a priority above 0, and the grant is for a single job.
 	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
 	}
 }
 
-// nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
-// instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array task NAME_7, NAME-7.
+// nextJobName returns a name for the copy of a job: the first one of NAME-2, NAME-3 and so on that's free. A gang tries
+// NAME-again first, and the array task NAME_7 tries NAME-7 first.
 func nextJobName(v *api.View, job *model.Instance) string {
 	// Inside a container, the name must not depend on what the other tasks or ranks have submitted.
 	isOwn := func(i *model.Instance) bool {
 		inScope := v.Caller.NameScope == "" || i.LocalFolder.Scope == v.Caller.NameScope
 		return i.Owner == v.Caller.User && inScope
 	}
-
 	isUsed := func(name string) bool {
 		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), isOwn)
 	}
 
 	isTaken := func(name string) bool { return isUsed(name) || job.Size > 0 && isUsed(name+"-0") }
 	base := strings.ReplaceAll(job.Name, "_", "-")
-	if job.IsGang() { // NAME-2 may be a rank
-		base += "-again"
+	if job.IsGang() {
+		base += "-again" // NAME-2 could be one of its ranks
 	}
 	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
 		return base
@@ -223,5 +230,5 @@ func nextJobName(v *api.View, job *model.Instance) string {
 	}
 }
 
-// maxBaseName leaves room in a name for the number of nextJobName and for the number of a member.
+// maxBaseName limits the length of a copy's base name, to leave space for its number and for a task or rank number.
 const maxBaseName = 50

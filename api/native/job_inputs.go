@@ -18,14 +18,14 @@ import (
 	"berth/state"
 )
 
-// Inputs sends the results of the jobs that a run has waited for to the run's node (state/job_inputs.go). The folder of each job
-// has the layout of a download of its results, and the files come from the same nodes and backups.
+// Inputs sends a run's node the results of the jobs that the run depends on (see state/job_inputs.go). Each job's
+// directory has the same layout as a download of its results, and the files come from the same nodes and backups.
 type Inputs struct{ Service *api.Service }
 
-// maxSkippedBytes limits the list of the entries that the inputs lack.
+// maxSkippedBytes limits the size of the file that lists the entries left out of the inputs.
 const maxSkippedBytes = 64 << 10
 
-// Write writes the inputs of a run to w as a tar archive. Unlike a download of results, it fails at the first problem.
+// Write writes a run's inputs to w as a tar archive. Unlike a download of results, it fails at the first problem.
 func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w io.Writer) error {
 	inputs, owner, err := view.InputsOf(run)
 	if err != nil {
@@ -58,6 +58,7 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 	return bundle.Close()
 }
 
+// addInput adds one job's results to the bundle. For an array or gang, it also adds the table of tasks.
 func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input state.Input) error {
 	if err := bundle.AddDir(input.Folder); err != nil {
 		return err
@@ -84,7 +85,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	return bundle.AddFile(path.Join(input.Folder, model.TaskTableName), table)
 }
 
-// addResults adds the results on some disks below a folder.
+// addResults adds the results from each of copies to the bundle, under dir.
 func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder string, copies []resultCopy) error {
 	for _, c := range copies {
 		switch {
@@ -108,7 +109,7 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 	return nil
 }
 
-// explainMissingInput adds to an error which results a run lacks, and what its owner can do.
+// explainMissingInput rewrites err to say which job's results a run is missing, and what its owner can do about it.
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause := model.ErrorOf(err)
 	name := v.Instance(cmp.Or(run.JobID(), run.Instance)).Name

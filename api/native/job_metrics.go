@@ -13,8 +13,8 @@ import (
 	"berth/state"
 )
 
-// A job writes its metrics, such as the loss of a training, to $BERTH_RESULTS/metrics.json. They aren't in the
-// replicated state, so each request asks the nodes.
+// A job writes its metrics, such as training loss, to $BERTH_RESULTS/metrics.json. They aren't in the replicated state,
+// so each request gets them from the nodes.
 
 type metricsInput struct {
 	InstanceTarget
@@ -28,7 +28,7 @@ func registerJobMetrics(r *api.Router) {
 		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
-// listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array or a gang.
+// listMetrics returns a report on a job's latest run. For an array or gang, it returns one for each task or rank.
 func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
 	if err := v.CheckReader(inst); err != nil {
 		return nil, err
@@ -57,10 +57,10 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	return page, err
 }
 
-// newMetricsReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
-// ended without a start, the report is about the run before.
+// newMetricsReport returns an empty report that identifies a job and its run, or nil if the job has never run on a
+// node. If the latest run is still queued or finished without starting, the report is about an earlier run.
 func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
-	run := v.Run(state.FirstRank(v, job).Run) // rank 0 reports for a task
+	run := v.Run(state.FirstRank(v, job).Run) // if a task is a gang, rank 0 reports for it
 	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
 		run = v.Run(run.Replaces)
 	}
@@ -70,22 +70,23 @@ func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 	return &jobmetrics.Report{Instance: job.ID, Name: job.Name, Summary: jobmetrics.Summary{Run: run.ID}}
 }
 
-// metricsTimeout limits the wait for all answers of a node.
+// metricsTimeout limits how long to wait for all of a node's responses.
 const metricsTimeout = 15 * time.Second
 
-// fetchMetrics fills reports from the nodes of their runs, or else from backups. If a summary is unavailable, the report says why.
+// fetchMetrics fills in reports from their runs' nodes, or else from backups. If a summary is unavailable, its report
+// says why.
 func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	fetchMetricsFromNodes(ctx, v, reports, curve)
 	lacksSummary := func(r *jobmetrics.Report) bool { return r.IsMissing || r.IsEmpty() }
 	fetchSavedMetrics(ctx, v, slices.Collect(api.Filter(slices.Values(reports), lacksSummary)), curve)
 }
 
-// fetchMetricsFromNodes asks all nodes concurrently for the summaries of their runs.
+// fetchMetricsFromNodes fills in reports by asking their runs' nodes, all at once.
 func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 
-	byNode := map[string]map[string]*jobmetrics.Report{}
+	byNode := map[string]map[string]*jobmetrics.Report{} // keyed by node ID, then run ID
 	for _, report := range reports {
 		run := v.Run(report.Run)
 		if CheckOutputRetained(run) != nil {
@@ -112,8 +113,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 				if err == nil {
 					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
 				}
-
-				if err != nil { // after the first error, the node isn't asked again
+				if err != nil {
 					for _, run := range runs {
 						ofNode[run].Problem = problem
 						ofNode[run].IsHostSilent = node != nil
@@ -126,7 +126,8 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	requests.Wait()
 }
 
-// askForMetrics fills the reports of one node, by run. The node can't report about the runs of other nodes.
+// askForMetrics fills in one node's reports, which are keyed by run ID. It ignores summaries of any other run, so a
+// node can't report on other nodes' runs.
 func askForMetrics(ctx context.Context, agent model.NodeService, request jobmetrics.Request, reports map[string]*jobmetrics.Report) error {
 	summaries, err := agent.RunMetrics(ctx, request)
 	for _, summary := range summaries {

@@ -20,8 +20,8 @@ import (
 	"berth/state"
 )
 
-// Results are the files that a job writes to $BERTH_RESULTS on its disk (its volume). One download may need several
-// disks: an array or a gang has one for each job, and a job may have disks of earlier attempts.
+// Results are the files that a job writes to $BERTH_RESULTS on its volume. One download can span several volumes,
+// because each task or rank has its own, and a job may also have volumes from earlier attempts.
 
 type jobResultsInput struct {
 	InstanceTarget
@@ -34,8 +34,9 @@ func registerJobResults(r *api.Router) {
 		api.WithTarget(getJobResults), api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
-// getJobResults answers with one folder that has jobs.csv, and a folder with the results of each task. A task
-// whose results can't be copied doesn't stop the other copies: problems.txt names the task.
+// getJobResults responds with a job's results. For an array or gang, the archive holds one directory, which contains
+// jobs.csv and a subdirectory for each task. If a task's results can't be copied, the download continues and lists that
+// task in problems.txt.
 func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckReader(array); err != nil {
 		return nil, err
@@ -58,15 +59,16 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	})
 }
 
-// streamJobResults answers with an archive that ends in a result list, which keeps its files out of later uploads.
+// streamJobResults responds with the archive that write produces. It appends a list of the archive's files, which keeps
+// them out of the user's later uploads.
 func streamJobResults(ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter) (*huma.StreamResponse, error) {
 	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, objectID, func(ctx context.Context, w *stream.Response) error {
 		return archive.WithResultList(w, func(w io.Writer) error { return write(ctx, w) })
 	})
 }
 
-// findResultsOfJobs returns the content of jobs.csv for an array or a gang, the results of the jobs, and the reports
-// with the metrics in the table.
+// findResultsOfJobs returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
+// metrics reports that went into the table.
 func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
 	var jobs []model.Instance
 	var layout *model.ArrayLayout // nil for a gang
@@ -97,8 +99,8 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, err
 }
 
-// copiesOfJobs returns the results on all disks of the tasks. A report has the metrics of one task's run. The
-// reports have the order of the tasks, but some tasks have none.
+// copiesOfJobs returns the results on all volumes of an array's tasks or a gang's ranks. reports must be in the same
+// order as jobs, but can skip some of them.
 func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
 	disks := disksByInstance(v, array)
 	for i := range jobs {
@@ -123,10 +125,11 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 	return copies
 }
 
-// findResultsOfJob returns the id by which findResults finds the latest results of a job without tasks, and the results on
-// its other disks. The id is empty if the job hasn't started.
+// findResultsOfJob locates the results of a job without tasks or ranks. It returns the ID to pass to findResults for
+// the latest results, which is empty if the job hasn't started, and the results on the job's other volumes.
 func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
-	// A job that was given to another user has no run, so its results are found through its volume.
+	// A job that was transferred to another user has no run, so default to its volume. That works because a volume has
+	// the ID of one of its earlier runs.
 	run, disk := job.Volume, job.Volume // a volume has the id of an earlier run
 	if report := newMetricsReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
@@ -134,7 +137,7 @@ func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []re
 	return run, copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
 }
 
-// getSingleJobResults answers with the results of a job without tasks.
+// getSingleJobResults responds with the results of a job without tasks or ranks.
 func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	run, copies := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "", run)
@@ -153,7 +156,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 	})
 }
 
-// resultCopy says where the results on one disk are, or why the results can't be copied.
+// resultCopy describes the results on one volume: where to read them, or why they can't be read.
 type resultCopy struct {
 	title, folder string
 	files         *results
@@ -166,7 +169,7 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 	return resultCopy{title: title, folder: folder, files: files, err: err}
 }
 
-// disksByInstance returns the volumes of a job and its tasks that may have files.
+// disksByInstance returns the volumes of a job and its tasks that may hold files, keyed by instance ID.
 func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
@@ -177,7 +180,7 @@ func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volum
 	return disks
 }
 
-// copiesOfOtherDisks returns the results on all disks of a job except the latest, each in its own folder below dir.
+// copiesOfOtherDisks returns the results on all of a job's volumes except latest, each in its own directory under dir.
 func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string) (copies []resultCopy) {
 	for _, disk := range disks {
 		if disk.ID == latest {
@@ -196,6 +199,7 @@ func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*m
 	return copies
 }
 
+// writeResults adds copies to the bundle and closes it. Results that can't be read are listed in problems.txt.
 func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCopy) error {
 	var problems strings.Builder
 	for _, c := range copies {

@@ -19,14 +19,14 @@ func registerRetention(r *api.Router) {
 	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete finished jobs and their volumes, logs and results", api.WithTarget(pruneJobs))
 }
 
-// pruneJobs deletes jobs that have ended no later than the time EndedBy.
+// pruneJobs deletes the requested jobs that finished no later than EndedBy.
 func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy})
 	return nil, err
 }
 
-// warnAboutExpiry adds a warning for each person whose jobs are deleted soon. Callers see only jobs whose deletion they
-// may prevent.
+// warnAboutExpiry adds a warning for each user whose jobs will be deleted soon. It only includes jobs that the caller
+// is allowed to keep.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	for first, text := range v.ExpiringJobs(w.ID) {
 		if v.CheckOwner(first) == nil {
@@ -43,9 +43,10 @@ func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 }
 
-// warnAboutSpace adds a warning for each limit on the size of the state that a workspace or a member has nearly reached.
+// warnAboutSpace adds a warning if a workspace or one of its members is close to a limit on how much of the cluster
+// state they can use.
 func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
-	for user, problem := range v.NearlyFullSpaces(w.ID) { // user is empty for the limit of the whole workspace
+	for user, problem := range v.NearlyFullSpaces(w.ID) { // user is empty for the workspace's own limit
 		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
 			about := model.StatusWarning{
 				Severity: model.SeverityWarning,
@@ -60,7 +61,7 @@ func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 }
 
-// warnAboutStorage warns if the storage of a node is nearly full, and volumes without a run take at least a tenth.
+// warnAboutStorage warns if a node's storage is nearly full and volumes without a run take up at least a tenth of it.
 func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 	idleMiB := state.StorageOn(v, n.ID).IdleMiB
 	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {

@@ -32,9 +32,11 @@ type uploadChunksInput struct {
 }
 
 func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*model.UploadChunks, error) {
-	if err := v.Caller.CheckContents(); err != nil { // a hash confirms a guess
+	// Chunk hashes count as contents, because a hash can confirm a guess at a file.
+	if err := v.Caller.CheckContents(); err != nil {
 		return nil, err
 	}
+
 	agent, uploader, err := findUploadStore(v, &in.Scope)
 	if err != nil {
 		return nil, err
@@ -43,7 +45,7 @@ func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*
 	return &model.UploadChunks{Chunks: append([]string{}, chunks...)}, err
 }
 
-// findUploadStore returns the agent that stores uploads, and the caller's ID there.
+// findUploadStore returns the agent that stores uploads, and the ID that it stores the caller's uploads under.
 func findUploadStore(v *api.View, scope *api.Scope) (agent model.NodeService, uploader string, err error) {
 	w, err := v.FindWorkspace(scope.Ref())
 	if err != nil {
@@ -53,6 +55,8 @@ func findUploadStore(v *api.View, scope *api.Scope) (agent model.NodeService, up
 	return agent, uploaderID(v, w), err
 }
 
+// uploaderID returns the ID that the caller's uploads in a workspace are stored under. A container gets its own, so
+// that it can't read or poison its owner's uploads.
 func uploaderID(v *api.View, w *model.Workspace) string {
 	id := model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)
 	if v.Caller.Run != "" {
@@ -61,7 +65,7 @@ func uploaderID(v *api.View, w *model.Workspace) string {
 	return id
 }
 
-// storeUpload stores an archive on this host, or on another server if this host has no agent.
+// storeUpload stores an archive on this server, or on another one if this server has no agent.
 func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Upload, error) {
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
@@ -88,28 +92,31 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	return &stored, v.ShutdownError(err)
 }
 
-// addUpload adds the uploaded files and the working directory to the spec of a new instance. The caller must
-// have uploaded the files.
+// addUpload adds the uploaded files and the working directory to a new instance's spec. The upload must be the caller's
+// own.
 func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest) error {
 	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, uploaderID(v, w)) {
 		return model.InvalidField("upload.id", "not one of your uploads in workspace %s", w.Slug)
 	}
+
 	spec.Upload = b.Upload
 	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
 		return err
 	}
 	spec.Provenance = spec.Provenance.WithUpload(b.Upload)
-	// Check that the upload exists. With each change, every server gets the list of all uploads that instances need, and
-	// instances with invented upload ids could make this list very long.
+
+	// Check that the upload exists. Every server gets the list of uploads that instances need whenever it changes, and
+	// made-up upload IDs could make that list very long.
 	return transfer.CheckUpload(ctx, v.Service.Cluster, b.Upload)
 }
 
-// checkCodeExists is called before a job starts on a new volume. It fails if no server has the job's uploaded files any
-// more: the new volume would lack them, and the present volume has the only copy.
+// checkCodeExists returns an error if no server has a job's uploaded files anymore. Call it before starting the job on
+// a new volume, which wouldn't get the files, while the current volume holds the only copy.
 func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) error {
 	if job.Code == nil || job.Code.ID == "" {
 		return nil
 	}
+
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't start %s on a new volume: its uploaded files are no longer available", job.Name).

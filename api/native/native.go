@@ -1,5 +1,5 @@
-// Package native implements the native API under /berth/v1, except for images. The dialects call its exported
-// functions.
+// Package native implements the native API under /berth/v1, except for images. The dialects, which implement other
+// products' APIs, call its exported functions.
 package native
 
 import (
@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// Register adds all operations. Each file registers the routes of its own handlers.
+// Register adds all of the package's routes to r. Each file registers the routes for its own handlers.
 func Register(r *api.Router) {
 	for _, register := range []func(*api.Router){
 		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerCaches, registerSSHKeys, registerKeys,
@@ -24,8 +24,9 @@ func Register(r *api.Router) {
 	}
 }
 
-// AsInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
-// errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
+// AsInvalidField turns an error about a missing or ambiguous object into a validation error for the field that names
+// it. Other errors are returned unchanged. If the leader is unreachable, for example, the request isn't invalid and the
+// client can retry it.
 func AsInvalidField(field string, err error) error {
 	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
 		return model.InvalidField(field, "%s", e.Message)
@@ -33,7 +34,7 @@ func AsInvalidField(field string, err error) error {
 	return err
 }
 
-// idInput is the id of an object in the path of a request.
+// idInput holds an object's ID from a request's path.
 type idInput struct {
 	ID string `path:"id"`
 }

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// NodeTarget is a node in the path of a request.
+// NodeTarget identifies a node in a request's path.
 type NodeTarget struct{ api.Target }
 
 // Find returns the node.

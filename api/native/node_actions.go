@@ -119,7 +119,7 @@ func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, e
 	})
 }
 
-// reapOrphan stops an orphan: a container that belongs to no run and waits for an operator's decision.
+// reapOrphan stops an orphan, which is a container that belongs to no run and is waiting for an operator's decision.
 func reapOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.ReapOrphan{Node: node, Container: model.CanonicalID(in.Container)}
@@ -138,12 +138,14 @@ func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{
 }
 
 func restoreNode(ctx context.Context, v *api.View, in *restoreNodeInput) (*struct{}, error) {
+	// The node may already have been removed from the cluster.
 	id := v.RemovedNodeID(in.ID)
 	if n, err := in.Find(v); err == nil {
 		id = n.ID
 	} else if id == "" {
 		return nil, err
 	}
+
 	_, err := v.Propose(ctx, &state.RestoreNode{Node: id, TrustBackups: in.Body.TrustBackups})
 	return nil, err
 }

@@ -16,7 +16,7 @@ func registerNodeHealthCheck(r *api.Router) {
 	api.AddObject(r, "POST /nodes/{id}/check", "check-node", "Run a health check on a node's free GPUs and wait for the results", checkNodeHealth)
 }
 
-// checkNodeHealth tests the free GPUs of a node. The test ends with the request.
+// checkNodeHealth tests a node's free GPUs. Canceling the request stops the test.
 func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*model.NodeHealthCheck, error) {
 	if err := v.RequireClusterAdmin("run GPU health checks"); err != nil {
 		return nil, err
@@ -34,6 +34,7 @@ func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*m
 
 	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
+
 	results, err := agent.CheckGPUHealth(ctx, in.Body)
 	return &model.NodeHealthCheck{Node: n.ID, Name: n.Name, GPUs: results}, err
 }

@@ -44,9 +44,9 @@ func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 
 func shareKey(s *model.ShareOnNode) string { return s.Node + " " + s.Name }
 
-// sharesOn returns the shares (directories of a node that many instances use) on some nodes, in the order of shareKey.
-// Unless the caller is a cluster admin, the result has only the shares that a workspace of the caller may use, without
-// paths.
+// sharesOn returns the shares on the given nodes, sorted by shareKey. A share is a directory on a node that many
+// instances can mount. Callers other than cluster admins only get the shares that their workspaces can use, without
+// the paths.
 func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 	workspaces := slices.Collect(v.VisibleWorkspaces())
 	for _, n := range nodes {

@@ -15,14 +15,15 @@ func registerQueue(r *api.Router) {
 		"List queued runs in your workspaces, in queue order, with estimated start times", listQueue)
 }
 
-// acquirePlanner takes the lock for forecasts, which simulate the scheduler and are slow if the queue is long. A
-// request first takes a lock of its caller, so many requests of one caller delay mainly this caller.
+// acquirePlanner takes the lock for forecasts, which simulate the scheduler and are slow when the queue is long. It
+// takes a per-caller lock first, so that a caller who sends many requests mostly delays their own.
 func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
-	// The name has the workspace too, because an API key of a workspace can carry the name of any user.
+	// The lock's name includes the workspace, because a workspace's API key can carry any username.
 	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
 	if err != nil {
 		return nil, err
 	}
+
 	releasePlanner, err := v.Acquire(ctx, "planner", 1)
 	if err != nil {
 		releaseCaller()
@@ -36,8 +37,9 @@ type queueInput struct {
 	Others bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
 }
 
-// maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the
-// total also counts their runs that a limit keeps out of the queue, because finding these means reading all.
+// maxCountedRows is the most pending runs for which a list that includes other workspaces has an exact total. Above
+// that, the total also counts their runs that a limit is keeping out of the queue, since finding those would mean
+// reading every run.
 const maxCountedRows = 500
 
 func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {
@@ -78,7 +80,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	}, nil
 }
 
-// queueKey sorts rows by position, and rows without a position last, by their age in the queue.
+// queueKey returns a key that sorts rows by position. Rows without a position come last, ordered by time in the queue.
 func queueKey(r *model.QueueRow) string {
 	if r.Position == 0 {
 		return "~" + r.Run.QueueKey + r.Run.ID // "~" sorts after all digits
@@ -86,6 +88,7 @@ func queueKey(r *model.QueueRow) string {
 	return fmt.Sprintf("%010d", r.Position)
 }
 
+// runNamer returns nameOfRun bound to a view.
 func runNamer(v *api.View) func(*model.Run) (name, owner string) {
 	return func(run *model.Run) (name, owner string) { return nameOfRun(v, run) }
 }

@@ -11,22 +11,24 @@ import (
 	"berth/state"
 )
 
-// A dry run asks the scheduler where a run would be placed now, at which price, and whether a limit would deny it. The
-// run exists only in memory: nothing is proposed.
+// A dry run asks the scheduler where a run would be placed right now, at what price, and whether a limit would deny it.
+// The run only exists in memory, and nothing is proposed.
 
-// planPlacement returns where count copies of a run of workspace w would be placed now.
+// planPlacement returns where count copies of a run in workspace w would be placed right now.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) model.Placement {
 	run.FollowWorkspace(w)
 	answers := v.DryRun(v.WithTime(v.Now()), run, count)
 	for i := range answers {
 		addPrice(v, run, &answers[i])
 	}
+
 	if p := &answers[0]; count == 1 && p.Fits {
 		if denial := v.CheckAdmission(run, &state.Suggestion{Node: p.Node, Devices: p.Devices}, v.Now()); denial != nil {
 			p.Denied = denial.Message
 		}
 	}
 
+	// The check above only covers a single run that fits now. Concurrency limits can be checked without a place.
 	out := summarizePlacements(answers, count)
 	if out.Denied == "" { // the check above covers only a single run that fits now
 		if denial := v.CheckAdmission(run, nil, v.Now()); denial != nil && denial.Code == model.CodeConcurrency {
@@ -36,8 +38,8 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 	return out
 }
 
-// planInstance returns the instance that a create request with dry_run would make, with its Plan.
-// replaced is CreateInstanceRequest.Replaces.
+// planInstance returns the instance that a command would create, along with its Plan. replaced is the ID of the
+// instance that it would replace, if any.
 func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model.Instance, error) {
 	if err := tryCreation(v, *c, replaced); err != nil {
 		return nil, err
@@ -74,6 +76,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
+
 	run := &model.Run{
 		Phase:       model.PhasePending,
 		Workspace:   w.ID,
@@ -90,6 +93,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	sealed := *inst
 	sealed.Secrets = c.Secrets
 	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
+
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {
 		return nil, err
@@ -102,8 +106,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	return inst, nil
 }
 
-// tryCreation returns the refusal that the state would give to the creation of an instance or a gang. A replacement is
-// tried without its start, because the run of the replaced instance still counts against the limits.
+// tryCreation returns the error that the state would give for creating an instance or gang, if any.
 func tryCreation(v *api.View, c state.CreateInstance, replaced string) error {
 	c.ID, c.Run = api.NewID(), api.NewID()
 	commands := []state.Command{&c}
@@ -117,8 +120,8 @@ func tryCreation(v *api.View, c state.CreateInstance, replaced string) error {
 	return v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
 }
 
-// addPrice adds to p the resources and the price of the run at the place that the run would get. A run that must wait gets
-// only the hourly rate, without a forecast of how long the budgets will last.
+// addPrice adds to p the resources that a run would get at that placement, and their price. A run that has to wait only
+// gets the hourly rate, with no forecast of how long the budgets will last.
 func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	place := model.Place{Node: p.Node, Devices: p.Devices}
 	if p.Expected != nil {
@@ -133,11 +136,12 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	}
 }
 
-// summarizePlacements sums up the answers of a dry run. The last answer may be a run that fits
-// nowhere.
+// summarizePlacements combines a dry run's placements for count runs into one. Only the last of them can be for a run
+// that doesn't fit.
 func summarizePlacements(answers []model.Placement, count int) model.Placement {
 	out := answers[len(answers)-1]
-	if out.Price != nil && !out.Fits { // the price of one run at its expected place
+	if out.Price != nil && !out.Fits {
+		// Scale up the price of a single run at its expected place.
 		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
 	}
 
@@ -151,7 +155,7 @@ func summarizePlacements(answers []model.Placement, count int) model.Placement {
 	return out
 }
 
-// sumPrices returns the price of all placed runs together, without a forecast.
+// sumPrices returns the combined rate of all placements, without a forecast, or nil if they're free.
 func sumPrices(all []model.Placement) *model.RunPrice {
 	sum := &model.RunPrice{}
 	for _, p := range all {

@@ -16,8 +16,7 @@ func registerExplain(r *api.Router) {
 		"Explain an instance's status and where its pending run would be scheduled", api.WithTarget(explainInstance))
 }
 
-// explainInstance says why an instance has its status. For a waiting run, the answer also has the
-// position in the queue and the expected node.
+// explainInstance explains an instance's status. For a pending run, it includes the queue position and expected node.
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
@@ -50,7 +49,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 	return why, nil
 }
 
-// addPlacement adds the position in the queue and the expected place of a pending run.
+// addPlacement adds a pending run's queue position and expected placement.
 func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run *model.Run) error {
 	release, err := acquirePlanner(ctx, v)
 	if err != nil {
@@ -62,8 +61,9 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 	}
 
+	// Only trust an expected start time from the queue's forecast.
 	p := v.Explain(v.WithTime(v.Now()), run)
-	if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the expected start comes only from the forecast of the queue
+	if q := why.Queue; q != nil && q.Node != "" && !p.Fits {
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
 	} else if p.Expected != nil {
 		p.Expected.StartsBy = time.Time{}
@@ -74,13 +74,13 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 	return nil
 }
 
-// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextTask.
+// runToExplain returns the ID of an instance's latest run. For an array, it returns the run of the next queued task.
 func runToExplain(v *api.View, inst *model.Instance) string {
 	return cmp.Or(nextTask(v, inst), inst).Run
 }
 
-// describeGangNetwork returns the network between the ranks of a gang (a job whose containers start together); nil:
-// the run is in no gang, or isn't on a node.
+// describeGangNetwork describes the network between the ranks of a gang (a job whose containers start together). It
+// returns nil if the run isn't part of a gang or isn't on a node.
 func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if len(run.Ranks) == 0 || !run.Phase.IsActive() {
 		return nil

@@ -11,10 +11,11 @@ import (
 	"berth/model"
 )
 
-// addIdleGPUs says why the explained run, or a run in its way, isn't stopped although its GPUs are idle. Only the nodes know
-// how a run is used.
+// addIdleGPUs explains why a run with idle GPUs hasn't been stopped, both for the run being explained and for the runs
+// blocking it. It has to ask the nodes, since only they know how a run is being used.
 func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
-	texts := map[string]*string{why.Run: &why.Idle} // by run
+	// texts maps each run's ID to the field that gets its explanation.
+	texts := map[string]*string{why.Run: &why.Idle}
 	if why.Queue != nil {
 		why.Queue.InTheWay = slices.Clone(why.Queue.InTheWay)
 		for i := range why.Queue.InTheWay {
@@ -40,7 +41,8 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 	})
 }
 
-// describeIdleGPUs says what keeps a run with idle GPUs from being stopped; empty: the GPUs are in use.
+// describeIdleGPUs says how long a run's GPUs have been idle and why it hasn't been stopped. It returns an empty string
+// if the GPUs are in use.
 func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string {
 	if _, known := r.Values[model.RunGPUUtilization]; !known && r.Idle == nil && run.Spec.IdleTimeout > 0 && !run.Spec.IsService() {
 		return "GPU utilization is unknown, so the idle timeout doesn't apply"
@@ -51,6 +53,7 @@ func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string 
 	return fmt.Sprintf("GPUs idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
 }
 
+// describeIdleStop says when a run with idle GPUs will be stopped, or why it won't be.
 func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	stop := idle.UnusedSince.Add(time.Duration(run.Spec.IdleTimeout) * time.Second)
 	warning := run.Warnings.Of(model.ReasonIdle)

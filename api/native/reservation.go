@@ -12,10 +12,10 @@ import (
 	"berth/state"
 )
 
-// A reservation keeps GPUs for its holder, a user or a whole workspace, during a period. A run of somebody else is "in
-// the way" if it must be stopped when the period begins.
+// A reservation sets GPUs aside for a period of time. Its holder is a user or a whole workspace. Someone else's run is
+// "in the way" if it will have to be stopped when that period starts.
 
-// ReservationTarget is a reservation in the path of a request.
+// ReservationTarget identifies a reservation in a request's path.
 type ReservationTarget struct {
 	ID string `path:"id" doc:"reservation ID or name"`
 }
@@ -70,7 +70,8 @@ func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *res
 	return presentReservation(v, r), nil
 }
 
-// presentReservation adds the runs in the way, and hides the names of other workspaces.
+// presentReservation returns a copy of a reservation that lists the runs in its way. It hides the holder if the caller
+// can't see that workspace.
 func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	out := *r
 	if v.CanSee(r.Workspace) {
@@ -179,6 +180,7 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 		Preferred: b.PreferredGPUs,
 	}
 
+	// A request that names no holder at all reserves the GPUs for the caller.
 	if b.Workspace == "" {
 		cmd.User = cmp.Or(b.User, v.Caller.User)
 	}
@@ -193,8 +195,8 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	return cmd, nil
 }
 
-// findHoldersWorkspace returns the named workspace. Without a name, the result is the user's only workspace,
-// or else the default workspace.
+// findHoldersWorkspace returns the workspace that ref names. If ref is empty, it returns the user's only workspace, or
+// else the default one.
 func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
 	if ref == "" && user != "" {
 		own := slices.Collect(api.Filter(v.Memberships(user), func(m *model.Member) bool {
@@ -212,7 +214,7 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 	return v.FindWorkspace(ref)
 }
 
-// tryNewReservation answers a dry run. The answer has no id.
+// tryNewReservation returns the reservation that cmd would create, for a dry run. The result has no ID.
 func tryNewReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
 	cmd.ID = "dry-run"
 	r, err := tryReservation(v, cmd, cmd.ID)
@@ -224,7 +226,7 @@ func tryNewReservation(v *api.View, cmd *state.CreateReservation) (*model.Reserv
 	return r, err
 }
 
-// tryReservation returns a reservation as it would be after a command.
+// tryReservation returns a reservation as it would be after a command, without proposing the command.
 func tryReservation(v *api.View, cmd state.Command, id string) (*model.Reservation, error) {
 	after, err := v.TryReservation(cmd, v.Caller.StateCaller(), v.Now())
 	if err != nil {
@@ -252,6 +254,7 @@ func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, i
 		}
 		return tried, err
 	}
+
 	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}

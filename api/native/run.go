@@ -65,6 +65,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 			(!in.Latest || isLatest(v, run))
 	}
 
+	// Avoid scanning whole workspaces if the request is about a single volume or instance.
 	if few, ok := findFewRuns(v, in.Volume, instance); ok {
 		few = slices.DeleteFunc(few, func(run *model.Run) bool {
 			return !matches(run) || !slices.Contains(workspaces, v.Workspace(run.Workspace))
@@ -80,6 +81,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) },
 	}
 
+	// The state only keeps counts by phase and kind, so the total is unknown with any other filter.
 	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}
@@ -91,7 +93,8 @@ func matchesInstance(filter string, run *model.Run) bool {
 	return matchesFilter(filter, run.Instance) || run.Group == filter || run.Array == filter
 }
 
-// findFewRuns returns all runs of a volume or of an instance without reading others; ok is false if that isn't possible.
+// findFewRuns returns all runs of a volume or an instance without reading any others. ok is false if that isn't
+// possible.
 func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok bool) {
 	if volumeID != "" {
 		if volume := v.Volume(volumeID); volume != nil {
@@ -99,6 +102,8 @@ func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok 
 		}
 		return runs, true
 	}
+
+	// InstanceRuns stops at the first deleted run, even though older ones may still exist.
 	runs = slices.Collect(v.InstanceRuns(instance))
 	// InstanceRuns ends at a deleted run, although older runs may exist.
 	return runs, len(runs) > 0 && !slices.ContainsFunc(runs, func(run *model.Run) bool { return run.Replaces != "" && v.Run(run.Replaces) == nil })
@@ -106,8 +111,8 @@ func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok 
 
 func runKey(run *model.Run) string { return rowKey(run.Workspace, run.ID) }
 
-// isLatest reports whether a run is the latest run of an existing instance. External runs (programs outside of berth)
-// have no instance and are always the latest.
+// isLatest reports whether a run is the latest run of an existing instance. External runs, which happen outside of
+// berth, have no instance and always count as the latest.
 func isLatest(v *api.View, run *model.Run) bool {
 	if run.Instance == "" {
 		return true
@@ -116,7 +121,7 @@ func isLatest(v *api.View, run *model.Run) bool {
 	return inst != nil && inst.Run == run.ID
 }
 
-// paginateRuns returns a page of runs. presentRun prepares each run for the caller.
+// paginateRuns returns one page of runs, as the caller is allowed to see them.
 func paginateRuns(v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run]) (*api.PageResponse[model.Run], error) {
 	return api.Paginate(v, list, in, rows, runKey, func(run *model.Run) *model.Run { return presentRun(v, run) })
 }
@@ -134,8 +139,9 @@ func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *
 	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, api.Filter(v.InstanceRuns(inst.ID), isChanged))
 }
 
-// presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the run
-// or its instance and the owners and admins of the workspace see the command and its environment.
+// presentRun returns a copy of a run with its cost so far and its lease (the time that's already paid for). The command
+// and its environment are only visible to the owner of the run or its instance, and to the workspace's owners and
+// admins.
 func presentRun(v *api.View, run *model.Run) *model.Run {
 	n := *v.WithMeter(run, v.Now())
 	inst := v.Instance(run.Instance)

@@ -27,7 +27,7 @@ type logsInput struct {
 	LineNumbers bool `query:"line_numbers" doc:"prefix each line with its line number in the stored log, before any timestamp"`
 }
 
-// LogRange selects a part of a run's output.
+// LogRange selects part of a run's log.
 type LogRange struct {
 	Follow     bool   `query:"follow" doc:"stream new output until the run exits"`
 	Tail       int    `query:"tail" default:"-1" minimum:"-1" doc:"number of lines to show from the end (-1 for all)"`
@@ -35,7 +35,7 @@ type LogRange struct {
 	Timestamps bool   `query:"timestamps" doc:"prefix each line with a UTC timestamp"`
 }
 
-// LogSpec validates the range, and resolves a relative start against now.
+// LogSpec validates the range and converts it to a model.LogSpec. A relative Since is measured back from now.
 func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 	spec := model.LogSpec{Follow: r.Follow, Tail: r.Tail, Timestamps: r.Timestamps}
 	if r.Since == "" {
@@ -51,12 +51,11 @@ func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 	if err != nil {
 		return spec, model.InvalidField("since", "must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)
 	}
-
 	spec.Since = at.UTC()
 	return spec, nil
 }
 
-// previousRun returns the run before the latest run of an instance.
+// previousRun returns the run before an instance's latest one.
 func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 	if latest := v.Run(inst.Run); latest != nil {
 		if previous := v.Run(latest.Replaces); previous != nil {
@@ -72,7 +71,7 @@ func registerLogs(r *api.Router) {
 		api.WithTarget(getLogs), api.ReturnStream(api.TextType, &huma.Schema{Type: "string"}))
 }
 
-// getLogs returns the output of a run. The run may have ended.
+// getLogs streams the log of a run, which may have finished.
 func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckLogReader(inst); err != nil {
 		return nil, err
@@ -97,7 +96,8 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	return StreamLogs(ctx, v, &in.RawConnection, run, spec, api.TextType, hideSecrets)
 }
 
-// newLogFilter returns the filter that hides the secrets of a run from a reader; nil: the caller gets the log as it is.
+// newLogFilter returns a filter that hides a run's secrets from readers other than its owner. It returns nil if the
+// caller can see the unfiltered log.
 func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Writer) io.WriteCloser, error) {
 	if v.CheckOwner(inst) == nil {
 		return nil, nil
@@ -108,6 +108,7 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		return nil, err
 	}
 
+	// Collect the run's tokens, the secrets in its environment, and its stored secrets.
 	secrets := map[string]model.Secret{}
 	if run.Spec.API != "" {
 		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
@@ -129,8 +130,8 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	return func(w io.Writer) io.WriteCloser { return redact.NewWriter(w, secrets) }, nil
 }
 
-// FindRunWithLogs returns the latest run of an instance. It fails when the run has no
-// output, or when View.CheckOwner refuses the caller.
+// FindRunWithLogs returns an instance's latest run. It fails if the run has no log, or if View.CheckOwner rejects the
+// caller.
 func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
@@ -138,6 +139,7 @@ func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
 	return findRunWithLogs(v, state.FirstRank(v, inst), &logsInput{})
 }
 
+// findRunWithLogs returns the run that a request for logs selects, or an error that explains why it has no log.
 func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *model.Run, err error) {
 	if inst.HasParts() {
 		return nil, inst.NoContainerError("berth logs %s")
@@ -168,8 +170,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	return run, CheckOutputRetained(run)
 }
 
-// StreamLogs answers a request with the output of a run. The output is written through
-// format, unless that is nil.
+// StreamLogs responds to a request with a run's log. If format isn't nil, the log is written through it.
 func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *model.Run, spec model.LogSpec,
 	contentType string, format func(io.Writer) io.WriteCloser) (*huma.StreamResponse, error) {
 	write, err := findLog(v, run, spec)
@@ -189,7 +190,7 @@ func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *
 	})
 }
 
-// CheckOutputRetained fails when the output of a run was deleted after its retention time.
+// CheckOutputRetained returns an error if a run's log has been deleted because its retention period ended.
 func CheckOutputRetained(run *model.Run) error {
 	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
 		return nil

@@ -37,29 +37,33 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	})
 }
 
-// results is the directory $BERTH_RESULTS of a volume.
+// results is a volume's $BERTH_RESULTS directory.
 type results struct {
-	volume   string
-	write    outputWriter
-	outdated bool // write sends an outdated backup, and then fails
+	volume string // the volume's ID
+	write  outputWriter
+
+	// outdated is true if write sends an outdated backup and then fails.
+	outdated bool
 }
 
-// Errors for a run without a volume.
+// These errors are for runs without a volume.
 var (
 	errNoFiles = model.Errorf(model.CodeNotFound, "no results: the run wrote nothing to $BERTH_RESULTS, or its results were deleted")
 	errNoDisk  = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
-// findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
-// checked against the volume and not the instance, because the instance may be deleted.
+// findResults locates the $BERTH_RESULTS directory on a run's volume, which all of its attempts share. Permissions are
+// checked against the volume rather than the instance, which may have been deleted.
 func findResults(v *api.View, id string) (*results, error) {
 	run, err := v.FindRun(id)
-	if err != nil { // a volume has the id of its first run, and may outlive that run
+	if err != nil {
+		// A volume has the same ID as its first run, and can outlive it.
 		volume := v.Volume(id)
 		if volume == nil || !v.CanSee(volume.Workspace) {
 			return nil, err
 		}
-		// A volume that a restore has found may have results, but no job.
+
+		// A volume that was rediscovered after a cluster restore can have results but no job.
 		if !state.IsVolumeOfJob(v.View, volume) && v.SavedResults(volume) == nil {
 			return nil, err
 		}
@@ -84,12 +88,14 @@ func findResults(v *api.View, id string) (*results, error) {
 	return found, err
 }
 
-// withoutSecrets hides the secrets of a volume's owner in the results that write sends.
+// withoutSecrets wraps write so that it hides the secrets of the volume's owner. If those can't be determined, the
+// returned writer fails without sending anything.
 func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outputWriter {
 	values, err := privateValuesOn(v, volume)
 	if run := lastRunOn(v, volume); err == nil && run != nil && run.Spec.API != "" {
 		values[model.RunTokenKey] = model.AllRunTokens(v.Service.Cluster, run.ID)
 	}
+
 	return func(ctx context.Context, w io.Writer) error {
 		if err != nil {
 			return err
@@ -98,7 +104,8 @@ func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outpu
 	}
 }
 
-// chooseResults chooses between the node of a volume and the backup of its results. last is the latest run on the volume.
+// chooseResults decides whether to read a volume's results from its node or from their backup. last is the most recent
+// run on the volume.
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
 	files, err := findResultsOnNode(v, volume, last)
 	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {

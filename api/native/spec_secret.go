@@ -57,7 +57,8 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 		Advise("To list secrets: `berth secret ls`")
 }
 
-// findSecret returns a secret of the workspace or of the caller, or nil.
+// findSecret returns the workspace's secret with the given name if shared is true, and otherwise the caller's own. It
+// returns nil if there is none.
 func findSecret(v *api.View, w *model.Workspace, name string, shared bool) *model.NamedSecret {
 	for s := range v.Secrets(w.ID, v.Caller.User) {
 		if s.Name == name && (s.Owner == "") == shared {
@@ -67,7 +68,8 @@ func findSecret(v *api.View, w *model.Workspace, name string, shared bool) *mode
 	return nil
 }
 
-// setSecret encrypts the value. No response and no log entry contains the value in clear.
+// setSecret stores a secret. The value is encrypted first, so it never appears in plain text in a response or the Raft
+// log.
 func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecretInput) (*model.NamedSecret, error) {
 	if err := model.ValidateSecretValue(in.Body.Value); err != nil {
 		return nil, err

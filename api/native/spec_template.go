@@ -37,8 +37,8 @@ func registerTemplates(r *api.Router) {
 		"Delete a template. Instances created from it aren't affected", deleteTemplate, api.Conditional)
 }
 
-// createTemplate accepts an existing name only when the template is the same, so that clients
-// can repeat a request.
+// createTemplate creates a template. So that clients can retry, it accepts an existing name if the template is
+// identical.
 func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (*model.Template, error) {
 	t := &in.Body
 	replay, err := v.ReplayedResult(ctx)
@@ -53,7 +53,7 @@ func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (
 	return writeTemplate(ctx, v, t)
 }
 
-// sameTemplate ignores the fields that berth sets itself.
+// sameTemplate reports whether two templates are equal, ignoring the fields that berth sets itself.
 func sameTemplate(x, y model.Template) bool {
 	for _, t := range []*model.Template{&x, &y} {
 		t.BuiltIn = false
@@ -78,12 +78,14 @@ func putTemplate(ctx context.Context, v *api.View, in *putTemplateInput) (*model
 func writeTemplate(ctx context.Context, v *api.View, t *model.Template) (*model.Template, error) {
 	t.Kind = cmp.Or(t.Kind, model.KindInteractive)
 	if err := t.Validate(); err != nil {
-		return nil, err // an invalid template doesn't need a log entry
+		return nil, err // keep invalid templates out of the Raft log
 	}
 	if _, err := v.Propose(ctx, &state.PutTemplate{Template: *t}); err != nil {
 		return nil, err
 	}
-	return cmp.Or(v.Template(t.Name), t), nil // the result of a replayed request may name a template that has been deleted since
+
+	// If this request is a replay, the template may have been deleted since.
+	return cmp.Or(v.Template(t.Name), t), nil
 }
 
 func listTemplates(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Template], error) {
@@ -103,7 +105,7 @@ func deleteTemplate(ctx context.Context, v *api.View, in *deleteTemplateInput) (
 	return nil, err
 }
 
-// findTemplate returns CodeInvalid for an unknown template in the field template.name of a request.
+// findTemplate returns the template that a request's template.name field names. An unknown name is a CodeInvalid error.
 func findTemplate(v *api.View, name string) (*model.Template, error) {
 	t, err := api.Find(v, func() *model.Template { return v.Template(name) })
 	if t != nil || err != nil {

@@ -47,6 +47,8 @@ func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{
 	return nil, err
 }
 
+// visibleUsers returns the users that the caller can see, sorted by name. Each one only includes the memberships and
+// API keys that the caller can see.
 func visibleUsers(v *api.View) []*model.User {
 	all := map[string]*model.User{}
 	user := func(name string) *model.User {

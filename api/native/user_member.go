@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// MemberTarget is a user of a workspace in the path of a request.
+// MemberTarget identifies a workspace and one of its users in a request's path.
 type MemberTarget struct {
 	api.WorkspaceTarget
 	User string `path:"user" minLength:"1" doc:"username"`
@@ -75,7 +75,8 @@ func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *chan
 	return ChangeMember(ctx, v, w, in.User, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
 }
 
-// ChangeMember proposes a command for a user in a workspace. A user who isn't a member any more has no role in the result.
+// ChangeMember proposes a command for a user in a workspace, and returns the updated member. If the user is no longer a
+// member, the result has no role.
 func ChangeMember(ctx context.Context, v *api.View, w *model.Workspace, user string, cmd state.Command) (*model.Member, error) {
 	_, err := v.Propose(ctx, cmd)
 	return cmp.Or(v.Member(w.ID, user), &model.Member{Workspace: w.ID, User: user}), err
@@ -86,6 +87,7 @@ func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *Memb
 	return nil, err
 }
 
+// setBlocked returns the handler that blocks or unblocks a user.
 func setBlocked(blocked bool) func(context.Context, *api.View, *MemberTarget) (*model.Member, error) {
 	return api.WithTarget(func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
 		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: blocked})

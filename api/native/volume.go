@@ -22,14 +22,14 @@ type listVolumesInput struct {
 	Detached bool   `query:"detached" doc:"only volumes that aren't attached to an instance"`
 }
 
-// VolumeTarget is a volume in the path of a request.
+// VolumeTarget identifies a volume in a request's path.
 type VolumeTarget struct {
 	ID string `path:"id" doc:"volume ID or instance name"`
 	api.Scope
 }
 
-// Find returns the volume for a request that changes it. If several volumes have the name, Find prefers a detached
-// volume, such as that of a deleted instance.
+// Find returns the volume for a request that changes it. If several volumes have the name, it prefers a detached one,
+// such as a deleted instance's.
 func (t VolumeTarget) Find(v *api.View) (*model.Volume, error) {
 	return findVolume(v, t.ID, t.Ref(), true)
 }
@@ -75,7 +75,6 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	if in.Detached {
 		candidates = v.DetachedVolumes
 	}
-
 	if in.Instance != "" {
 		candidates = func(workspaceID, from string) iter.Seq[*model.Volume] {
 			return api.Filter(slices.Values(v.VolumesOf(workspaceID, in.Instance)), func(volume *model.Volume) bool { return volume.ID >= from })
@@ -103,12 +102,13 @@ func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, 
 	return describeVolume(v, in.ID, in.Ref())
 }
 
-// describeVolume returns the answer about one volume.
+// describeVolume looks up a volume and presents it to the caller.
 func describeVolume(v *api.View, ref, workspaceRef string) (*model.Volume, error) {
 	volume, err := findVolume(v, ref, workspaceRef, false)
 	if err != nil {
 		return nil, err
 	}
+
 	shown := presentVolume(v, volume)
 	if volume.Detached && v.CheckOwner(volume) == nil {
 		shown.StartDir = runOfDetached(v, volume).Spec.StartDir()
@@ -141,11 +141,11 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	return describeVolume(v, volume.ID, "")
 }
 
-// unmountTimeout limits awaitUnmount.
+// unmountTimeout limits how long awaitUnmount waits.
 const unmountTimeout = 15 * time.Second
 
-// awaitUnmount waits until a node has released and measured the volume of a run that has just ended. Before, a move would
-// be refused, or would need space for the full size of the volume.
+// awaitUnmount waits until a node has released and measured the volume of a run that just finished. Until then, a move
+// would be rejected, or would need enough space for the volume's full size.
 func awaitUnmount(ctx context.Context, v *api.View, id string) {
 	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
 	defer cancel()
@@ -154,6 +154,7 @@ func awaitUnmount(ctx context.Context, v *api.View, id string) {
 	}
 }
 
+// isUnmounting reports whether a volume's run has finished, but its node hasn't released and measured it yet.
 func isUnmounting(view state.View, volume *model.Volume) bool {
 	if volume == nil || !volume.OnDisk || volume.Incoming != nil {
 		return false
@@ -180,6 +181,7 @@ func removeVolume(ctx context.Context, v *api.View, in *removeVolumeInput) (*str
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID, Purge: in.Purge} })
 }
 
+// visibleVolume returns the volume with the given ID, or nil if there is none or the caller can't see it.
 func visibleVolume(v *api.View, id string) *model.Volume {
 	if volume := v.Volume(id); volume != nil && v.CanSee(volume.Workspace) {
 		return volume
@@ -187,9 +189,8 @@ func visibleVolume(v *api.View, id string) *model.Volume {
 	return nil
 }
 
-// findVolume finds a volume by its id, or by the name or id of its instance in a workspace. If an existing
-// instance and a deleted instance have the same name, prefersDetached selects the volume of the deleted
-// instance.
+// findVolume finds a volume by its ID, or by the name or ID of its instance in a workspace. If an existing instance and
+// a deleted one have the same name, prefersDetached selects the deleted one's volume.
 func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*model.Volume, error) {
 	found, err := api.Find(v, func() *model.Volume { return visibleVolume(v, ref) })
 	if found != nil || err != nil {
@@ -239,7 +240,8 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		Advise("To list volumes: `berth volume ls`")
 }
 
-// ambiguousVolumeError lists the detached volumes that share a name. They must be sorted oldest first.
+// ambiguousVolumeError returns an error that lists the detached volumes sharing a name. They must be sorted oldest
+// first.
 func ambiguousVolumeError(name string, detached []*model.Volume) error {
 	const maxListed = 5
 	var choices []string
@@ -259,8 +261,8 @@ func ambiguousVolumeError(name string, detached []*model.Volume) error {
 		Advise("Specify the volume by ID: %s. To list volumes with their IDs: `berth volume ls -o wide`", strings.Join(choices, " or "))
 }
 
-// volumesOfOneOwner returns the volumes of the instances with an id or a name. A name follows the rules of
-// api.View.FindInstance.
+// volumesOfOneOwner returns the volumes of the instances that ref names, by ID or by name. Names follow the same rules
+// as in api.View.FindInstance.
 func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Volume, error) {
 	owner, name := model.SplitOwnedRef(ref)
 	all := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
@@ -271,12 +273,13 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 	if v.MayOmitOwner() && !slices.ContainsFunc(all, func(x *model.Volume) bool { return x.Owner != all[0].Owner }) {
 		return volumesOfOneScope(v, ref, all)
 	}
+
 	return nil, model.Errorf(model.CodeNotFound, "you don't have a volume named %q", name).
 		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
 }
 
-// volumesOfOneScope narrows the volumes that one owner has under a name or an instance's ID to one repository's. The
-// rules are those of state.Lookup, but the jobs may be deleted.
+// volumesOfOneScope narrows one owner's volumes with the same name down to those from a single repository. It follows
+// the rules of state.Lookup, but also works for deleted jobs. If ref is an instance ID, there's nothing to narrow.
 func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.Volume, error) {
 	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
 		return all, nil
@@ -303,7 +306,8 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 	return all, nil
 }
 
-// scopeOfVolume prefers the instance's scope, because a volume that was found again after a restore has none.
+// scopeOfVolume returns the name scope that a volume belongs to. It prefers the instance's scope, because a volume that
+// was rediscovered after a cluster restore has none.
 func scopeOfVolume(v *api.View, x *model.Volume) string {
 	if inst := v.Instance(x.Instance); inst != nil {
 		return inst.JobScope()
@@ -311,7 +315,8 @@ func scopeOfVolume(v *api.View, x *model.Volume) string {
 	return x.Scope
 }
 
-// findVolumeToAttach returns the id of the volume or the backup that a new instance should use; empty: none.
+// findVolumeToAttach returns the ID of the volume or backup that a new instance should start from. It returns an empty
+// ID if ref is empty.
 func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string, err error) {
 	if ref == "" {
 		return "", nil

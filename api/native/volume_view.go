@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// presentVolume adds the last backup of a volume, and the progress of its move or restore.
+// presentVolume returns a copy of a volume with the status of its backups and the progress of any move or restore.
 func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	shown := *volume
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
@@ -36,14 +36,17 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	return &shown
 }
 
-// askReceivedMiB returns 0 if the receiving node doesn't answer in time.
+// askReceivedMiB asks the receiving node how much of a move has arrived. It returns 0 if the node doesn't respond in
+// time.
 func askReceivedMiB(v *api.View, a *model.Move) int64 {
 	agent, err := v.Service.Cluster.Node(a.Node)
 	if err != nil || v.PullTime >= maxPullTime {
 		return 0
 	}
+
 	ctx, cancel := context.WithTimeout(v.Shutdown, maxPullTime-v.PullTime)
 	defer cancel()
+
 	start := time.Now()
 	status, _ := agent.Disks().ReceiveStatus(ctx, a.File)
 	v.PullTime += time.Since(start)
@@ -61,7 +64,7 @@ func describeMove(v *api.View, volume *model.Volume) string {
 
 func nodeName(v *api.View, id string) string { return cmp.Or(v.Node(id), &model.Node{Name: id}).Name }
 
-// addMoveProgress replaces the message of an instance whose run waits for the move or the restore of its volume.
+// addMoveProgress replaces the message of an instance whose run is waiting for its volume to be moved or restored.
 func addMoveProgress(v *api.View, inst *model.Instance) {
 	volume := v.Volume(inst.Volume)
 	if volume != nil && volume.Incoming != nil && inst.Status == model.StatusPending && inst.LatestRun != nil && !inst.AwaitsDependencies() {
@@ -70,7 +73,7 @@ func addMoveProgress(v *api.View, inst *model.Instance) {
 	}
 }
 
-// describeNodeVolumes returns the volumes with files that are still on a drained node.
+// describeNodeVolumes returns the volumes that still have data on a draining node.
 func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 	for volume := range v.NodeVolumes(n.ID) {
 		if !volume.OnDisk || volume.Purging || !v.CanSee(volume.Workspace) {
@@ -89,7 +92,8 @@ func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 	return all
 }
 
-// mayShrinkSoon reports whether a volume counts with its full size only until its run has ended and its node has measured it.
+// mayShrinkSoon reports whether a volume only counts at its full size because its node hasn't measured it yet. That
+// happens shortly after its run finishes.
 func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	if volume.IdleMiB != 0 {
 		return false
@@ -98,7 +102,7 @@ func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
 }
 
-// countBackups counts the volumes that the caller may see by their backups.
+// countBackups tallies the backup status of the volumes that the caller can see.
 func countBackups(v *api.View, s *model.Overview) {
 	for volume := range v.BackedUpVolumes() {
 		if v.CanSee(volume.Workspace) {
@@ -107,8 +111,8 @@ func countBackups(v *api.View, s *model.Overview) {
 	}
 }
 
-// warnAboutBackups adds one warning for all late backups in a workspace that concern the caller. The zero workspace
-// stands for the images of the cluster.
+// warnAboutBackups adds a single warning for all of a workspace's late backups that concern the caller. A zero
+// workspace selects the backups of cluster-wide images.
 func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*state.Risk) {
 	names := map[string]bool{}
 	example := ""
@@ -117,7 +121,6 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 			names[risk.String()], example = true, cmp.Or(example, risk.String()+": "+risk.Problem)
 		}
 	}
-
 	if len(names) == 0 {
 		return
 	}

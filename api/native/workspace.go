@@ -18,7 +18,7 @@ type workspaceInput struct {
 	api.ReadOptions
 }
 
-// workspaceListInput selects a page of a list of objects in a workspace.
+// workspaceListInput is the input for a paginated list of objects in a workspace.
 type workspaceListInput struct {
 	api.WorkspaceTarget
 	api.Paging
@@ -51,8 +51,8 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 		Retention:   b.Retention,
 	}
 
-	// These settings are applied as an update within the same command. Ceilings are the highest values to which the
-	// owners of the workspace may set its limits.
+	// These settings are applied as an update within the same command. Ceilings are the highest limits that the
+	// workspace's owners can set.
 	if b.WorkspaceLimitsChange != (model.WorkspaceLimitsChange{}) || b.KillSwitch != nil || b.IsDefault != nil {
 		create.With = &state.UpdateWorkspace{
 			Limits:     b.LimitTable,
@@ -80,7 +80,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	b := &in.Body
 	onFault := (*model.FaultPolicy)(b.OnFault)
 	if model.TextOf(b.OnFault) == "node" {
-		onFault = new(model.FaultPolicy) // empty: the setting of each host applies
+		onFault = new(model.FaultPolicy) // an empty policy defers to each node's setting
 	}
 
 	readers := (*model.ResultsAccess)(b.DefaultResultsAccess)
@@ -115,7 +115,7 @@ func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *a
 
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
-	// v.Chosen is set if the URL begins with /w/WORKSPACE. Such a request sees no other workspace.
+	// v.Chosen is set if the URL starts with /w/WORKSPACE. Such a request couldn't see the new workspace.
 	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
 		return nil, model.Errorf(model.CodeDenied, "can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
 			Advise("Use the URL without %sWORKSPACE", api.WorkspacePrefix)
@@ -143,14 +143,14 @@ func deleteWorkspace(ctx context.Context, v *api.View, in *deleteWorkspaceInput)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, LoseVolumes: in.LoseVolumes} })
 }
 
-// workspaceRows returns the rows of one workspace, or of all visible workspaces when ref is
-// "*". Rows are in order of workspace and id.
+// workspaceRows returns the rows in one workspace, or in all visible workspaces if ref is "*". They're sorted by
+// workspace and then by ID.
 func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T]) (iter.Seq[*T], error) {
 	workspaces, err := findWorkspaces(v, ref)
 	return rowsFrom(workspaces, "", rows), err
 }
 
-// findWorkspaces returns one workspace, or for "*" all that the caller may see, by id.
+// findWorkspaces returns the workspace that ref names. If ref is "*", it returns all visible workspaces, sorted by ID.
 func findWorkspaces(v *api.View, ref string) ([]*model.Workspace, error) {
 	if ref == "*" {
 		return slices.Collect(v.VisibleWorkspaces()), nil
@@ -162,10 +162,11 @@ func findWorkspaces(v *api.View, ref string) ([]*model.Workspace, error) {
 	return []*model.Workspace{w}, nil
 }
 
-// rowKey orders the rows of several workspaces.
+// rowKey returns the sort key for a row in a list that spans several workspaces.
 func rowKey(workspaceID, id string) string { return workspaceID + " " + id }
 
-// rowsFrom returns the rows of some workspaces from a rowKey on.
+// rowsFrom returns the rows in the given workspaces, starting at the one whose rowKey is key. The rows function returns
+// a single workspace's rows, starting at the ID from.
 func rowsFrom[T any](workspaces []*model.Workspace, key string, rows func(workspaceID, from string) iter.Seq[*T]) iter.Seq[*T] {
 	first, firstID, _ := strings.Cut(key, " ")
 	return func(yield func(*T) bool) {
@@ -176,7 +177,6 @@ func rowsFrom[T any](workspaces []*model.Workspace, key string, rows func(worksp
 			} else if w.ID == first {
 				from = firstID
 			}
-
 			for row := range rows(w.ID, from) {
 				if !yield(row) {
 					return

@@ -52,8 +52,8 @@ func setClusterKillSwitch(ctx context.Context, v *api.View, in *clusterKillSwitc
 	return applyKillSwitch(ctx, v, nil, in.Body.Active, &state.UpdateCluster{KillSwitch: &in.Body.Active})
 }
 
-// describeKillSwitch returns the kill switch of a workspace with the runs that the switch would stop or is stopping. Without
-// a workspace, it is the kill switch of the cluster.
+// describeKillSwitch returns a workspace's kill switch, with the runs that it would stop or is stopping. A nil w means
+// the cluster's kill switch.
 func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	k := newKillSwitch(v, w)
 	for _, run := range activeRuns(v, w) {
@@ -65,8 +65,8 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	return k
 }
 
-// applyKillSwitch turns a kill switch on or off, and returns the runs that the switch has just stopped: active runs
-// that are stopping, and runs that have already ended.
+// applyKillSwitch proposes change, which turns a kill switch on or off. It returns the switch with the runs that it
+// just stopped. A nil w means the cluster's kill switch.
 func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command) (*model.KillSwitch, error) {
 	before := slices.Collect(api.Filter(slices.Values(activeRuns(v, w)), isStoppable))
 	if _, err := v.Propose(ctx, change); err != nil {
@@ -85,7 +85,6 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 	for run := range api.Filter(slices.Values(activeRuns(v, w)), isStoppedBySwitch) {
 		addStoppedRun(v, k, run)
 	}
-
 	for _, old := range before {
 		if run := v.Run(old.ID); run != nil && run.Phase.IsTerminal() && isStoppedBySwitch(run) {
 			addStoppedRun(v, k, run)
@@ -96,7 +95,7 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 	return k, nil
 }
 
-// addOfflineRuns adds the runs that were stopped before, but may still be spending money on an unreachable node.
+// addOfflineRuns adds runs that were stopped earlier, but may still be running up costs on an unreachable node.
 func addOfflineRuns(v *api.View, k *model.KillSwitch) {
 	for _, run := range v.OfflineRuns(v.Now()) {
 		listed := slices.ContainsFunc(k.Unreachable, func(s model.StoppedRun) bool { return s.Run == run.ID })
@@ -127,7 +126,7 @@ func isStoppable(run *model.Run) bool { return run.Desired == model.RunDesiredRu
 
 func isStoppedBySwitch(run *model.Run) bool { return run.StopReason == model.ReasonKillSwitch }
 
-// activeRuns returns the active runs of a workspace; nil: of all workspaces.
+// activeRuns returns the active runs in a workspace, or in all workspaces if w is nil.
 func activeRuns(v *api.View, w *model.Workspace) (runs []*model.Run) {
 	if w != nil {
 		return slices.Collect(v.ActiveRuns(w.ID))
@@ -138,7 +137,7 @@ func activeRuns(v *api.View, w *model.Workspace) (runs []*model.Run) {
 	return runs
 }
 
-// addStoppedRun adds a run to the response. Runs on unreachable nodes are in a list of their own.
+// addStoppedRun adds a run to k. Runs on unreachable nodes go in a separate list.
 func addStoppedRun(v *api.View, k *model.KillSwitch, run *model.Run) {
 	s := model.StoppedRun{
 		Run:       run.ID,

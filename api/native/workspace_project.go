@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// ProjectTarget is a project in the path of a request.
+// ProjectTarget identifies a project in a request's path.
 type ProjectTarget struct {
 	api.Target
 	Project string `path:"project" doc:"project ID or title"`
@@ -49,8 +49,8 @@ func registerProjects(r *api.Router) {
 	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count a project's runs by phase", api.WithTarget(projectStats))
 }
 
-// FindProject finds a project of a workspace by its id or title. Several projects may have
-// one title.
+// FindProject finds a project in a workspace by ID or title. Titles don't have to be unique, so it fails with
+// CodeConflict if several projects match.
 func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, error) {
 	var named []*model.Project
 	p, err := api.Find(v, func() *model.Project {
@@ -77,7 +77,7 @@ func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, e
 	return p, nil
 }
 
-// findProjectID returns the project's id for a new instance. An empty ref means no project.
+// findProjectID returns the ID of the project that a request's project field names, or an empty ID if ref is empty.
 func findProjectID(v *api.View, w *model.Workspace, ref string) (string, error) {
 	if ref == "" {
 		return "", nil
@@ -107,7 +107,7 @@ func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *cre
 	})
 }
 
-// ChangeProject proposes a command that creates or changes a project of a workspace, and returns the project.
+// ChangeProject proposes a command that creates or changes a project in a workspace, and returns the project.
 func ChangeProject(ctx context.Context, v *api.View, workspaceID string, cmd state.Command) (*model.Project, error) {
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {
