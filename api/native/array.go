@@ -18,7 +18,8 @@ import (
 // taskKey returns a sort key for a task's name. It puts task 9 before task 10, and doesn't change if the array is
 // renamed.
 func taskKey(name string) string {
-	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
+	index := name[strings.LastIndexAny(name, "_-")+1:]
+	return fmt.Sprintf("%09s", index)
 }
 
 // addJobFields copies a job's retention settings to one of its tasks or ranks. For a task, it also adds the task's
@@ -41,19 +42,19 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 
 	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
-	var first []model.Warning
-	for _, m := range state.StoredContainers(v, inst) {
-		addUnchargedCost(v, inst, m.Run)
-		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(m.Run))
-		for _, w := range instanceWarnings(v, m) {
-			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
-				w.Text = w.Prefix("job %s: ", m.Name)
-				first = []model.Warning{w}
+	var earliest []model.Warning // at most one
+	for _, task := range state.StoredContainers(v, inst) {
+		addUnchargedCost(v, inst, task.Run)
+		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(task.Run))
+		for _, w := range instanceWarnings(v, task) {
+			if len(earliest) == 0 || w.EndsAt.Before(earliest[0].EndsAt) {
+				w.Text = w.Prefix("job %s: ", task.Name)
+				earliest = []model.Warning{w}
 			}
 		}
 	}
+	inst.Warnings = slices.Concat(earliest, inst.Warnings)
 
-	inst.Warnings = slices.Concat(first, inst.Warnings)
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
@@ -69,9 +70,9 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 
 // nextTask returns an array's first queued task. It returns nil if no task is queued or the instance isn't an array.
 func nextTask(v *api.View, array *model.Instance) *model.Instance {
-	for m := range v.StoredTasks(array.ID) {
-		if v.Run(m.Run).Phase == model.PhasePending {
-			return m
+	for task := range v.StoredTasks(array.ID) {
+		if v.Run(task.Run).Phase == model.PhasePending {
+			return task
 		}
 	}
 	return nil

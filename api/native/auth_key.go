@@ -25,29 +25,36 @@ type revokeKeyInput struct {
 
 func registerKeys(r *api.Router) {
 	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret. "+
-		"The X-Berth-Notice header reports any restrictions inherited from your credentials", createKey, api.ReturnCreated)
-	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys you can revoke, sorted by ID. Includes expired keys", listKeys)
+		"The X-Berth-Notice header reports any restrictions inherited from your credentials",
+		createKey, api.ReturnCreated)
+	api.AddRoute(r, "GET /keys", "list-keys",
+		"List the API keys you can revoke, sorted by ID. Includes expired keys", listKeys)
 	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key you can revoke, without its secret", getKey)
-	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Rotate an API key's secret. The old secret stops working immediately", rotateKey, api.Conditional)
+	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key",
+		"Rotate an API key's secret. The old secret stops working immediately", rotateKey, api.Conditional)
 	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key",
 		"Revoke an API key and all API keys, SSH keys and join tokens issued with it. "+
-			"The key you use for this request stays valid unless you specify it in the path", revokeKey, api.Conditional)
+			"The key you use for this request stays valid unless you specify it in the path",
+		revokeKey, api.Conditional)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {
-	b := in.Body
-	if b.Kind == model.KeyWorkspace {
-		b.Workspace = cmp.Or(b.Workspace, in.WorkspaceHeader)
+	req := in.Body
+	if req.Kind == model.KeyWorkspace {
+		req.Workspace = cmp.Or(req.Workspace, in.WorkspaceHeader)
 	}
-	return CreateKey(ctx, v, &b)
+	return CreateKey(ctx, v, &req)
 }
 
-// CreateKey creates an API key and returns the key with its secret. For a key of kind workspace, View.FindWorkspace
-// resolves b.Workspace, which may be empty.
+// keyIDLength is the number of random characters in an API key's ID.
+const keyIDLength = 12
+
+// CreateKey creates an API key and returns it with its secret. For a workspace key, b.Workspace is resolved by
+// View.FindWorkspace, so it may be empty.
 func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*model.IssuedKey, error) {
 	secret := newKeySecret()
 	cmd := &state.CreateKey{
-		ID:           strings.ToLower(rand.Text()[:12]),
+		ID:           strings.ToLower(rand.Text()[:keyIDLength]),
 		Kind:         b.Kind,
 		Hash:         model.HashKey(secret),
 		Name:         b.Name,
@@ -97,7 +104,8 @@ func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string
 
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
-		return nil, model.Errorf(model.CodeConflict, "API key %s was rotated again, so this secret is no longer valid", res.Object).
+		return nil, model.Errorf(model.CodeConflict,
+			"API key %s was rotated again, so this secret is no longer valid", res.Object).
 			Advise("Rotate the key once more to get a new secret")
 	}
 	return &model.IssuedKey{Key: *k, Secret: model.FormatKey(k.ID, secret)}, nil
@@ -128,9 +136,11 @@ func CanSeeKey(v *api.View, k *model.Key) bool {
 	case v.IsClusterAdmin():
 		return true
 	case v.Caller.Workspace != "" && v.Caller.Workspace != k.Workspace:
-		return false
+		return false // the caller's credential is limited to a different workspace
+	case k.User == v.Caller.User:
+		return true
 	}
-	return k.User == v.Caller.User || k.Workspace != "" && v.CanManage(k.Workspace)
+	return k.Workspace != "" && v.CanManage(k.Workspace)
 }
 
 // checkKeyScope reports a key as not found if the URL is scoped to another workspace (see api.WorkspacePrefix).

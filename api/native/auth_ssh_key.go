@@ -35,13 +35,18 @@ func registerSSHKeys(r *api.Router) {
 		"List your SSH keys in a workspace, oldest first", api.WithTarget(listSSHKeys))
 	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key",
 		"Add an SSH key. It grants access to your instances in the workspace, including running ones, "+
-			"and inherits the expiration and address restrictions of your credentials", api.WithTarget(addSSHKey), api.ReturnCreated)
-	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get one of your SSH keys", api.WithTarget(getSSHKey))
+			"and inherits the expiration and address restrictions of your credentials",
+		api.WithTarget(addSSHKey), api.ReturnCreated)
+	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key",
+		"Get one of your SSH keys", api.WithTarget(getSSHKey))
 	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key", removeSSHKey)
 }
 
-func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.SSHKey], error) {
-	return api.Paginate(v, "SSH keys of "+w.ID, &in.Paging, slices.Values(SSHKeys(v, w.ID)), func(k *model.SSHKey) string { return k.ID })
+func listSSHKeys(
+	_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput,
+) (*api.PageResponse[model.SSHKey], error) {
+	keys := slices.Values(SSHKeys(v, w.ID))
+	return api.Paginate(v, "SSH keys of "+w.ID, &in.Paging, keys, func(k *model.SSHKey) string { return k.ID })
 }
 
 func getSSHKey(_ context.Context, v *api.View, w *model.Workspace, in *sshKeyInput) (*model.SSHKey, error) {
@@ -105,14 +110,15 @@ func parsePublicKey(line string) (key, comment string, err error) {
 	parsed, comment, options, rest, err := ssh.ParseAuthorizedKey([]byte(line))
 	switch {
 	case err != nil:
-		return "", "", model.InvalidField("public_key", "must be an OpenSSH public key, as found in a .pub file (ssh-ed25519 AAAA… name)")
+		return "", "", model.InvalidField("public_key",
+			"must be an OpenSSH public key, as found in a .pub file (ssh-ed25519 AAAA… name)")
 	case len(options) > 0:
 		return "", "", model.InvalidField("public_key", "key options aren't supported (got %.40q)", options[0])
 	case len(bytes.TrimSpace(rest)) > 0:
 		return "", "", model.InvalidField("public_key", "must be a single key on one line")
 	}
 
-	if _, isCertificate := parsed.(*ssh.Certificate); isCertificate {
+	if _, ok := parsed.(*ssh.Certificate); ok {
 		return "", "", model.InvalidField("public_key", "must be a public key, not a certificate")
 	}
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(parsed))), comment, nil

@@ -18,12 +18,15 @@ type BackupTarget struct {
 
 // Find returns the backup. The caller must be allowed to change its volume.
 func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
-	c, err := api.Find(v, func() *model.Backup { return visibleBackup(v, t.ID) })
-	if c == nil {
-		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "backup %q not found", t.ID).
-			Advise("To list backups: `berth volume backups NAME`"))
+	backup, err := api.Find(v, func() *model.Backup { return visibleBackup(v, t.ID) })
+	if err != nil {
+		return nil, err
 	}
-	return presentBackup(v, c), v.CheckOwner(state.VolumeOfBackup(v, c))
+	if backup == nil {
+		return nil, model.Errorf(model.CodeNotFound, "backup %q not found", t.ID).
+			Advise("To list backups: `berth volume backups NAME`")
+	}
+	return presentBackup(v, backup), v.CheckOwner(state.VolumeOfBackup(v, backup))
 }
 
 type backupInput struct {
@@ -48,27 +51,33 @@ type restoreVolumeInput struct {
 }
 
 func registerBackups(r *api.Router) {
-	api.AddObject(r, "POST /volumes/{id}/backups", "backup-volume", "Start a volume backup, unless one is in progress", backUpVolume, api.ReturnCreated)
-	api.AddRoute(r, "GET /volumes/{id}/backups", "list-backups", "List backups for a volume or an instance, oldest first", listBackups)
-	api.AddObject(r, "GET /volumes/{id}/backups/{when}", "choose-backup", "Get the newest usable backup as of a given time", chooseBackup)
+	api.AddObject(r, "POST /volumes/{id}/backups", "backup-volume",
+		"Start a volume backup, unless one is in progress", backUpVolume, api.ReturnCreated)
+	api.AddRoute(r, "GET /volumes/{id}/backups", "list-backups",
+		"List backups for a volume or an instance, oldest first", listBackups)
+	api.AddObject(r, "GET /volumes/{id}/backups/{when}", "choose-backup",
+		"Get the newest usable backup as of a given time", chooseBackup)
 	api.AddObject(r, "GET /backups/{id}", "get-backup", "Get a backup", getBackup)
 	api.AddRoute(r, "DELETE /backups/{id}", "delete-backup", "Delete a backup", removeBackup)
 	api.AddObject(r, "POST /backups/{id}/show", "show-backup",
-		"Open a backup as a read-only volume for one day. Once the volume is ready, pass its ID to the file endpoints", api.WithTarget(showBackup))
+		"Open a backup as a read-only volume for one day. Once the volume is ready, pass its ID to the file endpoints",
+		api.WithTarget(showBackup))
 	api.AddObject(r, "POST /instances/{id}/restore", "restore-volume",
 		"Restore an instance from a backup on its next start. The current volume is detached and kept", restoreVolume)
 }
 
-func presentBackup(v *api.View, c *model.Backup) *model.Backup {
-	shown, target := *c, v.Node(c.Target)
+// presentBackup returns a copy of a backup with the fields that are computed for clients.
+func presentBackup(v *api.View, b *model.Backup) *model.Backup {
+	shown := *b
+	target := v.Node(b.Target)
 	shown.IsUnreachable = target != nil && !target.Reachable
-	shown.IsOfDetached = state.VolumeOfBackup(v, c).Detached
-	shown.IsWithdrawn = false // whoever may see a withdrawn backup may also use it
+	shown.IsOfDetached = state.VolumeOfBackup(v, b).Detached
+	shown.IsWithdrawn = false // anyone who can see a withdrawn backup can also use it
 	return &shown
 }
 
 func backUpVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*model.Backup, error) {
-	volume, err := findVolume(v, in.ID, in.Ref(), false)
+	volume, err := findVolume(v, in.ID, in.Ref(), false /* prefersDetached */)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +85,7 @@ func backUpVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*model.Ba
 	if err != nil {
 		return nil, err
 	}
-	return BackupTarget{res.Object}.Find(v)
+	return BackupTarget{ID: res.Object}.Find(v)
 }
 
 func listBackups(_ context.Context, v *api.View, in *listBackupsInput) (*api.PageResponse[model.Backup], error) {
@@ -84,7 +93,8 @@ func listBackups(_ context.Context, v *api.View, in *listBackupsInput) (*api.Pag
 	if err != nil {
 		return nil, err
 	}
-	return api.Paginate(v, "backups"+in.ID, &in.Paging, slices.Values(all), func(c *model.Backup) string { return fmt.Sprintf("%020d", c.Number) })
+	key := func(b *model.Backup) string { return fmt.Sprintf("%020d", b.Number) }
+	return api.Paginate(v, "backups"+in.ID, &in.Paging, slices.Values(all), key)
 }
 
 func chooseBackup(_ context.Context, v *api.View, in *chooseBackupInput) (*model.Backup, error) {
@@ -96,12 +106,12 @@ func getBackup(_ context.Context, v *api.View, in *backupInput) (*model.Backup, 
 }
 
 func removeBackup(ctx context.Context, v *api.View, in *BackupTarget) (*struct{}, error) {
-	c, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveBackup{ID: c.ID} })
+	b, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveBackup{ID: b.ID} })
 }
 
-func showBackup(ctx context.Context, v *api.View, c *model.Backup, _ *BackupTarget) (*model.Volume, error) {
-	res, err := v.Propose(ctx, &state.ShowBackup{ID: c.ID})
+func showBackup(ctx context.Context, v *api.View, b *model.Backup, _ *BackupTarget) (*model.Volume, error) {
+	res, err := v.Propose(ctx, &state.ShowBackup{ID: b.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +119,12 @@ func showBackup(ctx context.Context, v *api.View, c *model.Backup, _ *BackupTarg
 }
 
 func restoreVolume(ctx context.Context, v *api.View, in *restoreVolumeInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		c, err := findBackup(v, inst.ID, "", cmp.Or(in.Body.Backup, model.LatestBackup))
+	restore := func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		b, err := findBackup(v, inst.ID, "", cmp.Or(in.Body.Backup, model.LatestBackup))
 		if err != nil {
 			return nil, err
 		}
-		return &state.RestoreVolume{Instance: inst.ID, Backup: c.ID}, nil
-	})
+		return &state.RestoreVolume{Instance: inst.ID, Backup: b.ID}, nil
+	}
+	return changeInstance(ctx, v, &in.InstanceTarget, restore)
 }

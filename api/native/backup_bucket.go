@@ -26,19 +26,33 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return nil, err
 	}
 
-	old := cmp.Or(v.Cluster().Bucket, &model.Bucket{})
-	b := *cmp.Or(in.Bucket, &model.BucketRequest{URL: old.URL})
-	same := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
+	old := v.Cluster().Bucket
+	if old == nil {
+		old = &model.Bucket{}
+	}
+
+	// A client that sends back the settings it read names the current URL without any keys. That's the same as
+	// leaving the bucket out.
+	current := model.BucketRequest{URL: old.URL}
+	req := current
+	if in.Bucket != nil {
+		req = *in.Bucket
+	}
+	same := req == current
+
 	switch {
-	case b.URL == "" && in.TakesOverBucket:
+	case req.URL == "" && in.TakesOverBucket:
 		return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
-	case b.URL == "":
+	case req.URL == "":
 		return &model.Bucket{}, nil
 	case same && !in.TakesOverBucket:
 		return nil, nil
 	case v.IsDemo:
-		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").Advise("Start berthd without --demo")
-	case same && old.IsDirectory():
+		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").
+			Advise("Start berthd without --demo")
+	}
+
+	if same && old.IsDirectory() {
 		var bucket *model.Bucket
 		err := backupstore.UnlessHung(ctx, old.URL, func() (err error) {
 			bucket, err = takeOverDirectory(ctx, v.Cluster(), old.URL)
@@ -48,21 +62,25 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 			return nil, err
 		}
 		return bucket, nil
-	case same:
+	}
+
+	// Taking over the current bucket uses the stored keys.
+	if same {
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {
 			return nil, err
 		}
-		b.AccessKey, b.SecretKey = old.AccessKey, secret.Reveal()
+		req.AccessKey = old.AccessKey
+		req.SecretKey = secret.Reveal()
 	}
 
-	claim, err := testBucket(ctx, v.Cluster(), b, in.TakesOverBucket)
+	claim, err := testBucket(ctx, v.Cluster(), req, in.TakesOverBucket)
 	if err != nil {
 		return nil, err
 	}
 
-	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))
-	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed, Claim: claim}, err
+	sealed, err := v.Service.Cluster.Seal(model.NewSecret(req.SecretKey))
+	return &model.Bucket{URL: req.URL, AccessKey: req.AccessKey, SecretKey: sealed, Claim: claim}, err
 }
 
 // takeOverDirectory returns the cluster's backup directory with a new claim. The directory can be on a new, empty disk.
@@ -90,7 +108,15 @@ func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*mode
 
 // testBucket checks that the cluster can use a bucket, and returns the claim to use it with. The claim is only stored
 // with the cluster's first write to the bucket, so a rejected request leaves the bucket unchanged.
-func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, takesOver bool) (none model.BucketClaim, _ error) {
+func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, takesOver bool) (
+	model.BucketClaim, error,
+) {
+	var none model.BucketClaim
+	failed := func(err error) error {
+		// This isn't CodeUnavailable, because clients would retry the request.
+		return model.Errorf(model.CodeConflict, "bucket test failed, so nothing was changed: %v", err)
+	}
+
 	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
 	if err != nil {
 		return none, err
@@ -101,23 +127,25 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 
 	claim := model.BucketClaim{ID: cmp.Or(c.LastClaim, rand.Text()), Cluster: c.ID}
 	stored, err := backupstore.ReadClaim(ctx, bucket)
-	switch {
-	case err != nil, stored.ID == "", stored.ID == claim.ID:
-	case stored.Cluster != c.ID:
-		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", b.URL).
-			Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")
-	case !takesOver:
-		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", b.URL).
-			Advise("If this cluster is replacing that copy, add --take-over")
-	default:
-		claim.ID, claim.Replaces = rand.Text(), stored.ID
+	if err != nil {
+		return none, failed(err)
 	}
 
-	if err == nil {
-		err = backupstore.Probe(ctx, bucket)
+	if stored.ID != "" && stored.ID != claim.ID {
+		if stored.Cluster != c.ID {
+			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", b.URL).
+				Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")
+		}
+		if !takesOver {
+			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", b.URL).
+				Advise("If this cluster is replacing that copy, add --take-over")
+		}
+		claim.ID = rand.Text()
+		claim.Replaces = stored.ID
 	}
-	if err != nil { // not CodeUnavailable, after which clients repeat the request
-		return none, model.Errorf(model.CodeConflict, "bucket test failed, so nothing was changed: %v", err)
+
+	if err := backupstore.Probe(ctx, bucket); err != nil {
+		return none, failed(err)
 	}
 	return claim, nil
 }

@@ -28,19 +28,21 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 	// Look for withdrawn backups second, because findOwnVolumes may refresh a stale view.
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
 	withdrawn := findWithdrawnBackups(v, ref, workspaceRef)
-	switch {
-	case err != nil && len(withdrawn) == 0:
+	if err != nil {
+		if len(withdrawn) > 0 {
+			// The volume was transferred, and these backups are all that its previous owner has left under the name.
+			return withdrawn, nil, nil
+		}
 		return nil, nil, err
-	case err != nil:
-		// These backups are all that the previous owner has left under the name.
-		return withdrawn, nil, nil
-	case len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner):
+	}
+
+	if len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner) {
 		all = withdrawn
 	}
 	for _, volume := range volumes {
-		for c := range v.Backups(volume.ID) {
-			if c.Phase != model.BackupDeleting && !volume.IsErased() {
-				all = append(all, presentBackup(v, c))
+		for b := range v.Backups(volume.ID) {
+			if b.Phase != model.BackupDeleting && !volume.IsErased() {
+				all = append(all, presentBackup(v, b))
 			}
 		}
 	}
@@ -82,32 +84,45 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	if err == nil {
 		err = v.CheckOwner(inst)
 	}
-
-	switch w := v.VisibleWorkspace(workspaceRef); {
-	case err == nil && inst.HasParts():
-		return nil, nil, inst.NoVolumeError()
-	case err == nil:
-		return slices.DeleteFunc(volumesOf(v, inst), func(x *model.Volume) bool { return scopeOfVolume(v, x) != inst.JobScope() }), inst, nil
-	case w != nil:
-		owner, name := model.SplitOwnedRef(ref)
-		deleted := &model.Instance{
-			ID:        model.CanonicalID(ref),
-			Name:      name,
-			Workspace: w.ID,
-			Owner:     cmp.Or(owner, v.Caller.User),
+	if err == nil {
+		if inst.HasParts() {
+			return nil, nil, inst.NoVolumeError()
 		}
-
-		if own, err := volumesOfOneScope(v, ref, volumesOf(v, deleted)); err != nil {
-			return nil, nil, err
-		} else if len(own) > 0 {
-			return own, nil, v.CheckOwner(own[0])
-		}
+		inOtherScope := func(volume *model.Volume) bool { return scopeOfVolume(v, volume) != inst.JobScope() }
+		return slices.DeleteFunc(volumesOf(v, inst), inOtherScope), inst, nil
 	}
 
-	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
-		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {
-			err = model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q, but user %s does (it may have been deleted)", ref, others[0].Owner).
-				Advise("Include the owner: `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
+	w := v.VisibleWorkspace(workspaceRef)
+	if w == nil {
+		return nil, nil, err
+	}
+
+	// The instance may have been deleted and left its volumes behind.
+	owner, name := model.SplitOwnedRef(ref)
+	deleted := &model.Instance{
+		ID:        model.CanonicalID(ref),
+		Name:      name,
+		Workspace: w.ID,
+		Owner:     cmp.Or(owner, v.Caller.User),
+	}
+	own, scopeErr := volumesOfOneScope(v, ref, volumesOf(v, deleted))
+	if scopeErr != nil {
+		return nil, nil, scopeErr
+	}
+	if len(own) > 0 {
+		return own, nil, v.CheckOwner(own[0])
+	}
+
+	// An admin may have meant another user's volume, so point them to it.
+	if inst == nil {
+		others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref))
+		if len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {
+			other := others[0]
+			return nil, nil, model.Errorf(model.CodeNotFound,
+				"you don't have an instance or job named %q, but user %s does (it may have been deleted)",
+				ref, other.Owner).
+				Advise("Include the owner: `berth volume backups %s`",
+					model.ShellWord(model.OwnedRef(other.Owner, other.Name)))
 		}
 	}
 	return nil, nil, err
@@ -115,7 +130,10 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 
 // volumesOf returns an instance's volumes, and those of its owner's earlier instances with the same name.
 func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
-	return slices.DeleteFunc(v.VolumesNamed(inst.Workspace, inst.Name, inst.ID), func(x *model.Volume) bool { return x.Owner != inst.Owner || x.ShowsBackup != "" })
+	volumes := v.VolumesNamed(inst.Workspace, inst.Name, inst.ID)
+	return slices.DeleteFunc(volumes, func(volume *model.Volume) bool {
+		return volume.Owner != inst.Owner || volume.ShowsBackup != ""
+	})
 }
 
 // findBackup picks one of the backups that findBackups returns. when is a backup ID, a time, or model.LatestBackup. The
@@ -125,45 +143,65 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(all, func(c *model.Backup) bool { return c.ID == model.CanonicalID(when) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(b *model.Backup) bool { return b.ID == model.CanonicalID(when) }); i >= 0 {
 		return all[i], nil
 	}
 
-	if volume := v.Volume(cmp.Or(inst, &model.Instance{}).Volume); volume != nil && when == model.LatestBackup {
-		if origin := state.BackupToContinueFrom(v, volume); origin != nil && origin.ID == volume.RestoredFrom { // not what the owner went back from
-			return presentBackup(v, origin), nil
+	// If the volume was restored and hasn't been backed up since, "latest" is the backup it was restored from, not the
+	// newer ones that its owner chose to roll back.
+	if inst != nil && when == model.LatestBackup {
+		if volume := v.Volume(inst.Volume); volume != nil {
+			origin := state.BackupToContinueFrom(v, volume)
+			if origin != nil && origin.ID == volume.RestoredFrom {
+				return presentBackup(v, origin), nil
+			}
 		}
 	}
 
-	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
-	if inst != nil { // the name alone isn't enough: an admin can transfer a volume with any name and any programs
-		all = slices.DeleteFunc(all, func(c *model.Backup) bool { return state.VolumeOfBackup(v, v.Backup(c.ID)).Instance != inst.ID })
+	all = slices.DeleteFunc(all, func(b *model.Backup) bool { return !b.IsUsable() })
+	if inst != nil {
+		// A matching name isn't enough, because an admin can transfer a volume with any name and any programs on it.
+		all = slices.DeleteFunc(all, func(b *model.Backup) bool {
+			return state.VolumeOfBackup(v, v.Backup(b.ID)).Instance != inst.ID
+		})
 		ref = inst.Name
 	}
 
-	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
-	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }
+	// Prefer backups of attached volumes. A detached volume gets one last backup, which doesn't reflect what the
+	// instance held at that time.
+	attached := func(b *model.Backup) bool { return !b.IsOfDetached }
+	reachable := func(b *model.Backup) bool { return !b.IsUnreachable }
+
 	wanted := "usable backup"
-	switch until, err := model.ParseTime("when", when); {
-	case when == model.LatestBackup:
-		all = preferBackups(preferBackups(all, isOfPresent), func(c *model.Backup) bool { return !c.IsUnreachable })
-	case err == nil:
-		all, wanted = slices.DeleteFunc(all, func(c *model.Backup) bool { return c.CreatedAt.After(until) }), wanted+" as of "+words.Time(until)
-	default:
+	if when == model.LatestBackup {
+		all = preferBackups(all, attached)
+		all = preferBackups(all, reachable)
+	} else if until, err := model.ParseTime("when", when); err == nil {
+		all = slices.DeleteFunc(all, func(b *model.Backup) bool { return b.CreatedAt.After(until) })
+		all = preferBackups(all, attached)
+		wanted += " as of " + words.Time(until)
+	} else {
 		all = nil
 		wanted = "backup with that ID"
 	}
 
-	if all = preferBackups(all, isOfPresent); len(all) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("To list backups: `berth volume backups %s`", ref)
+	if len(all) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).
+			Advise("To list backups: `berth volume backups %s`", ref)
 	}
 	return all[len(all)-1], nil
 }
 
 // preferBackups returns the preferred backups, or all backups if none is preferred.
 func preferBackups(all []*model.Backup, isPreferred func(*model.Backup) bool) []*model.Backup {
-	if preferred := slices.Collect(api.Filter(slices.Values(all), isPreferred)); len(preferred) > 0 {
-		return preferred
+	var preferred []*model.Backup
+	for _, b := range all {
+		if isPreferred(b) {
+			preferred = append(preferred, b)
+		}
 	}
-	return all
+	if len(preferred) == 0 {
+		return all
+	}
+	return preferred
 }

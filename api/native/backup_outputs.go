@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -32,19 +31,27 @@ type outputWriter func(context.Context, io.Writer) error
 
 // readSavedOutput opens a backup of a job's output and passes it to read. Unless ctx is done, an error says that
 // neither the node nor the backup could be read.
-func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read func(*backupstore.Output) error) error {
-	var saved *backupstore.Output
-	store, err := backupstore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Target)
-	if err == nil {
-		saved, err = backupstore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Head)
+func readSavedOutput(ctx context.Context, v *api.View, b *model.Backup, read func(*backupstore.Output) error) error {
+	explain := func(err error) error {
+		if ctx.Err() != nil {
+			return err
+		}
+		return model.Errorf(model.CodeConflict,
+			"can't read from the job's node or its backup: %s", model.ErrorOf(err).Message)
 	}
-	if err == nil {
-		err = read(saved)
+
+	store, err := backupstore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, b.Target)
+	if err != nil {
+		return explain(err)
 	}
-	if err == nil || ctx.Err() != nil {
-		return err
+	saved, err := backupstore.OpenOutputs(store, v.Service.Cluster).Open(ctx, b.ID, b.Head)
+	if err != nil {
+		return explain(err)
 	}
-	return model.Errorf(model.CodeConflict, "can't read from the job's node or its backup: %s", model.ErrorOf(err).Message)
+	if err := read(saved); err != nil {
+		return explain(err)
+	}
+	return nil
 }
 
 // withFallback returns a writer that reads from the node, but falls back to the backup if the node is unreachable or
@@ -68,7 +75,8 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 			}
 		}()
 
-		if err := fromNode(reading, watched); err == nil || watched.hasData.Load() || ctx.Err() != nil {
+		err := fromNode(reading, watched)
+		if err == nil || watched.hasData.Load() || ctx.Err() != nil {
 			return err
 		}
 		return fromBackup(ctx, w)
@@ -82,25 +90,34 @@ type watchedWriter struct {
 }
 
 func (w *watchedWriter) Write(p []byte) (int, error) {
-	w.hasData.CompareAndSwap(false, len(p) > 0)
+	if len(p) > 0 {
+		w.hasData.Store(true)
+	}
 	return w.Writer.Write(p)
 }
 
 // findLog returns a writer for the part of a run's log that spec selects.
 func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, error) {
-	agent, err := v.Service.Cluster.Node(run.Node)
-	fromNode := func(ctx context.Context, w io.Writer) error { return agent.Logs(ctx, run.ID, spec, w) }
-	c := state.BackupToRead(v.View, state.LogOf(run.ID))
-	fromBackup := func(ctx context.Context, w io.Writer) error {
-		return readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.LoadLog(ctx, spec, w) })
+	agent, agentErr := v.Service.Cluster.Node(run.Node)
+	fromNode := func(ctx context.Context, w io.Writer) error {
+		return agent.Logs(ctx, run.ID, spec, w)
 	}
 
-	switch {
-	case c == nil && v.Node(run.Node) == nil:
-		return nil, model.Errorf(model.CodeNotFound, "logs unavailable: the run's node was removed and they weren't backed up")
-	case c == nil:
-		return fromNode, err
-	case err != nil:
+	backup := state.BackupToRead(v.View, state.LogOf(run.ID))
+	if backup == nil {
+		if v.Node(run.Node) == nil {
+			return nil, model.Errorf(model.CodeNotFound,
+				"logs unavailable: the run's node was removed and they weren't backed up")
+		}
+		return fromNode, agentErr
+	}
+
+	fromBackup := func(ctx context.Context, w io.Writer) error {
+		return readSavedOutput(ctx, v, backup, func(saved *backupstore.Output) error {
+			return saved.LoadLog(ctx, spec, w)
+		})
+	}
+	if agentErr != nil {
 		return fromBackup, nil
 	}
 	return withFallback(v, v.Node(run.Node), fromNode, fromBackup), nil
@@ -108,12 +125,13 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 
 // savedResults returns a writer for a backup of results. If the backup is outdated, the writer sends its files and then
 // fails with an error that says so.
-func savedResults(v *api.View, c *model.Backup) outputWriter {
+func savedResults(v *api.View, b *model.Backup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
-		err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
-		if err == nil && c.IsOutdated {
-			return model.Errorf(model.CodeConflict, "these results are from the %s backup: the node with newer results is unavailable",
-				words.Time(c.CreatedAt))
+		err := readSavedOutput(ctx, v, b, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
+		if err == nil && b.IsOutdated {
+			return model.Errorf(model.CodeConflict,
+				"these results are from the %s backup: the node with newer results is unavailable",
+				words.Time(b.CreatedAt))
 		}
 		return err
 	}
@@ -123,12 +141,14 @@ func savedResults(v *api.View, c *model.Backup) outputWriter {
 // only does so if the path is under $BERTH_RESULTS, the volume can't be reached, and such a backup exists. Otherwise it
 // returns nil for both.
 func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWriter) {
-	name := path.Clean(in.Path)
 	volume := visibleVolume(v, in.ID)
 	if inst, err := v.FindOwnInstance(in.ID, in.Ref()); err == nil {
 		volume = v.Volume(inst.Volume)
 	}
-	if !strings.HasPrefix(name+"/", runtime.ResultsPath+"/") || volume == nil || v.CheckOwner(volume) != nil {
+
+	name := path.Clean(in.Path)
+	inResults := strings.HasPrefix(name+"/", runtime.ResultsPath+"/")
+	if !inResults || volume == nil || v.CheckOwner(volume) != nil {
 		return nil, nil
 	}
 
@@ -139,7 +159,8 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 
 	return volume, func(ctx context.Context, w io.Writer) error {
 		load := func(all io.Writer) error { return savedResults(v, saved)(ctx, all) }
-		err := archive.Subtree(w, load, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
+		subtree := strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/")
+		err := archive.Subtree(w, load, subtree)
 		if errors.Is(err, fs.ErrNotExist) {
 			return model.Errorf(model.CodeNotFound, "%s not found in the results backup", name)
 		}
@@ -147,24 +168,37 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	}
 }
 
-// withOutdatedBackups runs a write to the files of an instance. For a disk without a run, it asks for new
-// backups: before the write in case this server fails, and afterwards in case a backup was made meanwhile.
+// outdateTimeout limits how long it can take to mark a volume's backups as outdated.
+const outdateTimeout = 30 * time.Second
+
+// withOutdatedBackups calls write, which changes an instance's files. If they're on a volume that no run is using, it
+// marks the volume's backups as outdated so that new ones are made. It does that both before the write, in case this
+// server crashes, and afterward, in case a backup was made in between.
 func withOutdatedBackups(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
 	if files.disk == nil {
 		return write()
 	}
 
 	outdate := func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outdateTimeout)
 		defer cancel()
-		_, err := v.Service.Cluster.Propose(ctx, &state.OutdateBackups{Volume: files.objectID}, state.Caller{Role: model.RoleSystem})
+
+		cmd := &state.OutdateBackups{Volume: files.objectID}
+		_, err := v.Service.Cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
 		return err
 	}
 
 	if err := outdate(); err != nil {
 		return err
 	}
-	return cmp.Or(write(), outdate())
+
+	// A write that fails may still have changed some files.
+	writeErr := write()
+	outdateErr := outdate()
+	if writeErr != nil {
+		return writeErr
+	}
+	return outdateErr
 }
 
 const (
@@ -180,24 +214,30 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 	var requests errgroup.Group
 	requests.SetLimit(parallelSavedMetrics)
 	for _, report := range reports {
-		switch c := state.BackupToRead(v.View, state.LogOf(report.Run)); {
-		case c == nil:
-		case !c.HasMetrics:
+		backup := state.BackupToRead(v.View, state.LogOf(report.Run))
+		if backup == nil {
+			continue
+		}
+		if !backup.HasMetrics {
+			// The run reported no metrics, so nothing is missing.
 			report.Problem = ""
 			report.IsHostSilent = false
 			report.IsMissing = false
-		default:
-			requests.Go(func() error {
-				err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error {
-					report.Summary = saved.Metrics.WithCurve(curve)
-					return nil
-				})
-				if report.IsHostSilent, report.IsMissing = err != nil, err != nil; err != nil {
-					report.Problem = model.ErrorOf(err).Message
-				}
+			continue
+		}
+
+		requests.Go(func() error {
+			err := readSavedOutput(ctx, v, backup, func(saved *backupstore.Output) error {
+				report.Summary = saved.Metrics.WithCurve(curve)
 				return nil
 			})
-		}
+			report.IsHostSilent = err != nil
+			report.IsMissing = err != nil
+			if err != nil {
+				report.Problem = model.ErrorOf(err).Message
+			}
+			return nil
+		})
 	}
 	_ = requests.Wait() // errors are recorded in the reports
 }

@@ -31,8 +31,8 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 		return nil, err
 	}
 
-	return v.Stream(ctx, &in.RawConnection, api.TextType, "", false, func(ctx context.Context, d *stream.Response) error {
-		out := bufio.NewWriterSize(d, 64<<10)
+	export := func(ctx context.Context, resp *stream.Response) error {
+		out := bufio.NewWriterSize(resp, 64<<10) // or each line would be its own packet
 		rows := json.NewEncoder(out)
 		for e := range v.Costs(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
 			if ctx.Err() != nil {
@@ -46,5 +46,6 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 			}
 		}
 		return out.Flush()
-	})
+	}
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "", false, export)
 }

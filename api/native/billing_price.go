@@ -28,7 +28,8 @@ type removePriceInput struct {
 func registerPrices(r *api.Router) {
 	api.AddObject(r, "GET /prices", "list-prices", "List all prices", listPrices)
 	api.AddObject(r, "GET /prices/{resource}", "get-price", "Get a price", getPrice)
-	api.AddObject(r, "PUT /prices", "set-price", "Set a resource's hourly price. Applies to runs scheduled from now on", setPrice)
+	api.AddObject(r, "PUT /prices", "set-price",
+		"Set a resource's hourly price. Applies to runs scheduled from now on", setPrice)
 	api.AddRoute(r, "DELETE /prices", "delete-price", "Remove a price", removePrice)
 }
 
@@ -57,12 +58,14 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 // nodeOfPrice returns the ID of the node that ref names. An unknown ref is returned as is, since a price can outlive
 // its node.
 func nodeOfPrice(v *api.View, ref string) string {
-	if ref != "" {
-		if n, err := v.FindNode(ref); err == nil {
-			return n.ID
-		}
+	if ref == "" {
+		return ""
 	}
-	return ref
+	n, err := v.FindNode(ref)
+	if err != nil {
+		return ref
+	}
+	return n.ID
 }
 
 // unpricedGPUTypes returns the sorted types of the GPUs that have no price.
@@ -91,7 +94,8 @@ func unusedGPUTypes(v *api.View, prices []model.Price) []string {
 
 // IsPriceOf reports whether a price applies to a GPU.
 func IsPriceOf(p *model.Price, d *gpu.Device) bool {
-	return p.Resource == "gpu" && (p.Node == "" || p.Node == d.Node) && (p.GPUType == "*" || gpu.Matches(p.GPUType, &d.Info))
+	onNode := p.Node == "" || p.Node == d.Node
+	return p.Resource == "gpu" && onNode && (p.GPUType == "*" || gpu.Matches(p.GPUType, &d.Info))
 }
 
 func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price, error) {

@@ -29,13 +29,19 @@ type scopeInput struct {
 }
 
 func registerUsage(r *api.Router) {
-	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get a workspace's usage against its limits", api.WithTarget(getWorkspaceUsage))
-	api.AddObject(r, "GET /usage", "get-usage", "Get total costs for one or all workspaces, including active runs so far", getUsage)
-	api.AddObject(r, "GET /spending", "get-spending", "Get today's and this month's spend, with forecasts and budgets", getSpending)
-	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get fair share scores and who is next in the queue", getFairShare)
+	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage",
+		"Get a workspace's usage against its limits", api.WithTarget(getWorkspaceUsage))
+	api.AddObject(r, "GET /usage", "get-usage",
+		"Get total costs for one or all workspaces, including active runs so far", getUsage)
+	api.AddObject(r, "GET /spending", "get-spending",
+		"Get today's and this month's spend, with forecasts and budgets", getSpending)
+	api.AddObject(r, "GET /usage/fair", "get-fair-share",
+		"Get fair share scores and who is next in the queue", getFairShare)
 }
 
-func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {
+func getWorkspaceUsage(
+	_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput,
+) (*model.WorkspaceUsage, error) {
 	return v.LiveCosts().WorkspaceUsage(w.ID), nil
 }
 
@@ -95,23 +101,28 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		if err != nil {
 			return nil, err
 		}
-		// The forecast includes runs that the caller may not see, because they count for the budgets of the cluster. That
-		// is safe, because the answer names no run.
-		waiting = model.QueueEntries(v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User }))
+
+		// The forecast includes runs that the caller can't see, because they count toward the cluster's budgets. That's
+		// safe because the response doesn't name any run.
+		describe := func(run *model.Run) (name, owner string) { return run.ID, run.User }
+		waiting = model.QueueEntries(v.ForecastQueue(describe))
 		release()
 	}
 
-	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
+	workspaces := slices.Collect(v.Workspaces(""))
+	workspaces = slices.DeleteFunc(workspaces, func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
 	return v.LiveCosts().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
 // usageQuery returns the ledger query for a request. If the request names no workspace, cluster admins get all entries
 // and other callers get their own workspace's. The workspace "*" selects every workspace that the caller can see.
 func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
-	if q.Since, err = parseDay("since", in.Since); err != nil {
+	q.Since, err = parseDay("since", in.Since)
+	if err != nil {
 		return q, err
 	}
-	if q.Until, err = parseDay("until", in.Until); err != nil {
+	q.Until, err = parseDay("until", in.Until)
+	if err != nil {
 		return q, err
 	}
 	if q.Since != 0 && q.Until != 0 && q.Until < q.Since {
@@ -120,13 +131,15 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 
 	// Cluster admins can also query deleted workspaces, unless the URL limits the request to one workspace.
 	ref := in.Ref()
-	seesAll := v.IsClusterAdmin() && v.Chosen == ""
-	if seesAll && (ref == "" || ref == "*") {
-		return q, nil
-	}
-	if w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref), deletedWorkspace(v, ref)); w != nil && seesAll {
-		q.Workspace = w.ID
-		return q, nil
+	if v.IsClusterAdmin() && v.Chosen == "" {
+		if ref == "" || ref == "*" {
+			return q, nil
+		}
+		w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref), deletedWorkspace(v, ref))
+		if w != nil {
+			q.Workspace = w.ID
+			return q, nil
+		}
 	}
 
 	if ref == "*" {

@@ -17,7 +17,8 @@ type updateClusterInput struct {
 func registerCluster(r *api.Router) {
 	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster's settings and limits", getCluster)
 	api.AddObject(r, "PATCH /cluster", "update-cluster",
-		"Update the cluster's name, limits or workspace defaults. Set a limit to null to remove it", updateCluster, api.Conditional)
+		"Update the cluster's name, limits or workspace defaults. Set a limit to null to remove it",
+		updateCluster, api.Conditional)
 	api.AddRoute(r, "GET /cluster/servers", "list-servers",
 		"List servers with their Raft roles and voting status, sorted by name", listServers)
 	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server and its Raft role", getServer)
@@ -29,28 +30,28 @@ func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Clus
 }
 
 func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*model.Cluster, error) {
-	b := &in.Body
-	change := &state.UpdateCluster{
-		Name:       b.Name,
-		KillSwitch: b.KillSwitch,
-		Limits:     b.LimitTable,
-		Defaults:   b.Defaults,
-		Creation:   b.Creation,
-		AutoAccept: b.AutoAccept,
-	}
-
-	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
-	change.RequiresLogin = b.RequiresLogin
-	change.ServerAddresses = b.ServerAddresses
-	change.OfflineLimitSeconds = b.OfflineLimitSeconds
-	change.BackupIntervalSeconds = b.BackupIntervalSeconds
-	change.TrustsWorkerDisks = b.TrustsWorkerDisks
-	change.IsKeySaved = b.IsKeySaved
-	var err error
-	if change.Bucket, err = prepareBucket(ctx, v, b); err != nil {
+	req := &in.Body
+	bucket, err := prepareBucket(ctx, v, req)
+	if err != nil {
 		return nil, err
 	}
 
+	change := &state.UpdateCluster{
+		Name:                  req.Name,
+		KillSwitch:            req.KillSwitch,
+		Limits:                req.LimitTable,
+		Defaults:              req.Defaults,
+		Creation:              req.Creation,
+		AutoAccept:            req.AutoAccept,
+		HoldsVersion:          req.HoldsVersion, // keeps the current data format after an upgrade, to allow a rollback
+		RequiresLogin:         req.RequiresLogin,
+		ServerAddresses:       req.ServerAddresses,
+		OfflineLimitSeconds:   req.OfflineLimitSeconds,
+		BackupIntervalSeconds: req.BackupIntervalSeconds,
+		TrustsWorkerDisks:     req.TrustsWorkerDisks,
+		IsKeySaved:            req.IsKeySaved,
+		Bucket:                bucket,
+	}
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
@@ -62,11 +63,13 @@ func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageRes
 	if err != nil {
 		return nil, err
 	}
-	key := func(s *model.Server) string { return s.Name + " " + s.Node }
+
 	rows := make([]*model.Server, len(all))
 	for i := range all {
 		rows[i] = &all[i]
 	}
+
+	key := func(s *model.Server) string { return s.Name + " " + s.Node }
 	slices.SortFunc(rows, func(a, b *model.Server) int { return cmp.Compare(key(a), key(b)) })
 	return api.Paginate(v, "servers", in, slices.Values(rows), key)
 }
@@ -76,15 +79,20 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(all, func(s model.Server) bool { return s.Node == model.CanonicalID(in.ID) || s.Name == in.ID }); i >= 0 {
-		return &all[i], nil
+
+	for i, server := range all {
+		if server.Node == model.CanonicalID(in.ID) || server.Name == in.ID {
+			return &all[i], nil
+		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "server %q not found", in.ID).
 		Advise("To list servers: `berth admin cluster status`")
 }
 
 func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {
-	before := v.View // Propose moves v to the state after the command
-	_, err := v.Propose(ctx, &state.ResetClock{})
-	return &model.ClockReset{Reset: v.ClockResets() != before.ClockResets(), Before: before.At(), Now: v.At()}, err
+	before := v.View // Propose advances v to the state after the command
+	if _, err := v.Propose(ctx, &state.ResetClock{}); err != nil {
+		return nil, err
+	}
+	return &model.ClockReset{Reset: v.ClockResets() != before.ClockResets(), Before: before.At(), Now: v.At()}, nil
 }

@@ -39,8 +39,8 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 		return nil, err
 	}
 
-	return v.Stream(ctx, in, api.BinaryType, "", false, func(_ context.Context, d *stream.Response) error {
-		out := bufio.NewWriterSize(d, 64<<10)
+	return v.Stream(ctx, in, api.BinaryType, "", false, func(_ context.Context, resp *stream.Response) error {
+		out := bufio.NewWriterSize(resp, 64<<10)
 		if err := file.Write(out); err != nil {
 			return err
 		}
@@ -50,19 +50,21 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 
 func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result *model.RestoreResult, err error) {
 	body := in.Upload()
-	err = v.RequireClusterAdmin("restore the cluster")
-	switch {
-	case err != nil:
-	case in.DryRun:
-		result, err = snapshots.PlanRestore(ctx, v.Service.Cluster, body)
-	default:
-		v.Log.Warn("restoring cluster from snapshot", "by", v.Caller.User)
-		result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
-		v.Refresh()
+	defer func() {
+		if err != nil {
+			body.DiscardRest()
+		}
+	}()
+
+	if err := v.RequireClusterAdmin("restore the cluster"); err != nil {
+		return nil, err
+	}
+	if in.DryRun {
+		return snapshots.PlanRestore(ctx, v.Service.Cluster, body)
 	}
 
-	if err != nil {
-		body.DiscardRest()
-	}
+	v.Log.Warn("restoring cluster from snapshot", "by", v.Caller.User)
+	result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
+	v.Refresh()
 	return result, err
 }

@@ -54,7 +54,8 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 			Kind:     "cluster",
 			More:     "berth admin cluster clock reset",
 		}
-		warn(s, about, message.New("cluster time (%s) is %s ahead of this server's clock and is frozen until the clock catches up",
+		warn(s, about, message.New(
+			"cluster time (%s) is %s ahead of this server's clock and is frozen until the clock catches up",
 			words.ExactTime(v.At()), words.Duration(ahead)).
 			Advise("If the server's clock is correct, run `%s`", about.More))
 	}
@@ -103,7 +104,9 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	s.LongestWaiting = longestWaiting(v)
 	warnAboutPrices(v, s)
 	warnAboutTargets(v, s)
-	s.Warnings = health.Arrange(append(s.Warnings, health.Check(ctx, v, server)...))
+
+	s.Warnings = append(s.Warnings, health.Check(ctx, v, server)...)
+	s.Warnings = health.Arrange(s.Warnings)
 	if !in.All {
 		s.Warnings = health.Group(s.Warnings)
 	}
@@ -172,17 +175,20 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 
 	var all []model.ExpiringObject
 	for _, id := range slices.Sorted(maps.Keys(candidates)) {
-		if inst := candidates[id]; inst != nil && v.CanSee(inst.Workspace) {
-			for _, warning := range instanceWarnings(v, inst) {
-				all = append(all, model.ExpiringObject{
-					Workspace: inst.Workspace,
-					Instance:  id,
-					Name:      inst.Name,
-					Owner:     inst.Owner,
-					Run:       inst.Run,
-					Warning:   warning,
-				})
-			}
+		inst := candidates[id]
+		if inst == nil || !v.CanSee(inst.Workspace) {
+			continue
+		}
+
+		for _, warning := range instanceWarnings(v, inst) {
+			all = append(all, model.ExpiringObject{
+				Workspace: inst.Workspace,
+				Instance:  id,
+				Name:      inst.Name,
+				Owner:     inst.Owner,
+				Run:       inst.Run,
+				Warning:   warning,
+			})
 		}
 	}
 

@@ -32,7 +32,8 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 func warnAboutNode(s *model.Overview, n *model.Node) {
 	switch {
 	case !n.Reachable && n.IsLost:
-		warn(s, aboutNode(n, model.SeverityInfo, "node_lost", ""), message.New("node %s is lost: %s", n.Name, n.RunsMessage))
+		warn(s, aboutNode(n, model.SeverityInfo, "node_lost", ""),
+			message.New("node %s is lost: %s", n.Name, n.RunsMessage))
 		return
 	case !n.Reachable && !n.FencedAt.IsZero():
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", "fenced"),
@@ -71,12 +72,17 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 
 // warnAboutHost adds the problems that a node has reported about its host.
 func warnAboutHost(s *model.Overview, n *model.Node) {
-	for _, fact := range [][2]string{
-		{"overcommitted", n.Facts.CapacityNote}, {"weak_isolation", n.Facts.Weakness},
-		{"disk_full", n.Facts.DiskProblem}, {"logs_nearly_full", n.Facts.LogProblem}, {"rdma", n.Facts.RDMA.Problem},
-	} {
-		if code, problem := fact[0], fact[1]; problem != "" {
-			warn(s, aboutNode(n, model.SeverityWarning, code, ""), message.New("node %s: %s", n.Name, problem))
+	facts := []struct{ code, problem string }{
+		{"overcommitted", n.Facts.CapacityNote},
+		{"weak_isolation", n.Facts.Weakness},
+		{"disk_full", n.Facts.DiskProblem},
+		{"logs_nearly_full", n.Facts.LogProblem},
+		{"rdma", n.Facts.RDMA.Problem},
+	}
+	for _, fact := range facts {
+		if fact.problem != "" {
+			warn(s, aboutNode(n, model.SeverityWarning, fact.code, ""),
+				message.New("node %s: %s", n.Name, fact.problem))
 		}
 	}
 
@@ -112,7 +118,8 @@ const newServerTime = 24 * time.Hour
 // warnAboutNewServer tells cluster admins that a server has joined. A stranger with a stolen join token could add a
 // server too, and would then be able to read all of the cluster's secrets.
 func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
-	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
+	joinedAsServer := n.Role == model.NodeServer && n.JoinedFrom != ""
+	if !joinedAsServer || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
 
@@ -149,12 +156,14 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 			Advise("To turn it off: `%s`", killSwitch.More))
 	}
 
-	if n := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
+	denials := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))
+	if n := denials[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
 		refused.Code = "costs_refused"
 		refused.More = "berth events"
 		warn(s, refused,
-			message.New("workspace %s: rejected %s from external runs today because the cost was too high", w.Slug, words.Count(n, "cost report")).
+			message.New("workspace %s: rejected %s from external runs today because the cost was too high",
+				w.Slug, words.Count(n, "cost report")).
 				Advise("To see the sender: `%s`", refused.More))
 	}
 

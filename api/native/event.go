@@ -33,9 +33,11 @@ type streamEventsInput struct {
 }
 
 func registerEvents(r *api.Router) {
-	api.AddRoute(r, "GET /events", "list-events", "List events, oldest first. Send Accept: text/event-stream to stream them", listEvents)
+	api.AddRoute(r, "GET /events", "list-events",
+		"List events, oldest first. Send Accept: text/event-stream to stream them", listEvents)
 	api.AddObject(r, "GET /events/{id}", "get-event", "Get an event", getEvent)
-	api.AddRoute(r, "GET /events/stream", "stream-events", "Stream events as they happen (server-sent events)", streamEvents,
+	api.AddRoute(r, "GET /events/stream", "stream-events",
+		"Stream events as they happen (server-sent events)", streamEvents,
 		api.ReturnContent("Each message's data is an Event. Send Last-Event-ID to resume. "+
 			"A stream.gap event means that some events after that ID were deleted", "text/event-stream",
 			&huma.Schema{Type: "string"}))
@@ -77,8 +79,11 @@ func eventKey(e *model.Event) string {
 // showsEvent reports whether the caller can see an event. If object isn't empty, the event must also be about that
 // object.
 func showsEvent(v *api.View, e *model.Event, object string) bool {
+	if !v.IsInScope(e.Workspace) || !v.MayRead(v.Caller.StateCaller(), e) {
+		return false
+	}
 	about := []string{e.Object, e.Workspace, e.Instance, e.Job, e.Run, e.Node}
-	return v.IsInScope(e.Workspace) && v.MayRead(v.Caller.StateCaller(), e) && (object == "" || slices.Contains(about, object))
+	return object == "" || slices.Contains(about, object)
 }
 
 // WorkspaceEvents returns a workspace's stored events that the caller can see, newest first.
@@ -87,7 +92,13 @@ func WorkspaceEvents(v *api.View, workspaceID string) []*model.Event {
 	if err != nil {
 		return nil // Events only fails on a malformed ID
 	}
-	found := slices.Collect(api.Filter(rows, func(e *model.Event) bool { return e.Workspace == workspaceID && showsEvent(v, e, "") }))
+
+	var found []*model.Event
+	for e := range rows {
+		if e.Workspace == workspaceID && showsEvent(v, e, "") {
+			found = append(found, e)
+		}
+	}
 	slices.Reverse(found)
 	return found
 }
@@ -115,7 +126,8 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 
 		w := c.BodyWriter().(http.ResponseWriter) // humago's BodyWriter is the http.ResponseWriter
 		s := &eventStream{w: w, control: http.NewResponseController(w)}
-		if err := sendEvents(ctx, v, s, after, model.CanonicalID(in.Object)); err != nil && ctx.Err() == nil {
+		err := sendEvents(ctx, v, s, after, model.CanonicalID(in.Object))
+		if err != nil && ctx.Err() == nil {
 			v.Log.Debug("event stream closed", "request_id", api.RequestOf(ctx).ID, "error", err)
 		}
 	}}, nil
@@ -136,7 +148,8 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		}
 
 		if v.HasDeletedEvents(after) {
-			if err := s.event(&model.Event{ID: after, At: v.At(), Type: "stream.gap", Message: gapMessage}); err != nil {
+			gap := &model.Event{ID: after, At: v.At(), Type: "stream.gap", Message: gapMessage}
+			if err := s.event(gap); err != nil {
 				return err
 			}
 		}
@@ -161,7 +174,10 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = s.write(": still here\n\n")
 		}
-		if err := cmp.Or(ctx.Err(), err); err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
 			return err
 		}
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"math"
-	"slices"
 	"strconv"
 
 	"berth/api"
@@ -25,14 +24,17 @@ type auditRecordInput struct {
 
 func registerAudit(r *api.Router) {
 	api.AddRoute(r, "GET /audit", "list-audit-records", "List audit records, newest first. "+
-		"Includes denied changes. Cluster admins see all records; others see only the workspaces they manage", listAudit)
+		"Includes denied changes. Cluster admins see all records; others see only the workspaces they manage",
+		listAudit)
 	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get an audit record", getAuditRecord)
 }
 
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
 	object := model.CanonicalID(in.Object)
 	matches := func(rec *model.AuditRecord) bool {
-		return matchesFilter(in.Actor, rec.Actor) && matchesFilter(object, rec.Target) && matchesFilter(in.Action, rec.Action)
+		return matchesFilter(in.Actor, rec.Actor) &&
+			matchesFilter(object, rec.Target) &&
+			matchesFilter(in.Action, rec.Action)
 	}
 
 	list := api.LongList[model.AuditRecord]{
@@ -42,29 +44,44 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 			if err != nil { // the first page has no key
 				number = math.MaxUint64
 			}
-			if !v.IsClusterAdmin() && !slices.ContainsFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return v.CanManage(w.ID) }) {
-				number = 0 // the caller sees no record, so none is read
+			if !v.IsClusterAdmin() && !managesAnyWorkspace(v) {
+				number = 0 // the caller can't see any records, so don't scan them
 			}
-			return api.Filter(api.Filter(v.AuditsBefore(number), matches), auditVisibility(v))
+
+			records := api.Filter(v.AuditsBefore(number), matches)
+			return api.Filter(records, auditVisibility(v))
 		},
 		Key:  func(rec *model.AuditRecord) string { return strconv.FormatUint(rec.Number, 10) },
 		Show: func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) },
 	}
 
-	if in.Actor+object+in.Action == "" && v.IsClusterAdmin() && v.Chosen == "" {
+	// The total is only known for a caller who gets every record.
+	filtered := in.Actor != "" || object != "" || in.Action != ""
+	if !filtered && v.IsClusterAdmin() && v.Chosen == "" {
 		list.Total = new(v.CountAudits())
 	}
 	return list.Page(v, &in.Paging)
 }
 
+func managesAnyWorkspace(v *api.View) bool {
+	for w := range v.Workspaces("") {
+		if v.CanManage(w.ID) {
+			return true
+		}
+	}
+	return false
+}
+
 func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
+	canSee := auditVisibility(v)
 	for rec := range v.Audits(in.Number) {
-		if rec.Number == in.Number && auditVisibility(v)(rec) {
+		if rec.Number == in.Number && canSee(rec) {
 			return presentAudit(v, rec), nil
 		}
 		break // only the first record can match
 	}
-	return nil, model.Errorf(model.CodeNotFound, "audit record %d not found", in.Number).Advise("To list records: `berth admin audit`")
+	return nil, model.Errorf(model.CodeNotFound, "audit record %d not found", in.Number).
+		Advise("To list records: `berth admin audit`")
 }
 
 // auditVisibility returns a function that reports whether the caller can see a record. It caches the answer for each
@@ -87,9 +104,13 @@ func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 
 // presentAudit hides the ID of a record's API key if the caller can't see that key.
 func presentAudit(v *api.View, rec *model.AuditRecord) *model.AuditRecord {
-	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && CanSeeKey(v, k) {
+	if v.IsClusterAdmin() {
 		return rec
 	}
+	if k := v.Key(rec.Key); k != nil && CanSeeKey(v, k) {
+		return rec
+	}
+
 	shown := *rec
 	shown.Key = ""
 	return &shown

@@ -33,8 +33,8 @@ func registerNotifications(r *api.Router) {
 	api.AddObject(r, "POST /notification-targets", "add-notification-target",
 		"Add a chat, email or webhook target for your notifications. It expires with the credentials used to add it. "+
 			"A webhook's signing secret is returned only in this response", addTarget, api.ReturnCreated)
-
-	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target (the URL is omitted)", getTarget)
+	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target",
+		"Get a notification target (the URL is omitted)", getTarget)
 	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
 		"Send a test notification. Poll the target until pending_test is cleared, then check last_error",
 		testTarget, api.Conditional)
@@ -44,11 +44,14 @@ func registerNotifications(r *api.Router) {
 
 // visibleTargets returns the notification targets (chats, mailboxes and webhooks) that the caller can see.
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
-	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
+	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool {
+		return state.MaySeeTarget(v.Caller.StateCaller(), t)
+	})
 }
 
 func listTargets(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.NotificationTarget], error) {
-	return api.Paginate(v, "notification targets", in, visibleTargets(v), func(t *model.NotificationTarget) string { return t.ID })
+	key := func(t *model.NotificationTarget) string { return t.ID }
+	return api.Paginate(v, "notification targets", in, visibleTargets(v), key)
 }
 
 // findTarget returns a target by ID, or one of the caller's targets by name. Targets added with credentials for
@@ -59,21 +62,23 @@ func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 			if t.ID == model.CanonicalID(ref) {
 				return t
 			}
-			if t.Name == ref && t.User == v.Caller.User && (named == nil || t.Workspace == v.Caller.Workspace) {
+			nameMatches := t.Name == ref && t.User == v.Caller.User
+			if nameMatches && (named == nil || t.Workspace == v.Caller.Workspace) {
 				named = t
 			}
 		}
 		return named
 	})
-
-	if err == nil && found == nil {
-		if strings.ContainsAny(ref, ":@") { // ref may be the secret URL of a target, so the error must not repeat it
-			ref = "…"
-		}
-		err = model.Errorf(model.CodeNotFound, "notification target %.40q not found", ref).
-			Advise("To list your targets: `berth notify ls`")
+	if err != nil || found != nil {
+		return found, err
 	}
-	return found, err
+
+	// ref may be a target's secret URL, which the error must not repeat.
+	if strings.ContainsAny(ref, ":@") {
+		ref = "…"
+	}
+	return nil, model.Errorf(model.CodeNotFound, "notification target %.40q not found", ref).
+		Advise("To list your targets: `berth notify ls`")
 }
 
 func getTarget(_ context.Context, v *api.View, in *getTargetInput) (*model.NotificationTarget, error) {
@@ -88,17 +93,19 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	}
 
 	to := model.Destination{Service: parsed.Service, Address: parsed.Address, Fingerprint: fingerprintURL(v, url)}
-	if to.URL, err = v.Service.Cluster.Seal(url); err != nil {
+	to.URL, err = v.Service.Cluster.Seal(url)
+	if err != nil {
 		return nil, err
 	}
 
 	var secret string
 	if to.Service == send.Webhook {
 		secret = send.NewSigningSecret()
-		to.SigningSecret = &model.SealedSecret{}
-		if *to.SigningSecret, err = v.Service.Cluster.Seal(model.NewSecret(secret)); err != nil {
+		sealed, err := v.Service.Cluster.Seal(model.NewSecret(secret))
+		if err != nil {
 			return nil, err
 		}
+		to.SigningSecret = &sealed
 	}
 
 	// The state validates the kinds and the name too, but even a rejected command stays in the Raft log. Check them
@@ -107,15 +114,13 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 		return nil, err
 	}
 	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {
-		return nil, model.InvalidField("name", "must be up to %d lowercase letters, digits and hyphens, and can't start or end with a hyphen", model.MaxSlug)
+		return nil, model.InvalidField("name",
+			"must be up to %d lowercase letters, digits and hyphens, and can't start or end with a hyphen",
+			model.MaxSlug)
 	}
 
-	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{
-		Name:        in.Body.Name,
-		On:          in.Body.On,
-		Destination: to,
-	}, secret)
-
+	cmd := &state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}
+	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
 		return nil, err
 	}
@@ -163,6 +168,10 @@ func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{},
 // warnAboutTargets warns the caller about any of their own targets that aren't receiving notifications.
 func warnAboutTargets(v *api.View, s *model.Overview) {
 	for t := range visibleTargets(v) {
+		if t.User != v.Caller.User {
+			continue
+		}
+
 		about := model.StatusWarning{
 			Severity: model.SeverityWarning,
 			Code:     "notifications_fail",
@@ -171,7 +180,6 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		}
 
 		switch {
-		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):
 			warn(s, about, message.New(
 				"notification target %s expired because the credentials used to add it are no longer valid", t.Name).

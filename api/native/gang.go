@@ -13,77 +13,104 @@ import (
 // addRanks summarizes a gang's ranks in the gang. It calls present to get each rank as clients see it.
 func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) {
 	var ranks []*model.Instance
-	for m := range state.PartsOf(v, gang) {
-		ranks = append(ranks, present(v, m))
-		addRank(gang, ranks[m.Rank])
+	for rank := range state.PartsOf(v, gang) {
+		ranks = append(ranks, present(v, rank))
+		addRank(gang, ranks[rank.Rank])
+	}
+	if len(ranks) == 0 {
+		return // the gang has been deleted
 	}
 
-	if len(ranks) == 0 { // the gang is gone
-		return
-	}
+	rank := representativeRank(gang, ranks)
+	gang.Run = rank.Run
+	gang.LatestRun = rank.LatestRun
+	gang.Reason = rank.Reason
+	gang.Price = priceOfAll(ranks)
+	gang.NextStart = rank.NextStart
+	gang.PublicPorts = rank.PublicPorts
+	gang.Remedy = rank.Remedy
 
-	at := slices.IndexFunc(ranks, func(m *model.Instance) bool {
-		return m.Status == gang.Status && slices.Contains(
-			[]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull, model.ReasonVolumeIncoming}, m.Reason)
-	})
-
-	if at < 0 {
-		at = max(0, slices.IndexFunc(ranks, func(m *model.Instance) bool { return m.Run == gang.Run }))
-	}
-
-	m := ranks[at]
-	gang.Run, gang.LatestRun, gang.Reason, gang.Price = m.Run, m.LatestRun, m.Reason, priceOfAll(ranks)
-	gang.NextStart = m.NextStart
-	gang.PublicPorts = m.PublicPorts
-	gang.Remedy = m.Remedy
-	text := m.Text()
-	isAboutAll := m.Message == model.MessageRunning || m.Message == model.MessageReady || m.Reason == model.ReasonWaitingForGang
-	if !isAboutAll && slices.ContainsFunc(ranks, func(other *model.Instance) bool { return other.Message != m.Message }) {
-		text = text.Prefix("rank %d: ", m.Rank)
+	// Say which rank the message is about, unless it applies to all of them.
+	text := rank.Text()
+	appliesToAll := rank.Message == model.MessageRunning ||
+		rank.Message == model.MessageReady ||
+		rank.Reason == model.ReasonWaitingForGang
+	differs := func(other *model.Instance) bool { return other.Message != rank.Message }
+	if !appliesToAll && slices.ContainsFunc(ranks, differs) {
+		text = text.Prefix("rank %d: ", rank.Rank)
 	}
 	setMessage(gang, text)
 }
 
-// addRank adds a rank to a gang's totals.
-func addRank(gang, m *model.Instance) {
-	gang.GangRanks = append(gang.GangRanks,
-		model.RankSummary{
-			ID:        m.ID,
-			Name:      m.Name,
-			Rank:      m.Rank,
-			Status:    m.Status,
-			Reason:    m.Reason,
-			Cost:      m.Cost,
-			LatestRun: m.LatestRun,
-		})
-
-	gang.Cost = gang.Cost + m.Cost
-	gang.CostRate = gang.CostRate + m.CostRate
-	gang.Borrowed = gang.Borrowed || m.Borrowed
-	gang.InTheWay = cmp.Or(gang.InTheWay, m.InTheWay)
-	gang.MayBeRunningOn = cmp.Or(gang.MayBeRunningOn, m.MayBeRunningOn)
-	if len(m.Warnings) > 0 && (len(gang.Warnings) == 0 || m.Warnings[0].EndsAt.Before(gang.Warnings[0].EndsAt)) {
-		gang.Warnings = m.Warnings
+// representativeRank returns the rank whose status is shown for the whole gang. That's the one with the gang's latest
+// run, unless another has a problem that the state doesn't record, such as an unreachable node.
+func representativeRank(gang *model.Instance, ranks []*model.Instance) *model.Instance {
+	problems := []string{
+		model.ReasonNodeUnreachable,
+		model.ReasonGPUFaulty,
+		model.ReasonGPUDrained,
+		model.ReasonDiskFull,
+		model.ReasonVolumeIncoming,
+	}
+	for _, rank := range ranks {
+		if rank.Status == gang.Status && slices.Contains(problems, rank.Reason) {
+			return rank
+		}
 	}
 
-	if !m.EndsAt.IsZero() && (gang.EndsAt.IsZero() || m.EndsAt.Before(gang.EndsAt)) {
-		gang.EndsAt = m.EndsAt
-		gang.EndsReason = m.EndsReason
+	for _, rank := range ranks {
+		if rank.Run == gang.Run {
+			return rank
+		}
+	}
+	return ranks[0]
+}
+
+// addRank adds a rank to a gang's totals.
+func addRank(gang, rank *model.Instance) {
+	gang.GangRanks = append(gang.GangRanks, model.RankSummary{
+		ID:        rank.ID,
+		Name:      rank.Name,
+		Rank:      rank.Rank,
+		Status:    rank.Status,
+		Reason:    rank.Reason,
+		Cost:      rank.Cost,
+		LatestRun: rank.LatestRun,
+	})
+
+	gang.Cost += rank.Cost
+	gang.CostRate += rank.CostRate
+	gang.Borrowed = gang.Borrowed || rank.Borrowed
+	gang.InTheWay = cmp.Or(gang.InTheWay, rank.InTheWay)
+	gang.MayBeRunningOn = cmp.Or(gang.MayBeRunningOn, rank.MayBeRunningOn)
+
+	// The gang shows the most urgent warnings and the earliest end time of any rank.
+	if len(rank.Warnings) > 0 {
+		if len(gang.Warnings) == 0 || rank.Warnings[0].EndsAt.Before(gang.Warnings[0].EndsAt) {
+			gang.Warnings = rank.Warnings
+		}
+	}
+	if !rank.EndsAt.IsZero() && (gang.EndsAt.IsZero() || rank.EndsAt.Before(gang.EndsAt)) {
+		gang.EndsAt = rank.EndsAt
+		gang.EndsReason = rank.EndsReason
 	}
 }
 
 // priceOfAll returns the combined price of the ranks' active runs, or nil if none has a price. The rate is the sum over
 // all ranks, and the other fields come from the rank whose budget runs out first.
 func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
-	rate := int64(0)
-	for _, m := range ranks {
-		if p := m.Price; p != nil {
-			if sum == nil || isPaidShorter(p, sum) {
-				sum = new(*p)
-			}
-			rate += p.Rate
-			sum.Rate = rate
+	var rate int64
+	for _, rank := range ranks {
+		price := rank.Price
+		if price == nil {
+			continue
 		}
+
+		if sum == nil || isPaidShorter(price, sum) {
+			sum = new(*price)
+		}
+		rate += price.Rate
+		sum.Rate = rate
 	}
 	return sum
 }

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -26,7 +25,10 @@ type DeviceTarget struct {
 func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 	lookUp := func() *gpu.Device { return v.Device(t.Ref) }
 	listCommand := "berth admin device ls"
-	if node, place, hasNode := strings.Cut(t.Ref, "/"); hasNode && lookUp() == nil {
+
+	// If the reference isn't a UUID, try it as NODE/INDEX or NODE/PCI_ADDRESS.
+	node, place, hasNode := strings.Cut(t.Ref, "/")
+	if hasNode && lookUp() == nil {
 		n, err := v.FindNode(node)
 		if err != nil {
 			return nil, err
@@ -38,7 +40,8 @@ func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 	if d, err := api.Find(v, lookUp); d != nil || err != nil {
 		return d, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "GPU %.100q not found", t.Ref).Advise("Use NODE/INDEX or a UUID. To list GPUs: `%s`", listCommand)
+	return nil, model.Errorf(model.CodeNotFound, "GPU %.100q not found", t.Ref).
+		Advise("Use NODE/INDEX or a UUID. To list GPUs: `%s`", listCommand)
 }
 
 type deviceInput struct {
@@ -49,15 +52,20 @@ type deviceInput struct {
 func registerDevices(r *api.Router) {
 	api.AddRoute(r, "GET /devices", "list-devices", "List GPUs, sorted by UUID", listDevices)
 	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", api.WithTarget(getDevice))
-	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "Clear GPU faults raised by driver events", api.WithTarget(clearDevice))
+	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device",
+		"Clear GPU faults raised by driver events", api.WithTarget(clearDevice))
 	api.AddObject(r, "POST /devices/{uuid}/drain", "drain-device",
-		"Drain a GPU and its MIG slices. No new runs start on it, and existing runs are stopped at the deadline", api.WithTarget(drainDevice))
-	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device", "Remove your drain from a GPU. Drains set by others remain", api.WithTarget(enableDevice))
+		"Drain a GPU and its MIG slices. No new runs start on it, and existing runs are stopped at the deadline",
+		api.WithTarget(drainDevice))
+	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device",
+		"Remove your drain from a GPU. Drains set by others remain", api.WithTarget(enableDevice))
 	api.AddObject(r, "POST /devices/{uuid}/repair", "repair-device",
-		"Repair a GPU. Resets it after its runs finish (or reboots its node), then runs a health check. Progress is reported in repair_order", api.WithTarget(repairDevice))
+		"Repair a GPU. Resets it after its runs finish (or reboots its node), then runs a health check. Progress is reported in repair_order",
+		api.WithTarget(repairDevice))
 	api.AddObject(r, "POST /devices/{uuid}/cancel-repair", "cancel-device-repair",
 		"Cancel a GPU repair, or return a GPU to service after a failed repair", api.WithTarget(cancelRepair))
-	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Forget a GPU that was physically removed from its node", forgetDevice)
+	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device",
+		"Forget a GPU that was physically removed from its node", forgetDevice)
 }
 
 func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.PageResponse[gpu.Device], error) {
@@ -83,7 +91,10 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown := *state.WithReservation(v.View, d)
 	problem := d.ShownProblem()
-	shown.Reason, shown.Text, shown.CanClear = problem.Reason, problem.Map(v.WithHardwareNames), problem.CanClear
+	shown.Reason = problem.Reason
+	shown.Text = problem.Map(v.WithHardwareNames)
+	shown.CanClear = problem.CanClear
+
 	shown.Notices = slices.Clone(d.Notices)
 	for i, notice := range d.Notices {
 		shown.Notices[i].Text = notice.Map(v.WithHardwareNames)
@@ -134,23 +145,33 @@ func changeDevice(ctx context.Context, v *api.View, d *gpu.Device, command state
 	if _, err := v.Propose(ctx, command); err != nil {
 		return nil, err
 	}
-	return presentDevice(v, cmp.Or(v.Device(d.UUID), d)), nil // another request may have removed the GPU meanwhile
+
+	// Another request may have removed the GPU since.
+	if updated := v.Device(d.UUID); updated != nil {
+		d = updated
+	}
+	return presentDevice(v, d), nil
 }
 
 func drainDevice(ctx context.Context, v *api.View, d *gpu.Device, in *drainDeviceInput) (*gpu.Device, error) {
-	b := &in.Body
-	until, err := model.StoredTime("until", b.Until)
+	req := &in.Body
+	until, err := model.StoredTime("until", req.Until)
 	if err != nil {
 		return nil, err
 	}
 
+	deadlineSeconds := int64(model.DefaultDrainTimeout.Seconds())
+	if req.DeadlineSeconds != nil {
+		deadlineSeconds = *req.DeadlineSeconds
+	}
+
 	return changeDevice(ctx, v, d, &state.DrainDevice{
 		UUID:            d.UUID,
-		Source:          b.Source,
-		Reason:          b.Reason,
-		DurationSeconds: b.DurationSeconds,
+		Source:          req.Source,
+		Reason:          req.Reason,
+		DurationSeconds: req.DurationSeconds,
 		Until:           until,
-		DeadlineSeconds: *cmp.Or(b.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds()))),
+		DeadlineSeconds: deadlineSeconds,
 	})
 }
 
@@ -164,12 +185,11 @@ type repairDeviceInput struct {
 }
 
 func repairDevice(ctx context.Context, v *api.View, d *gpu.Device, in *repairDeviceInput) (*gpu.Device, error) {
-	b := &in.Body
 	return changeDevice(ctx, v, d, &state.RepairDevice{
 		UUID:            d.UUID,
-		Reboot:          b.Reboot,
-		StopServices:    b.StopServices,
-		DeadlineSeconds: b.DeadlineSeconds,
+		Reboot:          in.Body.Reboot,
+		StopServices:    in.Body.StopServices,
+		DeadlineSeconds: in.Body.DeadlineSeconds,
 	})
 }
 

@@ -22,8 +22,10 @@ type timelineInput struct {
 }
 
 func registerTimeline(r *api.Router) {
-	api.AddObject(r, "GET /timeline", "get-timeline", "Get a timeline of runs, GPU utilization, idle time, outages and reservations. "+
-		"History covers 5 weeks, at 1-minute resolution for the last 2 days and 15-minute resolution before that", getTimeline)
+	api.AddObject(r, "GET /timeline", "get-timeline",
+		"Get a timeline of runs, GPU utilization, idle time, outages and reservations. "+
+			"History covers 5 weeks, at 1-minute resolution for the last 2 days and 15-minute resolution before that",
+		getTimeline)
 }
 
 func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline.Timeline, error) {

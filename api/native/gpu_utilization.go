@@ -17,11 +17,15 @@ import (
 // these handlers get them from the nodes.
 
 func registerMetrics(r *api.Router) {
-	api.AddObject(r, "GET /runs/metrics", "list-run-metrics", "List current resource usage for running instances in a workspace (* for all)", listRunSamples)
+	api.AddObject(r, "GET /runs/metrics", "list-run-metrics",
+		"List current resource usage for running instances in a workspace (* for all)", listRunSamples)
 	api.AddObject(r, "GET /instances/{id}/utilization", "get-instance-utilization",
-		"Get the current run's resource usage over the last hour", api.WithTarget(withFirstRank(getInstanceUtilization)))
-	api.AddRoute(r, "GET /devices/metrics", "list-device-metrics", "List current GPU metrics, sorted by UUID", listDeviceMetrics)
-	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics", "Get a GPU's metrics for the last hour", api.WithTarget(getDeviceMetrics))
+		"Get the current run's resource usage over the last hour",
+		api.WithTarget(withFirstRank(getInstanceUtilization)))
+	api.AddRoute(r, "GET /devices/metrics", "list-device-metrics",
+		"List current GPU metrics, sorted by UUID", listDeviceMetrics)
+	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics",
+		"Get a GPU's metrics for the last hour", api.WithTarget(getDeviceMetrics))
 }
 
 // sampleTimeout limits how long to wait for a node's GPU samples, since its driver can hang.
@@ -41,15 +45,18 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 	}
 
 	var samples []*gpu.Sample
-	_, err = askNodes(ctx, v, ids, sampleTimeout, model.NodeService.Samples, func(node string, r gpu.Sample) {
-		if d := v.Device(r.UUID); d != nil && d.Node == node { // ignore samples about the GPUs of other nodes
-			// IdleRate is the hourly cost of an idle GPU. The server computes it and ignores the node's value.
-			r.IdleRate = 0
-			if !r.IdleSince.IsZero() {
-				r.IdleRate = rateOf(v, d)
-			}
-			samples = append(samples, &r)
+	_, err = askNodes(ctx, v, ids, sampleTimeout, model.NodeService.Samples, func(node string, sample gpu.Sample) {
+		d := v.Device(sample.UUID)
+		if d == nil || d.Node != node {
+			return // a node can only report on its own GPUs
 		}
+
+		// The server computes the hourly cost of an idle GPU itself, rather than trusting the node's value.
+		sample.IdleRate = 0
+		if !sample.IdleSince.IsZero() {
+			sample.IdleRate = rateOf(v, d)
+		}
+		samples = append(samples, &sample)
 	})
 	if in.Node != "" && err != nil {
 		return nil, err
@@ -61,8 +68,10 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 
 // askNodes calls ask on all nodes concurrently, and passes each sample to add, one call at a time. It returns the nodes
 // that didn't respond, and the error from one of them.
-func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
-	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T)) (unavailable []string, failure error) {
+func askNodes[T any](
+	ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
+	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T),
+) (unavailable []string, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -86,8 +95,8 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 				failure = err
 			}
 
-			for _, r := range samples {
-				add(node, r)
+			for _, sample := range samples {
+				add(node, sample)
 			}
 		})
 	}
@@ -125,7 +134,9 @@ type runSamplesInput struct {
 
 // listRunSamples returns all samples without paging, so that the web UI can show them in its list of instances.
 func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*model.RunMetrics, error) {
-	active, err := workspaceRows(v, in.Ref(), func(workspaceID, _ string) iter.Seq[*model.Run] { return v.ActiveRuns(workspaceID) })
+	active, err := workspaceRows(v, in.Ref(), func(workspaceID, _ string) iter.Seq[*model.Run] {
+		return v.ActiveRuns(workspaceID)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -140,15 +151,18 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	}
 
 	slices.Sort(nodes)
+	nodes = slices.Compact(nodes)
+
+	// The error is dropped because the response lists the nodes that failed.
 	samples := map[runOnNode]model.RunSample{}
-	unavailable, _ := askNodes(ctx, v, slices.Compact(nodes), runSamplesTimeout, model.NodeService.RunSamples,
-		func(node string, r model.RunSample) { samples[runOnNode{r.Run, node}] = r })
+	unavailable, _ := askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples,
+		func(node string, sample model.RunSample) { samples[runOnNode{sample.Run, node}] = sample })
 
 	body := &model.RunMetrics{Items: []model.RunSample{}, UnavailableNodes: unavailable}
 	for _, run := range runs {
-		if r, ok := samples[runOnNode{run.ID, run.Node}]; ok {
-			r.Instance = run.Instance
-			body.Items = append(body.Items, r)
+		if sample, ok := samples[runOnNode{run.ID, run.Node}]; ok {
+			sample.Instance = run.Instance
+			body.Items = append(body.Items, sample)
 		}
 	}
 	return body, nil
@@ -163,7 +177,9 @@ func hasContainer(run *model.Run) bool {
 type runOnNode struct{ run, node string }
 
 // getInstanceUtilization returns the current run's samples for the last hour, which its node keeps in memory.
-func getInstanceUtilization(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.MetricsHistory, error) {
+func getInstanceUtilization(
+	ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput,
+) (*model.MetricsHistory, error) {
 	run := v.Run(inst.Run)
 	if !hasContainer(run) {
 		return &model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}, nil

@@ -24,25 +24,32 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	reasonOf := map[string]string{}        // keyed by GPU UUID
 	var reasons []string                   // in order of first appearance
 	for d := range v.NodeDevices(n.ID) {
-		if p := d.ShownProblem(); p != (gpu.Fault{}) && !p.IsIntended() {
-			reasonOf[d.UUID] = p.Reason
-			if affected[p.Reason] == nil {
-				reasons = append(reasons, p.Reason)
-			}
-			affected[p.Reason] = append(affected[p.Reason], d)
+		problem := d.ShownProblem()
+		if problem == (gpu.Fault{}) || problem.IsIntended() {
+			continue
 		}
+
+		reasonOf[d.UUID] = problem.Reason
+		if affected[problem.Reason] == nil {
+			reasons = append(reasons, problem.Reason)
+		}
+		affected[problem.Reason] = append(affected[problem.Reason], d)
 	}
 
 	for _, reason := range reasons {
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first := gpus[0]
-		about := model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
-		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(v, s, about, n, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
-			continue
+
+		var text message.Text
+		if problem := first.ShownProblem(); problem.Severity == gpu.SingleGPUOnly {
+			text = problem.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason))
+		} else {
+			since := words.Time(cmp.Or(first.FaultySince, first.Since))
+			text = first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason))
 		}
-		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(v, s, about, n, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
+
+		about := model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
+		warnAboutGPUs(v, s, about, n, gpus, text)
 	}
 }
 
@@ -71,24 +78,30 @@ func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // keyed by description
 	for d := range v.NodeDevices(n.ID) {
 		if d.IsDrained() && d.Parent == "" {
-			affected[d.DescribeDrains()] = append(affected[d.DescribeDrains()], d)
+			description := d.DescribeDrains()
+			affected[description] = append(affected[description], d)
 		}
 	}
 
-	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(v, s, model.StatusWarning{
-			Severity: model.SeverityWarning,
-			Code:     "device_drained",
-		}, n, affected[text],
-			message.Plain(": "+text))
+	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}
+	for _, description := range slices.Sorted(maps.Keys(affected)) {
+		warnAboutGPUs(v, s, about, n, affected[description], message.Plain(": "+description))
 	}
 }
 
 // warnAboutGPUs adds a single warning about some of a node's GPUs. The message names the GPUs and continues with text.
-func warnAboutGPUs(v *api.View, s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
+func warnAboutGPUs(
+	v *api.View, s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text,
+) {
 	subject := v.DeviceName(gpus[0])
-	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	about.More, text = v.WithHardwareNames("berth admin device get "+gpus[0].UUID), text.Map(v.WithHardwareNames)
+	about.Kind = "device"
+	about.ID = gpus[0].UUID
+	about.Name = subject
+	about.Nodes = []string{n.Name}
+	about.More = v.WithHardwareNames("berth admin device get " + gpus[0].UUID)
+	text = text.Map(v.WithHardwareNames)
+
+	// With several GPUs, suggest listing them all instead of a command that only covers the first.
 	if more := len(gpus) - 1; more > 0 {
 		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name
@@ -99,7 +112,7 @@ func warnAboutGPUs(v *api.View, s *model.Overview, about model.StatusWarning, n 
 }
 
 // warnAboutEvictions adds a warning if the eviction limit is keeping runs on broken GPUs.
-func warnAboutEvictions(v *api.View, to *model.Overview) {
+func warnAboutEvictions(v *api.View, s *model.Overview) {
 	plan := v.PlanEvictions(v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if plan.Waiting == 0 {
 		return
@@ -111,31 +124,36 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		Kind:     "cluster",
 		More:     "berth admin device ls",
 	}
-
-	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next eviction at %s): %s",
+	warn(s, about, message.New("%s waiting to be evicted from faulty GPUs (next eviction at %s): %s",
 		words.Count(plan.Waiting, "run"), words.Time(plan.Next), state.EvictionLimitMessage).
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
 }
 
 // warnAboutGuarantees adds a warning if the workspaces' GPU guarantees add up to more than the working GPUs on
 // reachable nodes.
-func warnAboutGuarantees(v *api.View, to *model.Overview) {
-	guaranteed := state.GuaranteedGPUs(v.View)
-	working := int64(0)
+func warnAboutGuarantees(v *api.View, s *model.Overview) {
+	var working int64
 	for d := range v.Devices() {
-		if state.IsWholeGPU(d) && !d.Problem().Severity.IsBroken() && !d.IsDrained() && v.Node(d.Node).Reachable && !v.Node(d.Node).NoRuns {
+		if !state.IsWholeGPU(d) || d.Problem().Severity.IsBroken() || d.IsDrained() {
+			continue
+		}
+		if n := v.Node(d.Node); n.Reachable && !n.NoRuns {
 			working++
 		}
 	}
 
-	if guaranteed > working {
-		about := model.StatusWarning{
-			Severity: model.SeverityWarning,
-			Code:     "guarantees_exceed_gpus",
-			Kind:     "cluster",
-			More:     "berth admin device ls",
-		}
-		warn(to, about, message.New("workspace guarantees (%s) exceed the number of healthy GPUs (%d)", words.Count(guaranteed, "GPU"), working).
-			Advise("Even guaranteed runs may have to wait. To list GPUs: `%s`", about.More))
+	guaranteed := state.GuaranteedGPUs(v.View)
+	if guaranteed <= working {
+		return
 	}
+
+	about := model.StatusWarning{
+		Severity: model.SeverityWarning,
+		Code:     "guarantees_exceed_gpus",
+		Kind:     "cluster",
+		More:     "berth admin device ls",
+	}
+	warn(s, about, message.New("workspace guarantees (%s) exceed the number of healthy GPUs (%d)",
+		words.Count(guaranteed, "GPU"), working).
+		Advise("Even guaranteed runs may have to wait. To list GPUs: `%s`", about.More))
 }

@@ -48,7 +48,8 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 
 	if files.disk != nil {
 		if inst.Array != "" {
-			return nil, model.Errorf(model.CodeConflict, "can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
+			return nil, model.Errorf(model.CodeConflict,
+				"can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
 		}
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}
@@ -63,7 +64,9 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 }
 
 // saveCaller saves the container that sent the request. That's the only thing a run token can do to its own instance.
-func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.SaveImageRequest) (*model.ImageOnNode, error) {
+func saveCaller(
+	ctx context.Context, v *api.View, inst *model.Instance, r model.SaveImageRequest,
+) (*model.ImageOnNode, error) {
 	run := v.Run(inst.Run)
 	agent, err := v.Service.Cluster.Node(run.Node)
 	if err != nil {
@@ -74,11 +77,12 @@ func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.
 	defer cancel()
 
 	files := &instanceFiles{run: run}
-	return images.Save(ctx, v, images.Container{
+	container := images.Container{
 		Instance: inst,
 		Node:     v.Node(run.Node),
 		Agent:    agent,
 		Spec:     &run.Spec,
 		Open:     files.open,
-	}, r)
+	}
+	return images.Save(ctx, v, container, r)
 }

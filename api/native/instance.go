@@ -31,10 +31,12 @@ type instanceInput struct {
 }
 
 func registerInstances(r *api.Router) {
-	api.AddRoute(r, "GET /instances", "list-instances", "List instances in a workspace (* for all), oldest first", listInstances)
+	api.AddRoute(r, "GET /instances", "list-instances",
+		"List instances in a workspace (* for all), oldest first", listInstances)
 	api.AddObject(r, "GET /instance-counts", "get-instance-counts",
 		"Count instances in a workspace (* for all) by owner, kind and status", getInstanceCounts)
-	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, array or gang", api.WithTarget(getInstance))
+	api.AddObject(r, "GET /instances/{id}", "get-instance",
+		"Get an instance, array or gang", api.WithTarget(getInstance))
 	api.AddObject(r, "GET /instances/{id}/overrides", "get-instance-overrides",
 		"Get the settings that berth up --recreate keeps", api.WithTarget(getOverrides))
 }
@@ -44,7 +46,8 @@ func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *insta
 		return nil, err
 	}
 	if inst.Overrides == nil {
-		return nil, model.Errorf(model.CodeNotFound, "%s has no overrides: it's a job, or it was transferred", inst.Name)
+		return nil, model.Errorf(model.CodeNotFound,
+			"%s has no overrides: it's a job, or it was transferred", inst.Name)
 	}
 	return inst.Overrides, nil
 }
@@ -52,7 +55,8 @@ func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *insta
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
 	shown := presentWithPrice(v, inst)
 	if v.CheckOwner(inst) == nil {
-		shown.PinnedImage, shown.StartDir = images.DescribePin(v, inst), startDirOf(v, inst)
+		shown.PinnedImage = images.DescribePin(v, inst)
+		shown.StartDir = startDirOf(v, inst)
 		shown.Provenance = state.JobOf(v, inst).Spec.Provenance
 	}
 	return shown, nil

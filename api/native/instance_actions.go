@@ -33,13 +33,18 @@ type keepInput struct {
 }
 
 func registerInstanceActions(r *api.Router) {
-	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Restart an instance", restartInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/start", "start-instance",
+		"Start a stopped or failed instance", startInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance",
+		"Stop an instance", onInstance(StopCommand), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance",
+		"Restart an instance", restartInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance",
-		"Postpone the idle timeout and automatic deletion of an instance, job, array or gang", keepInstance, api.Conditional)
+		"Postpone the idle timeout and automatic deletion of an instance, job, array or gang",
+		keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
-		"Delete an instance. Its ID remains valid until its run has finished", onInstance(DeleteCommand), api.Conditional)
+		"Delete an instance. Its ID remains valid until its run has finished",
+		onInstance(DeleteCommand), api.Conditional)
 }
 
 // A CommandBuilder returns the command that changes an instance. It's called after the caller's permissions have been
@@ -48,7 +53,10 @@ type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance)
 
 // StartCommand builds the command that starts an instance.
 func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-	return &state.StartInstance{ID: inst.ID}, images.CheckKept(v, inst)
+	if err := images.CheckKept(v, inst); err != nil {
+		return nil, err
+	}
+	return &state.StartInstance{ID: inst.ID}, nil
 }
 
 // chooseDigest returns the image digest to start an instance with, or an empty string to keep its current image.
@@ -65,10 +73,14 @@ func StopCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Co
 }
 
 func restartInstance(ctx context.Context, v *api.View, in *restartInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	restart := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		digest, err := in.chooseDigest(ctx, v, inst)
-		return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, err
-	})
+		if err != nil {
+			return nil, err
+		}
+		return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, nil
+	}
+	return changeInstance(ctx, v, &in.InstanceTarget, restart)
 }
 
 // DeleteCommand builds the command that deletes an instance.
@@ -85,13 +97,13 @@ func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (s
 // ChangeInstance proposes a command for the instance with the given ID. Unlike the native API, it doesn't accept an
 // instance's name.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {
-	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
-		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-			if inst.ID != model.CanonicalID(id) {
-				return nil, model.Errorf(model.CodeNotFound, "instance with ID %q not found", id)
-			}
-			return command(ctx, v, inst)
-		})
+	onlyByID := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		if inst.ID != model.CanonicalID(id) {
+			return nil, model.Errorf(model.CodeNotFound, "instance with ID %q not found", id)
+		}
+		return command(ctx, v, inst)
+	}
+	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}}, onlyByID)
 }
 
 // onInstance returns a handler that proposes a command for the instance in the path.
@@ -103,12 +115,14 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 
 // changeInstance finds an instance, checks the caller's permissions, and then builds and proposes a command. A replay
 // (a retry with the same Idempotency-Key) gets the instance from the first request instead.
-func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder) (*model.Instance, error) {
-	// Find must come first: it updates an outdated view, which may lack the result of the first request. Its error must
-	// come second, because the first request may have deleted the instance.
+func changeInstance(
+	ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder,
+) (*model.Instance, error) {
+	// Find has to run before the replay check, because it refreshes a stale view that may lack the first request's
+	// result. Its error is checked afterward, because the first request may have deleted the instance.
 	inst, findErr := in.Find(v)
-	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
-		return answer, err
+	if replayed, err := replayedInstance(ctx, v, &model.Instance{}); replayed != nil || err != nil {
+		return replayed, err
 	}
 	if findErr != nil {
 		return nil, findErr
@@ -132,7 +146,7 @@ func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, comman
 }
 
 func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	start := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		if in.FreshVolume {
 			if err := checkCodeExists(ctx, v, inst); err != nil {
 				return nil, err
@@ -140,13 +154,17 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 		}
 
 		digest, err := in.chooseDigest(ctx, v, inst)
+		if err != nil {
+			return nil, err
+		}
 		return &state.StartInstance{
 			ID:          inst.ID,
 			ImageDigest: digest,
 			FreshVolume: in.FreshVolume,
 			FreshRoot:   in.FreshRoot,
-		}, err
-	})
+		}, nil
+	}
+	return changeInstance(ctx, v, &in.InstanceTarget, start)
 }
 
 func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Instance, error) {
@@ -154,9 +172,11 @@ func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Insta
 	if err != nil {
 		return nil, err
 	}
-	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+
+	keep := func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 		return &state.KeepInstance{ID: inst.ID, Until: until, Undo: in.Body.Undo}, nil
-	})
+	}
+	return changeInstance(ctx, v, &in.InstanceTarget, keep)
 }
 
 // instanceOrDeleted returns an instance after a change. If the instance is gone, it returns a copy of lastKnown with
@@ -191,12 +211,14 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 
 // asDeleted returns a copy of an instance with status DELETED.
 func asDeleted(inst *model.Instance) *model.Instance {
-	n := *inst
-	n.Desired = model.DesiredDeleted
-	n.Status = model.StatusDeleted
-	n.Access = nil
-	n.Reason = "deleted"
-	n.Message = model.MessageGone
-	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
-	return &n
+	deleted := *inst
+	deleted.Desired = model.DesiredDeleted
+	deleted.Status = model.StatusDeleted
+	deleted.Access = nil
+	deleted.Reason = "deleted"
+	deleted.Message = model.MessageGone
+
+	// A deleted instance's kind may be unknown, but responses have to include one.
+	deleted.Kind = cmp.Or(deleted.Kind, model.KindInteractive)
+	return &deleted
 }

@@ -18,7 +18,8 @@ type createInstanceInput struct {
 }
 
 func registerInstanceCreate(r *api.Router) {
-	api.AddObject(r, "POST /instances", "create-instance", "Create and start an instance", createInstance, api.ReturnCreated)
+	api.AddObject(r, "POST /instances", "create-instance",
+		"Create and start an instance", createInstance, api.ReturnCreated)
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
@@ -27,11 +28,13 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 
 // CreateInstance creates an instance. workspaceRef is the ID or slug of the workspace to use if the request doesn't
 // name one. If both are empty, the caller's key determines the workspace.
-func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest) (*model.Instance, error) {
+func CreateInstance(
+	ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest,
+) (*model.Instance, error) {
+	// A retry with the same Idempotency-Key gets the instance from the first request.
 	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
-	// A repeated request with the same Idempotency-Key gets the instance of the first request.
-	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
-		return answer, err
+	if replayed, err := replayedInstance(ctx, v, requested); replayed != nil || err != nil {
+		return replayed, err
 	}
 
 	if b.HasLauncher && b.Ranks == 0 {
@@ -73,7 +76,9 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 
 // createCommand builds the command that creates an instance. It renders the template, encrypts the secrets and resolves
 // the image name to a digest.
-func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest) (*state.CreateInstance, error) {
+func createCommand(
+	ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest,
+) (*state.CreateInstance, error) {
 	t, err := findTemplate(v, b.Template.Name)
 	if err != nil {
 		return nil, err
@@ -88,18 +93,26 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount), ChooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
+
+	if err := w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount); err != nil {
+		return nil, err
+	}
+	if err := ChooseIdleTimeout(&spec, w, t, b); err != nil {
+		return nil, err
+	}
+	if err := addUpload(ctx, v, &spec, w, b); err != nil {
 		return nil, err
 	}
 
-	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
+	deleteAt, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
 	if err != nil {
 		return nil, err
 	}
 
 	sealed := map[string]model.SealedSecret{}
 	for name, secret := range secrets {
-		if sealed[name], err = v.Service.Cluster.Seal(secret); err != nil {
+		sealed[name], err = v.Service.Cluster.Seal(secret)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -114,8 +127,10 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		return nil, err
 	}
 
-	if !b.DryRun || !b.SkipsRegistry {
-		if spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, b.Pull); err != nil {
+	skipRegistry := b.DryRun && b.SkipsRegistry
+	if !skipRegistry {
+		spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, b.Pull)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -138,7 +153,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Policies:           choosePolicies(w, t, b),
 		HasDefaultFailover: t.UsesGangFailover(b),
 		Volume:             volume,
-		ToBeDeletedAt:      end,
+		ToBeDeletedAt:      deleteAt,
 		LocalFolder:        b.LocalFolder,
 		JobArray:           array,
 		Ranks:              make([]string, b.Ranks),
@@ -157,7 +172,12 @@ func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.O
 	if t.Kind == model.KindJob {
 		return nil
 	}
-	return cmp.Or(b.Overrides, b.AsOverrides()).WithoutSecrets(t)
+
+	overrides := b.Overrides
+	if overrides == nil {
+		overrides = b.AsOverrides()
+	}
+	return overrides.WithoutSecrets(t)
 }
 
 // chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that it starts from,
@@ -165,11 +185,15 @@ func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.O
 // way, a child instance gets its parent's version.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
-	if c := v.Backup(from); c != nil {
-		earlier.Image = c.Origin.Image
-		earlier.ImageDigest = c.Origin.ImageDigest
+	if backup := v.Backup(from); backup != nil {
+		earlier.Image = backup.Origin.Image
+		earlier.ImageDigest = backup.Origin.ImageDigest
 	} else if volume := v.Volume(from); volume != nil {
-		earlier = cmp.Or(lastRunOn(v, volume), runOfDetached(v, volume)).Spec
+		run := lastRunOn(v, volume)
+		if run == nil {
+			run = runOfDetached(v, volume)
+		}
+		earlier = run.Spec
 	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
 		earlier = parent.Spec
 	}
@@ -179,10 +203,16 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	}
 
 	digest, err := images.PinLike(ctx, v, w.ID, v.Caller.User, &earlier)
-	if header := api.RequestOf(ctx).ResponseHeader; err == nil && digest != earlier.ImageDigest && header != nil {
-		header.Set(model.NoticeHeader, "using the current version of "+image+" because the one last used with this volume is unavailable")
+	if err != nil {
+		return "", err
 	}
-	return digest, err
+
+	header := api.RequestOf(ctx).ResponseHeader
+	if digest != earlier.ImageDigest && header != nil {
+		header.Set(model.NoticeHeader,
+			"using the current version of "+image+" because the one last used with this volume is unavailable")
+	}
+	return digest, nil
 }
 
 // choosePolicies returns the policies for a new instance. A job's results get the workspace's default access, unless
@@ -199,15 +229,17 @@ func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstan
 // backup's storage size.
 func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequest) model.Resources {
 	r := b.Resources
-	if c := visibleBackup(v, b.Volume); c != nil && r.StorageMiB == nil {
-		r.StorageMiB = new(c.SizeMiB)
+	if backup := visibleBackup(v, b.Volume); backup != nil && r.StorageMiB == nil {
+		r.StorageMiB = new(backup.SizeMiB)
 	}
 	return r.WithDefaults(t.Resources)
 }
 
 // ChooseIdleTimeout gives an instance or job with GPUs the workspace's idle timeout, unless the request or the template
 // sets one. It returns an error if an instance without GPUs has an idle timeout.
-func ChooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
+func ChooseIdleTimeout(
+	spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest,
+) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && spec.GetsDefaultIdleTimeout(t.Kind, gpus) {
 		spec.IdleTimeout = w.DefaultIdleTimeout

@@ -40,8 +40,8 @@ func registerEndpoints(r *api.Router) {
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *accessInput) (*accessResponse, error) {
 	if err := v.CheckOwner(inst); err != nil {
-		isSharedWithCaller := inst.Spec.WebAccess != model.WebOwner || slices.Contains(inst.WebUsers, v.Caller.User)
-		if !isSharedWithCaller {
+		shared := inst.Spec.WebAccess != model.WebOwner || slices.Contains(inst.WebUsers, v.Caller.User)
+		if !shared {
 			return nil, err
 		}
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedWebApps(ctx, v, inst)}, nil
@@ -51,7 +51,8 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 	expand := model.PathWithoutSecrets
 	if !in.HideSecrets {
 		var err error
-		if secrets, err = revealSecrets(ctx, v, inst); err != nil {
+		secrets, err = revealSecrets(ctx, v, inst)
+		if err != nil {
 			return nil, err
 		}
 		expand = withSecrets(secrets)
@@ -94,7 +95,8 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 	}
 
 	for _, port := range inst.Spec.Ports {
-		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && hasEndpoints(inst) {
+		webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name)
+		if webApp != "" && hasEndpoints(inst) {
 			out.Endpoints = append(out.Endpoints, model.Endpoint{
 				Name:      port.Name,
 				Protocol:  port.Protocol,
@@ -108,12 +110,13 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 // allEndpoints returns an endpoint for each port of a running instance, starting with the published ports. expand
 // either fills in the secrets in a path or removes them.
 func allEndpoints(inst *model.Instance, expand func(path string) string) (all []model.Endpoint) {
-	for _, i := range inst.Access {
-		all = append(all, endpointOf(inst, i, expand))
+	for _, info := range inst.Access {
+		all = append(all, endpointOf(inst, info, expand))
 	}
 
 	for _, port := range inst.Spec.Ports {
-		if slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return i.Name == port.Name }) {
+		published := slices.ContainsFunc(inst.Access, func(a model.AccessInfo) bool { return a.Name == port.Name })
+		if published {
 			continue
 		}
 
@@ -134,17 +137,27 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 // The URLs include any secrets they need, so callers must call View.CheckOwner first.
 func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
 	secrets, err := revealSecrets(ctx, v, inst)
-	return allEndpoints(inst, withSecrets(secrets)), err
+	if err != nil {
+		return nil, err
+	}
+	return allEndpoints(inst, withSecrets(secrets)), nil
 }
 
 // revealSecrets is like openSecrets, but also writes an audit record. That's because a notebook's token lets the caller
 // in through a published port, where berth records nothing. Read-only callers get no values, so they need no record.
 func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
 	secrets, err := openSecrets(v, inst)
-	if err == nil && len(secrets) > 0 && !v.Caller.ReadOnly {
-		err = v.Gate.RecordEntering(ctx, v.Caller, inst.ID, state.EnterForTokens)
+	if err != nil {
+		return nil, err
 	}
-	return secrets, err
+	if len(secrets) == 0 || v.Caller.ReadOnly {
+		return secrets, nil
+	}
+
+	if err := v.Gate.RecordEntering(ctx, v.Caller, inst.ID, state.EnterForTokens); err != nil {
+		return nil, err
+	}
+	return secrets, nil
 }
 
 // secretNames returns the secrets that a user needs to connect to an instance, each with an empty value. These are the
@@ -186,9 +199,15 @@ func StartPath(v *api.View, inst *model.Instance, port *model.Port) (string, err
 	return withSecrets(secrets)(port.Path), nil
 }
 
-func isGenerated(v *api.View, inst *model.Instance, variable string) bool {
+// isGenerated reports whether the instance's template has berth generate the value of a variable.
+func isGenerated(v *api.View, inst *model.Instance, name string) bool {
 	t := v.Template(inst.Template.Name)
-	return t != nil && slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == variable && v.Generate })
+	if t == nil {
+		return false
+	}
+	return slices.ContainsFunc(t.Variables, func(variable model.Variable) bool {
+		return variable.Name == name && variable.Generate
+	})
 }
 
 // isUsedInURL reports whether a variable appears in the path of one of the instance's ports.
@@ -198,32 +217,40 @@ func isUsedInURL(inst *model.Instance, variable string) bool {
 		slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return uses(i.Path) })
 }
 
-func endpointOf(inst *model.Instance, i model.AccessInfo, expand func(path string) string) model.Endpoint {
-	e := model.Endpoint{Name: i.Name, Protocol: i.Protocol, Host: i.Host, Port: i.Port}
-	switch i.Protocol {
+// endpointOf returns the endpoint for a published port.
+func endpointOf(inst *model.Instance, info model.AccessInfo, expand func(path string) string) model.Endpoint {
+	e := model.Endpoint{Name: info.Name, Protocol: info.Protocol, Host: info.Host, Port: info.Port}
+	switch info.Protocol {
 	case "HTTP", "HTTPS":
-		e.Path = expand(webAppPath(inst, i))
-		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
+		e.Path = expand(webAppPath(inst, info))
+		address := net.JoinHostPort(info.Host, strconv.Itoa(info.Port))
+		e.URL = strings.ToLower(info.Protocol) + "://" + address + e.Path
 	case "SSH":
-		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // quoted, because the host comes from a worker's report
+		// The host is quoted because it comes from a worker's report.
+		e.Command = fmt.Sprintf("ssh -p %d %s", info.Port, model.ShellWord(info.Host))
 	}
 	return e
 }
 
 // webAppPath returns the path that the node reported for a port, or else the path in the instance's spec.
-func webAppPath(inst *model.Instance, i model.AccessInfo) string {
-	if at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == i.Name }); i.Path == "" && at >= 0 {
-		return inst.Spec.Ports[at].Path
+func webAppPath(inst *model.Instance, info model.AccessInfo) string {
+	if info.Path != "" {
+		return info.Path
 	}
-	return i.Path
+	for _, port := range inst.Spec.Ports {
+		if port.Name == info.Name {
+			return port.Path
+		}
+	}
+	return ""
 }
 
 // withSecrets returns a function that substitutes secrets into a path. The values are escaped so that they're valid in
 // both the path and the query of a URL.
 func withSecrets(secrets map[string]string) func(path string) string {
-	out := map[string]string{}
+	escaped := map[string]string{}
 	for name, value := range secrets {
-		out[name] = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
+		escaped[name] = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
 	}
-	return func(path string) string { return model.Expand(path, out) }
+	return func(path string) string { return model.Expand(path, escaped) }
 }

@@ -35,7 +35,8 @@ type forwardInput struct {
 }
 
 func registerExec(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance", "Run a command in an instance (WebSocket)", exec, returnWebSocket(r, execFrames))
+	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance",
+		"Run a command in an instance (WebSocket)", exec, returnWebSocket(r, execFrames))
 	api.AddRoute(r, "GET /instances/{id}/forward", "forward-port",
 		"Connect to a port in an instance (WebSocket)", forward, returnWebSocket(r, forwardFrames))
 }
@@ -84,7 +85,9 @@ func forward(ctx context.Context, v *api.View, in *forwardInput) (*huma.StreamRe
 
 // serveStream connects the client to a port or a process in an instance's container. Errors before the upgrade, such as
 // a closed port, are ordinary HTTP error responses. After that, the container's node handles all frames.
-func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target) (*huma.StreamResponse, error) {
+func serveStream(
+	ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target,
+) (*huma.StreamResponse, error) {
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return nil, api.NewProblem(http.StatusUpgradeRequired, model.CodeMalformed,

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -34,8 +33,9 @@ func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath, "copy-from-instance",
 		"Download a file or directory from an instance as a tar archive. "+filesOf,
 		copyFrom, api.ReturnStream(api.BinaryType, api.Binary()))
-	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Extract a tar archive into a directory in an instance. "+filesOf, copyTo,
-		api.TakeStream("streamed tar archive"),
+	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance",
+		"Extract a tar archive into a directory in an instance. "+filesOf,
+		copyTo, api.TakeStream("streamed tar archive"),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files",
 		"List a directory or get file details in an instance. "+filesOf, listFiles)
@@ -49,27 +49,35 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, func(ctx context.Context, w *stream.Response) error { return pack(ctx, w) })
+
+	send := func(ctx context.Context, resp *stream.Response) error { return pack(ctx, resp) }
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, send)
 }
 
 // findArchive returns a writer that packs the requested file or directory as a tar archive, and the ID of the instance
 // or volume that it comes from.
 func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID string, pack outputWriter, err error) {
-	if volume, pack := findInSavedResults(v, in); pack != nil {
-		return volume.ID, pack, nil
+	if volume, fromBackup := findInSavedResults(v, in); fromBackup != nil {
+		return volume.ID, fromBackup, nil
 	}
 
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
 		return "", nil, err
 	}
-	return files.objectID, func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, path.Clean(in.Path), w) }, nil
+	pack = func(ctx context.Context, w io.Writer) error {
+		return files.writeArchive(ctx, path.Clean(in.Path), w)
+	}
+	return files.objectID, pack, nil
 }
 
 // writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
-	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped { // it may be writing a last checkpoint
-		f = cmp.Or(f.afterExit(ctx, maxStopWait), f)
+	// A run that's stopping may be writing a last checkpoint, so wait for it before reading the results.
+	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped {
+		if stored := f.afterExit(ctx, maxStopWait); stored != nil {
+			f = stored
+		}
 	}
 
 	watched := &watchedWriter{Writer: w}
@@ -77,17 +85,25 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 	if err == nil {
 		err = f.agent.CopyFrom(ctx, id, name, watched)
 	}
+	if err == nil {
+		return nil
+	}
 
-	if code := model.CodeOf(err); err != nil && f.disk == nil && (code == model.CodeConflict || code == model.CodeInternal) {
-		switch stored := f.afterExit(ctx, maxExitWait); {
-		case stored != nil && watched.hasData.Load():
-			return model.Errorf(model.CodeConflict, "download interrupted: the run finished").Advise("Run the same command again")
-		case stored != nil:
+	// The container may have exited during the copy. If nothing has been sent yet, start over from its volume.
+	code := model.CodeOf(err)
+	if f.disk == nil && (code == model.CodeConflict || code == model.CodeInternal) {
+		if stored := f.afterExit(ctx, maxExitWait); stored != nil {
+			if watched.hasData.Load() {
+				return model.Errorf(model.CodeConflict, "download interrupted: the run finished").
+					Advise("Run the same command again")
+			}
 			return stored.writeArchive(ctx, name, w)
 		}
 	}
 
-	if name == "" && model.CodeOf(err) == model.CodeNotFound {
+	// When clients ask for $BERTH_RESULTS, they take not_found to mean that the run left no files. From a node it can
+	// mean something else, such as a missing image, so report it as a conflict.
+	if name == "" && code == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)
 	}
 	return err
@@ -103,13 +119,16 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 		return nil, err
 	}
 	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsBackup != "" {
-		return nil, model.Errorf(model.CodeConflict, "volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
+		return nil, model.Errorf(model.CodeConflict,
+			"volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
 
 	// A container chooses its jobs' names, and could reuse the name of an instance that its owner has deleted. So such
 	// a job only receives files when it's addressed by ID. The lookup fails for a volume ID, which is fine.
-	if named, _ := v.FindInstance(in.ID, in.Ref()); named != nil && named.Parent != "" && named.ID != in.ID {
-		return nil, model.Errorf(model.CodeConflict, "%s was submitted from inside an instance, which could read these files", named.Name).
+	named, _ := v.FindInstance(in.ID, in.Ref())
+	if named != nil && named.Parent != "" && named.ID != in.ID {
+		return nil, model.Errorf(model.CodeConflict,
+			"%s was submitted from inside an instance, which could read these files", named.Name).
 			Advise("To copy them anyway, use its ID: %s", named.ID)
 	}
 
@@ -122,7 +141,9 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	body := in.Upload()
 	id, err := files.open(ctx)
 	if err == nil {
-		err = withOutdatedBackups(ctx, v, files, func() error { return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body) })
+		err = withOutdatedBackups(ctx, v, files, func() error {
+			return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body)
+		})
 	}
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()
@@ -158,38 +179,42 @@ func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResp
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, func(ctx context.Context, d *stream.Response) error {
-		return sendFile(ctx, pack, path.Clean(in.Path), d)
-	})
+
+	send := func(ctx context.Context, resp *stream.Response) error {
+		return sendFile(ctx, pack, path.Clean(in.Path), resp)
+	}
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, send)
 }
 
 // sendFile extracts a single regular file from the archive that pack writes, and sends its contents.
-func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Response) error {
+func sendFile(ctx context.Context, pack outputWriter, name string, resp *stream.Response) error {
 	ctx, cancel := context.WithCancel(ctx)
 	packed, writer := io.Pipe()
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		writer.CloseWithError(pack(ctx, writer))
+		defer close(done)
+		err := pack(ctx, writer)
+		writer.CloseWithError(err)
 	}()
 
 	defer func() {
 		cancel()
 		_ = packed.Close() // never fails
-		<-ended
+		<-done
 	}()
 
 	file, err := archive.OpenSingle(packed)
 	if errors.Is(err, archive.ErrNotRegular) {
-		return model.InvalidField("path", "%s isn't a regular file", name).Advise("To copy a directory: `berth cp INSTANCE:PATH DIRECTORY`")
+		return model.InvalidField("path", "%s isn't a regular file", name).
+			Advise("To copy a directory: `berth cp INSTANCE:PATH DIRECTORY`")
 	}
 	if err != nil {
 		return err
 	}
 
-	describeDownload(d.Writer.Header(), path.Base(name), file.Size)
-	d.Begin()
-	_, err = file.WriteTo(d)
+	describeDownload(resp.Writer.Header(), path.Base(name), file.Size)
+	resp.Begin()
+	_, err = file.WriteTo(resp)
 	return err
 }
 

@@ -48,22 +48,31 @@ func runningFiles(v *api.View, objectID string, agent model.NodeService, run *mo
 // finish in time, or its volume is no longer there.
 func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *instanceFiles {
 	const interval = 20 * time.Millisecond
-	now := f.state()
-	before := now.Volume(f.run.Volume)
-	if before == nil || !retry.Poll(ctx, interval, timeout, func() bool {
-		now = f.state()
-		run := now.Run(f.run.ID)
+
+	view := f.state()
+	before := view.Volume(f.run.Volume)
+	if before == nil {
+		return nil
+	}
+
+	finished := retry.Poll(ctx, interval, timeout, func() bool {
+		view = f.state()
+		run := view.Run(f.run.ID)
 		return run == nil || run.Phase.IsTerminal()
-	}) {
+	})
+	if !finished {
 		return nil
 	}
 
-	volume := now.Volume(f.run.Volume)
-	if volume == nil || volume.Node != f.run.Node || volume.Owner != before.Owner || volume.Purging || volume.Incoming != nil {
+	volume := view.Volume(f.run.Volume)
+	if volume == nil || volume.Purging || volume.Incoming != nil {
+		return nil
+	}
+	if volume.Node != f.run.Node || volume.Owner != before.Owner {
 		return nil
 	}
 
-	disk := now.StoredDisk(volume, f.run)
+	disk := view.StoredDisk(volume, f.run)
 	if volume.Owner != f.reader {
 		disk.Reader = f.reader
 	}
@@ -86,9 +95,10 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	}
 
 	ref := in.ID
-	if volume := visibleVolume(v, ref); volume != nil && volume.Detached {
-		return findDetachedFiles(v, volume)
-	} else if volume != nil {
+	if volume := visibleVolume(v, ref); volume != nil {
+		if volume.Detached {
+			return findDetachedFiles(v, volume)
+		}
 		ref = volume.Instance
 	}
 
@@ -96,10 +106,15 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if err != nil {
 		return nil, err
 	}
-	if inst, err = waitForStop(ctx, v, inst); err != nil {
+	inst, err = waitForStop(ctx, v, inst)
+	if err != nil {
 		return nil, err
 	}
-	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Incoming != nil {
+
+	if run := v.Run(inst.Run); run == nil || !run.Phase.IsActive() {
+		return findFilesOnDisk(v, inst)
+	}
+	if volume := v.Volume(inst.Volume); volume != nil && volume.Incoming != nil {
 		return findFilesOnDisk(v, inst)
 	}
 
@@ -120,13 +135,18 @@ const maxExitWait = 10 * time.Second
 // copy. It returns the updated instance. Timing out after maxStopWait isn't an error, and the copy then uses the
 // container that's still running.
 func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model.Instance, error) {
-	waiting, cancel := context.WithTimeout(ctx, maxStopWait)
+	ctx, cancel := context.WithTimeout(ctx, maxStopWait)
 	defer cancel()
-	for isStopping(v, inst) && v.Wait(waiting, state.TopicRuns) == nil {
+
+	for isStopping(v, inst) {
+		if err := v.Wait(ctx, state.TopicRuns); err != nil {
+			break
+		}
 		v.Refresh()
 
 		var err error
-		if inst, err = v.FindOwnInstance(inst.ID, ""); err != nil {
+		inst, err = v.FindOwnInstance(inst.ID, "")
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -136,17 +156,29 @@ func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model
 // isStopping reports whether an instance's run has been asked to stop and will leave its files on a volume.
 func isStopping(v *api.View, inst *model.Instance) bool {
 	run := v.Run(inst.Run)
+	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredStopped {
+		return false
+	}
 	volume := v.Volume(inst.Volume)
-	return run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredStopped && volume != nil && volume.OnDisk
+	return volume != nil && volume.OnDisk
 }
 
 // findFilesOnDisk locates the files of an instance that has no active run, though it may have one queued.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
-	switch volume := v.Volume(inst.Volume); {
-	case volume != nil && (volume.MayHaveData() || volume.Incoming != nil):
-		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Kind: inst.Kind, Spec: inst.Spec}))
+	volume := v.Volume(inst.Volume)
+	if volume != nil && (volume.MayHaveData() || volume.Incoming != nil) {
+		last := lastRunOn(v, volume)
+		if last == nil {
+			last = &model.Run{Kind: inst.Kind, Spec: inst.Spec}
+		}
+		return findStoredFiles(v, volume, last)
+	}
+
+	// There are no files, so explain why.
+	switch {
 	case inst.FromBackup != "":
-		return nil, model.Errorf(model.CodeConflict, "instance %s has no files until it's restored from its backup", inst.Name).
+		return nil, model.Errorf(model.CodeConflict,
+			"instance %s has no files until it's restored from its backup", inst.Name).
 			Advise("To restore and start it: `berth start %s --wait`", inst.Name)
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
@@ -160,7 +192,8 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
-		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`", inst.Name)
+		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`",
+			inst.Name)
 }
 
 // startDirOf returns the base directory for an instance's relative paths. An instance can have files but no run of its
@@ -190,26 +223,27 @@ const unknownDataDir = "/workspace"
 // runOfDetached reconstructs the last run on a detached volume from whatever is left: the run itself, the instance, or
 // a backup. It never returns nil.
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
-	c := v.Backup(volume.ShowsBackup)
-	run := model.Run{}
-	if c != nil {
-		volume = cmp.Or(v.Volume(c.Subject.ID), volume)
+	// For a volume opened from a backup, go by the volume that was backed up.
+	backup := v.Backup(volume.ShowsBackup)
+	if backup != nil {
+		volume = cmp.Or(v.Volume(backup.Subject.ID), volume)
 	}
 
+	var run model.Run
 	if last := lastRunOn(v, volume); last != nil {
 		run = *last
 	} else if inst := v.Instance(volume.Instance); inst != nil {
 		run.Kind = inst.Kind
 		run.Spec = inst.Spec
-	} else if c == nil {
-		c = state.LastBackup(v.View, volume.ID)
+	} else if backup == nil {
+		backup = state.LastBackup(v.View, volume.ID)
 	}
 
-	if c != nil && c.Origin.VolumePath != "" {
-		run.Kind = c.Origin.Kind
-		run.Spec.Image = c.Origin.Image
-		run.Spec.ImageDigest = c.Origin.ImageDigest
-		run.Spec.VolumePath = c.Origin.VolumePath
+	if backup != nil && backup.Origin.VolumePath != "" {
+		run.Kind = backup.Origin.Kind
+		run.Spec.Image = backup.Origin.Image
+		run.Spec.ImageDigest = backup.Origin.ImageDigest
+		run.Spec.VolumePath = backup.Origin.VolumePath
 	}
 
 	run.Spec.VolumePath = cmp.Or(run.Spec.VolumePath, unknownDataDir)
@@ -229,18 +263,21 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
-		return nil, model.Errorf(model.CodeConflict, "the volume for %s was lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
+		return nil, model.Errorf(model.CodeConflict,
+			"the volume for %s was lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
 	case volume.Incoming != nil:
-		return nil, model.Errorf(model.CodeConflict, "can't open files in %s: %s", volume.Name, presentVolume(v, volume).Message).
+		return nil, model.Errorf(model.CodeConflict,
+			"can't open files in %s: %s", volume.Name, presentVolume(v, volume).Message).
 			Advise("Try again when the transfer finishes")
 	case volume.Purging:
 		return nil, model.Errorf(model.CodeConflict, "the volume for %s is being deleted", volume.Name)
 	}
 
 	agent, err := v.Service.Cluster.Node(volume.Node)
-	if offer := offerBackup(v, volume); err != nil && offer != "" {
-		return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
-	} else if err != nil {
+	if err != nil {
+		if offer := offerBackup(v, volume); offer != "" {
+			return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
+		}
 		return nil, err
 	}
 
@@ -250,20 +287,23 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 
 // offerBackup returns advice to append to an error about an unavailable volume, or an empty string if the volume has no
 // backup.
-func offerBackup(v *api.View, volume *model.Volume) (offer string) {
+func offerBackup(v *api.View, volume *model.Volume) string {
+	var download string
 	if v.SavedResults(volume) != nil {
-		offer = ". To download the backed-up results: berth job results " + volume.Name
+		download = ". To download the backed-up results: berth job results " + volume.Name
 	}
 
-	if c := state.LastBackup(v.View, volume.ID); c != nil {
-		browse := "browse the backup from " + words.Time(c.CreatedAt) + ": berth ls " + volume.ID + "@latest"
-		if offer == "" && state.IsVolumeOfJob(v, volume) {
-			browse += ":" + process.ResultsPath
-		}
-		if offer != "" {
-			return offer + " (or " + browse + ")"
-		}
-		offer = ". To " + browse
+	backup := state.LastBackup(v.View, volume.ID)
+	if backup == nil {
+		return download
 	}
-	return offer
+
+	browse := "browse the backup from " + words.Time(backup.CreatedAt) + ": berth ls " + volume.ID + "@latest"
+	if download != "" {
+		return download + " (or " + browse + ")"
+	}
+	if state.IsVolumeOfJob(v, volume) {
+		browse += ":" + process.ResultsPath
+	}
+	return ". To " + browse
 }

@@ -47,8 +47,10 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		if !array.HasParts() {
 			return nil, model.InvalidField("array", "%s isn't an array or a gang", array.Name)
 		}
-		key := func(m *model.Instance) string { return taskKey(m.Name) }
-		return api.Paginate(v, listName, &in.Paging, api.Filter(state.PartsOf(v, array), matches), key, present)
+
+		parts := api.Filter(state.PartsOf(v, array), matches)
+		key := func(part *model.Instance) string { return taskKey(part.Name) }
+		return api.Paginate(v, listName, &in.Paging, parts, key, present)
 	}
 
 	workspaces, err := findWorkspaces(v, in.Ref())
@@ -61,7 +63,9 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		isListed := matches
 		if in.MaxWaiting > 0 {
 			live := in.selectLive(v, workspaces, matches)
-			isListed = func(i *model.Instance) bool { return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i)) }
+			isListed = func(i *model.Instance) bool {
+				return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i))
+			}
 		}
 
 		list := api.LongList[model.Instance]{
@@ -78,8 +82,8 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 
 	// Otherwise the list is short enough to collect and sort.
 	var ended []*model.Instance
-	for _, w := range workspaces {
-		if in.mayHaveEndedJobs() {
+	if in.mayHaveEndedJobs() {
+		for _, w := range workspaces {
 			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
 		}
 	}
@@ -106,7 +110,9 @@ func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool 
 	}
 
 	count := model.StatusCount{Owner: inst.Owner, Kind: inst.Kind, Status: inst.JobStatus()}
-	return in.matchesCount(&count, caller) && matchesFilter(in.Name, inst.Name) && strings.Contains(inst.Name, in.Search)
+	return in.matchesCount(&count, caller) &&
+		matchesFilter(in.Name, inst.Name) &&
+		strings.Contains(inst.Name, in.Search)
 }
 
 // matchesCount applies the filters that the state keeps counts for, so a total doesn't need to read any instances.
@@ -120,7 +126,10 @@ func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) 
 
 // mayHaveEndedJobs reports whether finished jobs can pass the request's filters.
 func (in *listInstancesInput) mayHaveEndedJobs() bool {
-	return !in.Current && in.Kind != string(model.KindInteractive) && in.Status != string(model.StatusPending) && in.Status != string(model.StatusRunning)
+	if in.Current || in.Kind == string(model.KindInteractive) {
+		return false
+	}
+	return in.Status != string(model.StatusPending) && in.Status != string(model.StatusRunning)
 }
 
 // count returns the number of matching instances, or nil if that can't be known without reading them.
@@ -128,27 +137,42 @@ func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) 
 	if in.Name != "" || in.Search != "" || in.Array != "" || in.MaxWaiting > 0 || v.Caller.Run != "" {
 		return nil
 	}
-	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool { return in.matchesCount(c, v.Caller.User) })
+	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool {
+		return in.matchesCount(c, v.Caller.User)
+	})
 }
 
 // selectLive returns the matching instances other than finished jobs, in no particular order. It includes at most
 // max_waiting queued jobs.
-func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
+func (in *listInstancesInput) selectLive(
+	v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool,
+) (rows []*model.Instance) {
 	var waiting []*model.Instance
 	for _, w := range workspaces {
 		rows = slices.AppendSeq(rows, api.Filter(v.InstancesBesideQueue(w.ID), matches))
-		isPlaced := map[string]bool{}
+
+		// A job that's already starting on a node is still pending, but doesn't count toward max_waiting. The same goes
+		// for the array or gang that it's part of.
+		placed := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
-			for _, id := range slices.Compact([]string{run.Instance, cmp.Or(run.Group, run.Instance)}) {
-				if job := v.View.Instance(id); job != nil && job.IsPendingJob() && matches(job) && !isPlaced[id] {
+			ids := []string{run.Instance}
+			if run.Group != "" && run.Group != run.Instance {
+				ids = append(ids, run.Group)
+			}
+			for _, id := range ids {
+				job := v.View.Instance(id)
+				if job != nil && job.IsPendingJob() && matches(job) && !placed[id] {
 					rows = append(rows, job)
-					isPlaced[id] = true
+					placed[id] = true
 				}
 			}
 		}
 
 		var newest []*model.Instance
-		for job := range api.Filter(v.PendingJobs(w.ID), func(job *model.Instance) bool { return !isPlaced[job.ID] && matches(job) }) {
+		for job := range v.PendingJobs(w.ID) {
+			if placed[job.ID] || !matches(job) {
+				continue
+			}
 			if in.MaxWaiting > 0 && len(newest) >= in.MaxWaiting {
 				break
 			}
@@ -160,16 +184,22 @@ func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Worksp
 }
 
 // selectEndedJobs returns up to max_ended of a workspace's matching finished jobs.
-func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, matches func(*model.Instance) bool) (jobs []*model.Instance) {
-	// Without this count, a list with a rare owner or status would always read all jobs.
-	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
+func (in *listInstancesInput) selectEndedJobs(
+	v *api.View, w *model.Workspace, matches func(*model.Instance) bool,
+) (jobs []*model.Instance) {
+	// Knowing how many can match lets the loop stop early. Otherwise filtering by a rare owner or status would always
+	// read every job.
+	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool {
+		return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User)
+	})
+
 	for job := range v.NewestInstances(w.ID, in.Search) {
 		if left == 0 || len(jobs) >= in.MaxEnded {
 			break
 		}
 		if job.IsEndedJob() && !job.IsPart() && matches(job) {
 			jobs = append(jobs, job)
-			left = left - 1
+			left--
 		}
 	}
 	return jobs
@@ -185,7 +215,11 @@ func newestJobs(jobs []*model.Instance, count int) []*model.Instance {
 }
 
 // sumCounts adds up the matching counts across workspaces. The result is never nil.
-func sumCounts(workspaces []*model.Workspace, countsOf func(workspaceID string) iter.Seq[*model.StatusCount], matches func(*model.StatusCount) bool) *int {
+func sumCounts(
+	workspaces []*model.Workspace,
+	countsOf func(workspaceID string) iter.Seq[*model.StatusCount],
+	matches func(*model.StatusCount) bool,
+) *int {
 	sum := 0
 	for _, w := range workspaces {
 		for c := range api.Filter(countsOf(w.ID), matches) {
@@ -202,9 +236,13 @@ type instanceCountsInput struct {
 
 func getInstanceCounts(_ context.Context, v *api.View, in *instanceCountsInput) (*model.StatusCounts, error) {
 	workspaces, err := findWorkspaces(v, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+
 	counts := &model.StatusCounts{Items: []*model.StatusCount{}}
 	for _, w := range workspaces {
 		counts.Items = slices.AppendSeq(counts.Items, v.InstanceCounts(w.ID))
 	}
-	return counts, err
+	return counts, nil
 }

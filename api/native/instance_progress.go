@@ -29,7 +29,8 @@ func addPullProgress(v *api.View, inst *model.Instance) {
 	if p, pulling := askPullProgress(v, run.Node, run.ID); pulling {
 		percent := pullPercent(p)
 		run.PullPercent = &percent
-		inst.Reason, inst.Message = model.ReasonPulling, progressText(p)
+		inst.Reason = model.ReasonPulling
+		inst.Message = progressText(p)
 	}
 }
 
@@ -66,14 +67,15 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	}
 
 	inst.Reason = model.ReasonWaitingForGang
-	inst.Message = fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
-	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
+	notReady := func(rank *model.Run) bool { return !isPinging(v, rank) }
+	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, notReady) {
 		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return
 	}
 
-	for _, m := range missing[:min(len(missing), maxNamedRanks)] {
-		inst.Message += "; " + run.Ranks[m.Rank].Name + " " + describeMissingRank(v, m)
+	inst.Message = fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
+	for _, rank := range missing[:min(len(missing), maxNamedRanks)] {
+		inst.Message += "; " + run.Ranks[rank.Rank].Name + " " + describeMissingRank(v, rank)
 	}
 	if more := len(missing) - maxNamedRanks; more > 0 {
 		inst.Message += fmt.Sprintf(" (+%d more)", more)
@@ -87,7 +89,9 @@ func isPinging(v *api.View, rank *model.Run) bool {
 
 // describeMissingRank explains why a rank isn't ready, as a phrase that follows its name.
 func describeMissingRank(v *api.View, run *model.Run) string {
-	switch node, volume := v.Node(run.Node), v.Volume(run.Volume); {
+	node := v.Node(run.Node)
+	volume := v.Volume(run.Volume)
+	switch {
 	case !node.Reachable:
 		return "is on unreachable node " + node.Name
 	case !node.Ready:
@@ -127,6 +131,8 @@ func progressText(p oci.PullProgress) string {
 	case p.TotalBytes <= 0:
 		return fmt.Sprintf("%d%% of %s (size not known yet)", pullPercent(p), p.Reference)
 	}
+
+	done := min(p.DoneBytes, p.TotalBytes)
 	return fmt.Sprintf("%d%% of %s (%s of %s, %d/%d layers)",
-		pullPercent(p), p.Reference, words.Bytes(min(p.DoneBytes, p.TotalBytes)), words.Bytes(p.TotalBytes), p.LayersDone, p.Layers)
+		pullPercent(p), p.Reference, words.Bytes(done), words.Bytes(p.TotalBytes), p.LayersDone, p.Layers)
 }

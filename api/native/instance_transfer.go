@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 
@@ -43,16 +42,20 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 			return nil, err
 		}
 
-		image = images.NewTransfer(v, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}, cmd.ImageDigest, cmd.To)
+		owner := oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}
+		image = images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To)
 		if !in.Body.AllowSecrets {
 			if err := checkInstanceForSecrets(ctx, v, inst, cmd.Variables, image); err != nil {
 				return nil, err
 			}
 		}
-		if image == nil {
-			return cmd, nil
+
+		if image != nil {
+			if err := image.Store(ctx, v); err != nil {
+				return nil, err
+			}
 		}
-		return cmd, image.Store(ctx, v)
+		return cmd, nil
 	}
 
 	inst, err := changeInstance(ctx, v, &in.InstanceTarget, prepare)
@@ -67,7 +70,8 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.TransferInstance, err error) {
 	secrets := map[string]model.Secret{}
 	for name, sealed := range inst.Secrets {
-		if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
+		secrets[name], err = v.Service.Cluster.Open(sealed)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -78,11 +82,16 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 		Secrets:     map[string]model.SealedSecret{},
 		ImageDigest: inst.Spec.ImageDigest,
 	}
-	template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
+
+	template := v.Template(inst.Template.Name)
+	if template == nil { // it has been deleted
+		template = &model.Template{}
+	}
 	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
 
 	for name, secret := range secrets {
-		if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
+		cmd.Secrets[name], err = v.Service.Cluster.Seal(secret)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -94,7 +103,9 @@ type transferVolumeInput struct {
 	Body model.TransferOwnershipRequest
 }
 
-func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Volume, in *transferVolumeInput) (*model.Volume, error) {
+func transferVolumeOwnership(
+	ctx context.Context, v *api.View, volume *model.Volume, in *transferVolumeInput,
+) (*model.Volume, error) {
 	earlier, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err
@@ -120,7 +131,8 @@ func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Vol
 	// Transfer the volume even if its image can't go along. The files are useful without it, and this is how to rescue
 	// them from an instance whose image can't be transferred.
 	var imageErr error
-	image := images.NewTransfer(v, oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}, cmd.ImageDigest, cmd.To)
+	owner := oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}
+	image := images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To)
 	if image != nil {
 		imageErr = storeImageOfVolume(ctx, v, volume, image, in.Body.AllowSecrets)
 	}
@@ -141,7 +153,11 @@ func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Vol
 	return describeVolume(v, volume.ID, "")
 }
 
-func storeImageOfVolume(ctx context.Context, v *api.View, volume *model.Volume, image *images.Transfer, allowSecrets bool) error {
+// storeImageOfVolume stores a volume's image for the new owner. Unless allowSecrets is set, it first checks the image
+// for the previous owner's secrets.
+func storeImageOfVolume(
+	ctx context.Context, v *api.View, volume *model.Volume, image *images.Transfer, allowSecrets bool,
+) error {
 	if !allowSecrets {
 		values, err := privateValuesOn(v, volume)
 		if err != nil {

@@ -17,42 +17,56 @@ const maxIdleWait = 30 * time.Second
 // since deleted.
 func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) error {
 	for _, volume := range volumes {
-		if isBackupOutdated(v.View, volume.ID) {
-			if err := refreshBackup(ctx, v, volume.ID); err != nil {
-				return api.SearchError("the outdated backup of "+volume.Name, v.ShutdownError(err))
-			}
+		if !isBackupOutdated(v.View, volume.ID) {
+			continue
+		}
+		if err := refreshBackup(ctx, v, volume.ID); err != nil {
+			return api.SearchError("the outdated backup of "+volume.Name, v.ShutdownError(err))
 		}
 	}
 	return nil
 }
 
-func isBackupOutdated(view state.View, volume string) bool {
-	last := state.LastBackup(view, volume)
-	return last != nil && view.Volume(volume) != nil && state.HasChangedSince(view.Volume(volume), last)
+// isBackupOutdated reports whether a volume has a backup and has changed since it was made.
+func isBackupOutdated(view state.View, id string) bool {
+	last := state.LastBackup(view, id)
+	volume := view.Volume(id)
+	return last != nil && volume != nil && state.HasChangedSince(volume, last)
 }
 
 // refreshBackup backs up the volume with the given ID, and waits until the backup is complete.
 func refreshBackup(ctx context.Context, v *api.View, id string) error {
-	await := func(ctx context.Context, isDone func(state.View) bool) (view state.View) {
-		for view = v.Service.Cluster.View(); !isDone(view) && view.Wait(ctx, state.TopicVolumes, state.TopicBackups) == nil; {
-			view = v.Service.Cluster.View()
+	// await returns the latest state as soon as it satisfies isDone, or when ctx is done.
+	await := func(ctx context.Context, isDone func(state.View) bool) state.View {
+		for {
+			view := v.Service.Cluster.View()
+			if isDone(view) {
+				return view
+			}
+			if err := view.Wait(ctx, state.TopicVolumes, state.TopicBackups); err != nil {
+				return view
+			}
 		}
-		return view
 	}
 
-	limited, cancel := context.WithTimeout(ctx, maxIdleWait)
+	// Give the node time to unmount the volume.
+	idleCtx, cancel := context.WithTimeout(ctx, maxIdleWait)
 	defer cancel()
+	view := await(idleCtx, func(view state.View) bool {
+		volume := view.Volume(id)
+		return volume == nil || volume.IdleMiB != 0
+	})
 
-	view := await(limited, func(view state.View) bool { return view.Volume(id) == nil || view.Volume(id).IdleMiB != 0 })
-	for range 2 { // the first may have begun before the stop
-		begun, err := v.Service.Cluster.Propose(ctx, &state.BackUpVolume{ID: id}, v.NewRequestCaller())
+	// Try twice, because the first attempt may join a backup that started before the instance stopped.
+	for range 2 {
+		started, err := v.Service.Cluster.Propose(ctx, &state.BackUpVolume{ID: id}, v.NewRequestCaller())
 		if err != nil {
 			return err
 		}
 
 		view = await(ctx, func(view state.View) bool {
-			b := view.Backup(begun.Object)
-			return view.Index() >= begun.Index && (b == nil || b.Phase != model.BackupOpen)
+			b := view.Backup(started.Object)
+			return view.Index() >= started.Index && (b == nil || b.Phase != model.BackupOpen)
 		})
 		if !isBackupOutdated(view, id) {
 			return nil

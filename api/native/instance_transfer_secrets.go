@@ -26,7 +26,9 @@ var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 // checkInstanceForSecrets returns an error if transferring an instance would hand one of its owner's secrets to the new
 // owner. variables holds the template variables that the new owner will get. image is nil unless a private image is
 // transferred too.
-func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer) error {
+func checkInstanceForSecrets(
+	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer,
+) error {
 	values, err := privateValuesOf(v, inst)
 	if err != nil {
 		return err
@@ -51,7 +53,9 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
-			return api.SearchError(what, model.Errorf(model.CodeConflict, "secret %s was deleted, but its value may still be in the instance's files", used.Name))
+			reason := model.Errorf(model.CodeConflict,
+				"secret %s was deleted, but its value may still be in the instance's files", used.Name)
+			return api.SearchError(what, reason)
 		}
 	}
 	return nil
@@ -73,18 +77,24 @@ func privateValuesOf(v *api.View, inst *model.Instance) (map[string][]string, er
 	return values, nil
 }
 
-func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, search secretscan.Search) error {
+// searchInstance returns an error if search finds a secret in an instance's settings, upload or volumes.
+func searchInstance(
+	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, search secretscan.Search,
+) error {
 	if search.IsEmpty() {
 		return nil
 	}
 
 	scanner := secretscan.NewScanner(search)
-	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, variables))); err != nil {
+	settings := strings.NewReader(givenSettings(inst, variables))
+	if err := scanner.Scan(ctx, "its command or settings", settings); err != nil {
 		return err
 	}
 
-	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.TransferInstance
-		if err := scanUpload(ctx, v, scanner, upload); err != nil && model.CodeOf(err) != model.CodeNotFound {
+	// This is the condition under which state.TransferInstance passes the upload on to the new owner.
+	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil {
+		err := scanUpload(ctx, v, scanner, upload)
+		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return api.SearchError(inst.Name, err)
 		}
 	}
@@ -93,7 +103,8 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 		return secretsFound(inst.Name, found)
 	}
 	if inst.FromBackup != "" && v.Volume(inst.Volume) == nil {
-		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet"))
+		reason := model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet")
+		return api.SearchError(inst.Name, reason)
 	}
 	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
 }
@@ -101,21 +112,28 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 // envOfInstance returns the environment variables of both an instance and its latest run, which can differ after an
 // update.
 func envOfInstance(v *api.View, inst *model.Instance) []process.EnvVar {
-	return slices.Concat(inst.Spec.Env, cmp.Or(v.Run(inst.Run), &model.Run{}).Spec.Env)
+	var runEnv []process.EnvVar
+	if run := v.Run(inst.Run); run != nil {
+		runEnv = run.Spec.Env
+	}
+	return slices.Concat(inst.Spec.Env, runEnv)
 }
 
 // privateValuesOn returns the private values that a volume's files may contain.
 func privateValuesOn(v *api.View, volume *model.Volume) (map[string][]string, error) {
 	job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job), &model.Instance{})
-	return v.PrivateValues(volume.Workspace, volume.Owner, job.Secrets, slices.Concat(job.Spec.Env, runOfDetached(v, volume).Spec.Env))
+	env := slices.Concat(job.Spec.Env, runOfDetached(v, volume).Spec.Env)
+	return v.PrivateValues(volume.Workspace, volume.Owner, job.Secrets, env)
 }
 
 func scanUpload(ctx context.Context, v *api.View, scanner *secretscan.Scanner, upload *model.Upload) error {
 	ctx, cancel := context.WithTimeout(ctx, secretscan.MaxTime)
 	defer cancel()
-	archive, err := gzip.NewReader(&chunkReader{read: func(offset int64) ([]byte, error) {
+
+	read := func(offset int64) ([]byte, error) {
 		return transfer.ReadUpload(ctx, v.Service.Cluster, upload, offset)
-	}})
+	}
+	archive, err := gzip.NewReader(&chunkReader{read: read})
 	if err != nil {
 		return err
 	}
@@ -131,20 +149,25 @@ type chunkReader struct {
 
 func (r *chunkReader) Read(p []byte) (n int, err error) {
 	if len(r.chunk) == 0 {
-		if r.chunk, err = r.read(r.offset); len(r.chunk) == 0 {
-			return 0, cmp.Or(err, io.EOF)
+		r.chunk, err = r.read(r.offset)
+	}
+	if len(r.chunk) == 0 {
+		if err != nil {
+			return 0, err
 		}
+		return 0, io.EOF
 	}
 
 	n = copy(p, r.chunk)
 	r.chunk = r.chunk[n:]
-	r.offset = r.offset + int64(n)
+	r.offset += int64(n)
 	return n, nil
 }
 
 // givenSettings returns all of the free-form text that an instance's new owner gets, joined into one string.
 func givenSettings(inst *model.Instance, variables map[string]string) string {
-	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description}, slices.Collect(maps.Values(variables)))
+	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description})
+	texts = slices.AppendSeq(texts, maps.Values(variables))
 	if inst.JobArray != nil {
 		for _, axis := range inst.JobArray.Sweep {
 			texts = append(texts, axis.Values...)
@@ -171,28 +194,38 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	}
 
 	values, err := privateValuesOn(v, volume)
-	if search := secretscan.NewSearch(values); err == nil && !search.IsEmpty() {
-		err = searchVolumes(ctx, v, what, []*model.Volume{volume}, search)
-	}
 	if err != nil {
 		return err
 	}
-	return refreshBackups(ctx, v, []*model.Volume{volume})
+
+	volumes := []*model.Volume{volume}
+	if search := secretscan.NewSearch(values); !search.IsEmpty() {
+		if err := searchVolumes(ctx, v, what, volumes, search); err != nil {
+			return err
+		}
+	}
+	return refreshBackups(ctx, v, volumes)
 }
 
-func searchVolumes(ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search) error {
+// searchVolumes returns an error if search finds a secret on any of the volumes. what names them in the error.
+func searchVolumes(
+	ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search,
+) error {
 	for _, volume := range volumes {
 		found, err := searchVolume(ctx, v, volume, search)
 		if err != nil {
 			return api.SearchError(what, v.ShutdownError(err))
-		} else if len(found) > 0 {
+		}
+		if len(found) > 0 {
 			return secretsFound(what, found)
 		}
 	}
 	return nil
 }
 
-func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search) ([]secretscan.Finding, error) {
+func searchVolume(
+	ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search,
+) ([]secretscan.Finding, error) {
 	last := runOfDetached(v, volume)
 	files, err := findStoredFiles(v, volume, last)
 	if err != nil {
@@ -213,10 +246,14 @@ func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search
 
 // pathInContainer translates a path on a volume to the path that its owner sees in the container.
 func pathInContainer(name, dataDir string) string {
-	for dir, mountPoint := range map[string]string{
-		runtime.DiskData: dataDir, runtime.DiskResults: runtime.ResultsPath, runtime.DiskPrevious: runtime.PreviousPath,
-		path.Join(runtime.DiskRoot, runtime.LayerUpper): "/",
-	} {
+	rootLayer := path.Join(runtime.DiskRoot, runtime.LayerUpper)
+	mountPoints := map[string]string{
+		runtime.DiskData:     dataDir,
+		runtime.DiskResults:  runtime.ResultsPath,
+		runtime.DiskPrevious: runtime.PreviousPath,
+		rootLayer:            "/",
+	}
+	for dir, mountPoint := range mountPoints {
 		if below, ok := strings.CutPrefix(name, "/"+dir+"/"); ok {
 			return path.Join(mountPoint, below)
 		}

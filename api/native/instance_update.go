@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -18,24 +17,23 @@ type updateInstanceInput struct {
 }
 
 func registerInstanceUpdate(r *api.Router) {
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Update an instance, or a job with all its tasks and ranks. "+
-		"If the run is pending, all changes apply immediately. If it's active, next_start lists the changes that take effect on the next start", updateInstance, api.Conditional)
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance",
+		"Update an instance, or a job with all its tasks and ranks. "+
+			"If the run is pending, all changes apply immediately. If it's active, next_start lists the changes that take effect on the next start",
+		updateInstance, api.Conditional)
 }
 
 func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		shown := PresentInstance(v, inst)
-		err := cmp.Or(
-			api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"),
-			api.RefuseChanges(ctx, shown, "use berth transfer NAME --to USER", "owner"),
-			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "kind", "template", "local_folder", "array"),
-			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
-
-		if err != nil {
+	update := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		if err := checkReadOnlyFields(ctx, PresentInstance(v, inst)); err != nil {
+			return nil, err
+		}
+		if err := checkNoNull(api.RequestOf(ctx).Body); err != nil {
 			return nil, err
 		}
 		return updateCommand(v, inst, &in.Body)
-	})
+	}
+	return changeInstance(ctx, v, &in.InstanceTarget, update)
 }
 
 func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
@@ -48,8 +46,8 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	if err != nil {
 		return nil, err
 	}
-
 	spec.Ports = append(spec.Ports, ports...)
+
 	cmd := &state.UpdateInstance{
 		ID:            inst.ID,
 		Name:          b.Name,
@@ -58,12 +56,12 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 		Spec:          spec,
 		Policies:      b.PolicyRequest,
 		After:         b.After,
+		Budget:        b.Budget,
+		WebUsers:      b.WebUsers,
+		Keep:          b.Keep,
+		MaxParallel:   b.MaxParallel,
 	}
 
-	cmd.Budget = b.Budget
-	cmd.WebUsers = b.WebUsers
-	cmd.Keep = b.Keep
-	cmd.MaxParallel = b.MaxParallel
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}
@@ -86,18 +84,34 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	return cmd, nil
 }
 
-// checkStatusAndVolume refuses a request that tries to set the status or the volume. A client may send back the whole
-// instance as it has read it. The cluster may have changed both fields since then, so a body with an old modify_index
-// isn't checked.
-func checkStatusAndVolume(ctx context.Context, shown *model.Instance) error {
+// checkReadOnlyFields rejects a request that tries to change a read-only field, and tells the user what to do instead.
+// shown is the instance as clients currently see it.
+func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
+	if err := api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"); err != nil {
+		return err
+	}
+	if err := api.RefuseChanges(ctx, shown, "use berth transfer NAME --to USER", "owner"); err != nil {
+		return err
+	}
+	fixed := []string{"id", "workspace", "kind", "template", "local_folder", "array"}
+	if err := api.RefuseChanges(ctx, shown, "create a new instance", fixed...); err != nil {
+		return err
+	}
+
+	// A client may send back the whole instance as it read it. The cluster may have changed the status and the volume
+	// since then, so don't check those if the body has an old modify_index.
 	var sent struct {
 		ModifyIndex uint64 `json:"modify_index"`
 	}
-	if json.Unmarshal(api.RequestOf(ctx).Body, &sent) == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex {
+	err := json.Unmarshal(api.RequestOf(ctx).Body, &sent)
+	if err == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex {
 		return nil
 	}
-	return cmp.Or(api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "status"),
-		api.RefuseChanges(ctx, shown, "create a new instance with this volume", "volume"))
+
+	if err := api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "status"); err != nil {
+		return err
+	}
+	return api.RefuseChanges(ctx, shown, "create a new instance with this volume", "volume")
 }
 
 // checkNoNull rejects null for any setting that can't be removed. In a JSON merge patch, null means "remove this".
@@ -109,10 +123,12 @@ func checkNoNull(body []byte) error {
 
 	removable := []string{"description", "project", "to_be_deleted_at", "budget_micro_usd"}
 	for _, field := range model.InstanceFields {
-		if value, isSent := sent[field.Name]; isSent && !slices.Contains(removable, field.Name) {
-			if path := findNull(field.Name, value); path != "" {
-				return model.InvalidField(path, "can't be null; send a value or omit the field")
-			}
+		value, ok := sent[field.Name]
+		if !ok || slices.Contains(removable, field.Name) {
+			continue
+		}
+		if path := findNull(field.Name, value); path != "" {
+			return model.InvalidField(path, "can't be null; send a value or omit the field")
 		}
 	}
 	return nil
@@ -120,13 +136,19 @@ func checkNoNull(body []byte) error {
 
 // findNull returns the path of the first null in a JSON value, or an empty string if there is none. path is the path of
 // value itself.
-func findNull(path string, value any) (found string) {
+func findNull(path string, value any) string {
 	if value == nil {
 		return path
 	}
-	object, _ := value.(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(object)) {
-		found = cmp.Or(found, findNull(path+"."+name, object[name]))
+	object, ok := value.(map[string]any)
+	if !ok {
+		return ""
 	}
-	return found
+
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		if found := findNull(path+"."+name, object[name]); found != "" {
+			return found
+		}
+	}
+	return ""
 }

@@ -18,20 +18,24 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	return presentWithRanks(v, inst, PresentInstance)
 }
 
-func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance) *model.Instance {
+// presentWithRanks implements PresentInstance. If inst is a gang, it calls presentRank for each rank.
+func presentWithRanks(
+	v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance,
+) *model.Instance {
 	out := *withoutContents(v, inst)
 	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.IsService = inst.Spec.IsService()
 	out.After = state.DescribeDependencies(v.View, inst)
-	defer addIDs(v, inst, &out)
-
 	addJobFields(v, &out)
 	if inst.Parent != "" {
-		out.ParentName = cmp.Or(v.Instance(inst.Parent), &model.Instance{}).Name
+		if parent := v.Instance(inst.Parent); parent != nil {
+			out.ParentName = parent.Name
+		}
 	}
 
 	if inst.IsGang() {
 		addRanks(v, &out, presentRank)
+		addIDs(v, inst, &out)
 		return &out
 	}
 
@@ -49,25 +53,31 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
-	if r := out.Remedy; r != nil && out.Reason == inst.Reason {
-		setMessage(&out, message.Plain(out.Message).Advise("To restart it with %s: %s", r.Amount, r.Command))
+
+	if remedy := out.Remedy; remedy != nil && out.Reason == inst.Reason {
+		text := message.Plain(out.Message).Advise("To restart it with %s: %s", remedy.Amount, remedy.Command)
+		setMessage(&out, text)
 	}
+	addIDs(v, inst, &out)
 	return &out
 }
 
 // addIDs makes out's message and advice refer to the instance and its dependencies by ID wherever a name could resolve
 // to a job from another repository.
 func addIDs(v *api.View, inst, out *model.Instance) {
-	if out.NeedsID = v.NeedsID(inst); out.NeedsID {
-		out.Message, out.Advice = inst.WithID(out.Message), inst.WithID(out.Advice)
+	out.NeedsID = v.NeedsID(inst)
+	if out.NeedsID {
+		out.Message = inst.WithID(out.Message)
+		out.Advice = inst.WithID(out.Advice)
 	}
 
 	if inst.Status != model.StatusPending {
 		return
 	}
-	for _, d := range out.After {
-		if job := v.Instance(d.ID); job != nil && v.NeedsID(job) {
-			out.Message, out.Advice = job.WithID(out.Message), job.WithID(out.Advice)
+	for _, dependency := range out.After {
+		if job := v.Instance(dependency.ID); job != nil && v.NeedsID(job) {
+			out.Message = job.WithID(out.Message)
+			out.Advice = job.WithID(out.Advice)
 		}
 	}
 }
@@ -87,12 +97,14 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		return
 	}
 
-	if w := budgetWarning(v, run); w != nil && (inst.EndsAt.IsZero() || w.EndsAt.Before(inst.EndsAt)) {
-		inst.EndsAt = w.EndsAt
-		inst.EndsReason = w.Reason
+	budget := budgetWarning(v, run)
+	if budget != nil && (inst.EndsAt.IsZero() || budget.EndsAt.Before(inst.EndsAt)) {
+		inst.EndsAt = budget.EndsAt
+		inst.EndsReason = budget.Reason
 	}
 
-	inst.LatestRun, inst.InTheWay = run.Summary(), state.InTheWayMessage(v.View, run, v.CanSee)
+	inst.LatestRun = run.Summary()
+	inst.InTheWay = state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Borrowed = state.IsBorrowed(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
@@ -107,14 +119,14 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 // addUnchargedCost adds what a run has cost since it was last charged to the cost of an instance or array.
 func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
 	cost, rate := v.UnchargedCost(run, v.Now())
-	inst.Cost = inst.Cost + cost
-	inst.CostRate = inst.CostRate + rate
+	inst.Cost += cost
+	inst.CostRate += rate
 }
 
 // addNextStart adds the changed settings that won't take effect until the instance's next start.
 func addNextStart(v *api.View, inst *model.Instance) {
 	inst.NextStart = v.ChangesAtNextStart(inst)
-	title := func(id any) string {
+	projectTitle := func(id any) string {
 		if p := v.Project(fmt.Sprint(id)); p != nil {
 			return p.Title
 		}
@@ -122,11 +134,14 @@ func addNextStart(v *api.View, inst *model.Instance) {
 	}
 
 	for i := range inst.NextStart {
-		switch c := &inst.NextStart[i]; {
-		case c.Flag == "project":
-			c.Has, c.Wants = title(c.Has), title(c.Wants)
-		case c.Item != "" && v.CheckOwner(inst) != nil: // names of variables and secrets are private
-			*c = model.Change{Flag: c.Flag, Item: "(hidden)"}
+		change := &inst.NextStart[i]
+		switch {
+		case change.Flag == "project":
+			change.Has = projectTitle(change.Has)
+			change.Wants = projectTitle(change.Wants)
+		case change.Item != "" && v.CheckOwner(inst) != nil:
+			// The names of variables and secrets are private.
+			*change = model.Change{Flag: change.Flag, Item: "(hidden)"}
 		}
 	}
 	inst.NextStart = slices.Compact(inst.NextStart)
@@ -148,17 +163,23 @@ func addPublicPorts(v *api.View, inst *model.Instance) {
 // addRemedy adds advice on how to restart an instance whose run hit a limit, such as the memory limit.
 func addRemedy(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
-	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
+	if run == nil || inst.Reason != run.Reason {
+		return
+	}
+	node := v.Node(run.Node)
+	if node == nil {
+		return
+	}
+	canRestart := !inst.IsPart() && inst.Spec.Stoppable
+	if !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
 
-	changed := state.JobOf(v, inst)
-	if canRestart := !inst.IsPart() && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
-		return
-	}
+	job := state.JobOf(v, inst)
+	facts := state.FactsFor(v.View, node, &job.Resources)
+	remedy := job.RemedyFor(run, facts, v.Workspace(run.Workspace))
 
-	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources), v.Workspace(run.Workspace))
-	// Only a caller who may follow the advice gets it. A priority above 0 needs a cluster admin.
+	// Only show the advice to a caller who can follow it. A priority above 0 requires a cluster admin.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy
 	}
@@ -166,27 +187,30 @@ func addRemedy(v *api.View, inst *model.Instance) {
 
 // addGPUFault replaces the message of an instance whose run uses a faulty or drained GPU.
 func addGPUFault(v *api.View, inst *model.Instance) {
-	message := v.GPUFaultMessage(inst, v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
-	if message != "" {
+	canMove := func(run *model.Run) bool { return v.CanMove(v.View, run) }
+	if fault := v.GPUFaultMessage(inst, v.Now(), canMove); fault != "" {
 		inst.Reason = model.ReasonGPUFaulty
-		inst.Message = message
+		inst.Message = fault
 	}
-	if message := v.GPUDrainMessage(inst); message != "" {
+	if drain := v.GPUDrainMessage(inst); drain != "" {
 		inst.Reason = model.ReasonGPUDrained
-		inst.Message = message
+		inst.Message = drain
 	}
 }
 
 // addNodeProblem replaces the message of an instance whose node is unreachable or has a full disk.
 func addNodeProblem(v *api.View, inst *model.Instance) {
 	for _, run := range v.OfflineRuns(v.Now()) {
-		if run.Instance == inst.ID || run.Array == inst.ID || run.Group != "" && run.Group == inst.Group {
+		sameGang := run.Group != "" && run.Group == inst.Group
+		if run.Instance == inst.ID || run.Array == inst.ID || sameGang {
 			inst.MayBeRunningOn = v.Node(run.Node).Name
 		}
 	}
 
 	if where := v.UnreachableMessage(inst, v.Now()); where != "" {
-		inst.Warnings = slices.DeleteFunc(slices.Clone(inst.Warnings), func(w model.Warning) bool { return w.EndsAt.Before(v.Now()) })
+		overdue := func(w model.Warning) bool { return w.EndsAt.Before(v.Now()) }
+		inst.Warnings = slices.DeleteFunc(slices.Clone(inst.Warnings), overdue)
+
 		text := message.Plain(where)
 		if v.CheckOwner(inst) == nil {
 			text = text.Advise("%s", v.AdviseWithoutNode(inst))
@@ -260,16 +284,16 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 		return inst
 	}
 
-	n := *inst
-	n.Template.Variables = nil
-	n.Access = nil
-	n.Spec.ImageDigest = ""
-	n.LocalFolder = model.LocalFolder{}
-	n.SSHKeyRestrictions = model.Restrictions{}
-	n.Spec.Provenance = nil
-	if n.JobArray != nil && v.CheckReader(inst) != nil {
-		n.JobArray = new(*n.JobArray)
-		n.JobArray.Sweep = nil
+	out := *inst
+	out.Template.Variables = nil
+	out.Access = nil
+	out.Spec.ImageDigest = ""
+	out.LocalFolder = model.LocalFolder{}
+	out.SSHKeyRestrictions = model.Restrictions{}
+	out.Spec.Provenance = nil
+	if out.JobArray != nil && v.CheckReader(inst) != nil {
+		out.JobArray = new(*out.JobArray)
+		out.JobArray.Sweep = nil
 	}
-	return &n
+	return &out
 }

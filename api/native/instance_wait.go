@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"reflect"
 	"time"
@@ -22,8 +21,10 @@ type waitInput struct {
 const maxWait = 10 * time.Minute
 
 func registerWait(r *api.Router) {
-	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
-	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a node finishes draining or its list of runs changes", waitForNode)
+	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance",
+		"Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
+	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node",
+		"Wait until a node finishes draining or its list of runs changes", waitForNode)
 }
 
 // limitWait returns the context for a long poll. It's canceled after a timeout such as "60s", or when the server shuts
@@ -36,7 +37,10 @@ func limitWait(ctx context.Context, v *api.View, timeout string) (context.Contex
 
 	ctx, stop := v.WithShutdown(ctx)
 	ctx, cancel := context.WithTimeout(ctx, d)
-	return ctx, func() { cancel(); stop() }, nil
+	return ctx, func() {
+		cancel()
+		stop()
+	}, nil
 }
 
 // waitForInstance is a long poll. It returns when the instance reaches the phase, when it has changed since in.After,
@@ -55,21 +59,23 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 		}
 
 		changed := in.After != 0 && inst.ModifyIndex > in.After
-		if done || changed || v.Wait(ctx, state.TopicInstances) != nil {
+		if done || changed {
 			return presentWithPrice(v, inst), nil
 		}
 
+		if err := v.Wait(ctx, state.TopicInstances); err != nil {
+			return presentWithPrice(v, inst), nil // a timeout isn't an error
+		}
 		v.Refresh()
 
 		next := v.Instance(inst.ID)
-		switch {
-		case next != nil:
-			inst = next
-		case in.Phase == string(model.DesiredDeleted):
-			return presentWithPrice(v, asDeleted(inst)), nil
-		default:
+		if next == nil {
+			if in.Phase == string(model.DesiredDeleted) {
+				return presentWithPrice(v, asDeleted(inst)), nil
+			}
 			return nil, model.Errorf(model.CodeNotFound, "instance %s was deleted", inst.Name)
 		}
+		inst = next
 	}
 }
 
@@ -130,18 +136,20 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 			return nil, err
 		}
 
-		now := presentNode(v, n)
-		first = cmp.Or(first, now)
-		switch {
-		case len(now.Runs) == 0, !reflect.DeepEqual(now.Runs, first.Runs):
-			return now, nil
-		case !now.Draining:
-			return nil, model.Errorf(model.CodeConflict, "node %s isn't draining", now.Name).
-				Advise("To drain it: `berth admin node drain %s`", now.Name)
+		current := presentNode(v, n)
+		if first == nil {
+			first = current
+		}
+		if len(current.Runs) == 0 || !reflect.DeepEqual(current.Runs, first.Runs) {
+			return current, nil
+		}
+		if !current.Draining {
+			return nil, model.Errorf(model.CodeConflict, "node %s isn't draining", current.Name).
+				Advise("To drain it: `berth admin node drain %s`", current.Name)
 		}
 
-		if v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil {
-			return now, nil
+		if err := v.Wait(ctx, state.TopicRuns, state.TopicNodes); err != nil {
+			return current, nil // a timeout isn't an error
 		}
 		v.Refresh()
 	}

@@ -37,18 +37,26 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range all {
-		switch w, inst := &all[i], v.Instance(run.Instance); {
-		case inst == nil:
-		case w.Reason == model.ReasonIdle:
+		if v.Instance(run.Instance) == nil {
+			break // the fixes are commands for an instance
+		}
+
+		w := &all[i]
+		switch w.Reason {
+		case model.ReasonIdle:
 			w.Fix.Command = v.KeepCommand(run, w.EndsAt)
-		case w.Reason == model.ReasonMaxDuration:
+		case model.ReasonMaxDuration:
 			w.Fix.Command = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
 		}
 	}
 
-	// A stored warning about a budget was left out above. A new forecast replaces it, even if the end isn't near.
-	denied := run.Warnings.Of(model.ReasonAnyBudget) != nil
-	if w := budgetWarning(v, run); w != nil && (denied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
+	// Any stored budget warning was left out above. A fresh forecast replaces it, however far off its end is.
+	w := budgetWarning(v, run)
+	if w == nil {
+		return all
+	}
+	alreadyWarned := run.Warnings.Of(model.ReasonAnyBudget) != nil
+	if alreadyWarned || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime {
 		all = append(all, *w)
 	}
 	return all

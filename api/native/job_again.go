@@ -21,7 +21,8 @@ type againInput struct {
 }
 
 func registerJobAgain(r *api.Router) {
-	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, command and code for a job or array", api.WithTarget(getSource))
+	api.AddObject(r, "GET /instances/{id}/source", "get-job-source",
+		"Get the image, command and code for a job or array", api.WithTarget(getSource))
 	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
 		"Resubmit a job or array with the same image, code and settings. "+
 			"The original is unchanged", submitAgain, api.ReturnCreated)
@@ -29,8 +30,9 @@ func registerJobAgain(r *api.Router) {
 
 // submitAgain creates a new job as a copy of an existing job, with the changes in the request.
 func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
-	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
-		return answer, err
+	requested := &model.Instance{Name: in.Body.Name, Kind: model.KindJob}
+	if replayed, err := replayedInstance(ctx, v, requested); replayed != nil || err != nil {
+		return replayed, err
 	}
 
 	job, err := v.FindOwnInstance(in.ID, in.Ref())
@@ -45,7 +47,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if err := checkRepeatable(ctx, v, job); err != nil {
 		return nil, err
 	}
-	if in.Body.JobArray, err = in.Body.JobArray.WithoutRanges(); err != nil {
+	in.Body.JobArray, err = in.Body.JobArray.WithoutRanges()
+	if err != nil {
 		return nil, err
 	}
 
@@ -60,7 +63,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
-	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job); err != nil {
+	cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job)
+	if err != nil {
 		return nil, err
 	}
 
@@ -73,11 +77,15 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 // originalOf returns a job as it was submitted. For a rank, that's the whole gang. An array's task becomes a standalone
 // job with the task's values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
-	job = cmp.Or(v.Instance(job.Group), job)
+	if gang := v.Instance(job.Group); gang != nil {
+		job = gang
+	}
+
 	original := *job
 	if array := v.Instance(job.Array); array != nil {
 		original = *array
-		original.Name, original.Spec = job.Name, array.TaskSpec(array.JobArray.ValuesOf(job.ID))
+		original.Name = job.Name
+		original.Spec = array.TaskSpec(array.JobArray.ValuesOf(job.ID))
 		original.JobArray = nil
 		original.Budget = nil
 	}
@@ -105,25 +113,33 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 // someone else's job and uses secrets or SSH keys. The copy would get that person's secret variables, or would hand the
 // caller's stored secrets to that person's code.
 func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
-	keys, _ := job.Spec.SplitSSHKeys()
-	code := job.Spec.Upload
-	switch {
-	case job.Kind != model.KindJob:
+	if job.Kind != model.KindJob {
 		return model.Errorf(model.CodeConflict, "%s isn't a job", job.Name).
 			Advise("To restart it: `berth restart %s`", job.Name)
-	case job.Owner != v.Caller.User && len(job.Secrets)+len(job.Spec.Secrets)+len(keys) > 0:
-		return model.Errorf(model.CodeDenied, "only %s can resubmit %s because it uses their secrets or SSH keys", job.Owner, job.Name)
-	case code == nil:
+	}
+
+	sshKeys, _ := job.Spec.SplitSSHKeys()
+	usesCredentials := len(job.Secrets) > 0 || len(job.Spec.Secrets) > 0 || len(sshKeys) > 0
+	if job.Owner != v.Caller.User && usesCredentials {
+		return model.Errorf(model.CodeDenied,
+			"only %s can resubmit %s because it uses their secrets or SSH keys", job.Owner, job.Name)
+	}
+
+	code := job.Spec.Upload
+	if code == nil {
 		return nil
-	case code.ID == "":
-		return model.Errorf(model.CodeConflict, "can't resubmit %s: its code was uploaded by the previous owner", job.Name).
+	}
+	if code.ID == "" {
+		return model.Errorf(model.CodeConflict,
+			"can't resubmit %s: its code was uploaded by the previous owner", job.Name).
 			Advise("To rerun it with the files on its volume: `berth start %s`", job.Name)
 	}
 
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the uploaded code for %s is no longer available", job.Name).
-			Advise("Submit a new job from your directory, or rerun this one with the files on its volume: `berth start %s`", job.Name)
+			Advise("Submit a new job from your directory, or rerun this one with the files on its volume: `berth start %s`",
+				job.Name)
 	}
 	return err
 }
@@ -209,8 +225,11 @@ func nextJobName(v *api.View, job *model.Instance) string {
 	isUsed := func(name string) bool {
 		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), isOwn)
 	}
+	// A gang also needs the name of its first rank.
+	isTaken := func(name string) bool {
+		return isUsed(name) || (job.Size > 0 && isUsed(name+"-0"))
+	}
 
-	isTaken := func(name string) bool { return isUsed(name) || job.Size > 0 && isUsed(name+"-0") }
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.IsGang() {
 		base += "-again" // NAME-2 could be one of its ranks
@@ -219,12 +238,15 @@ func nextJobName(v *api.View, job *model.Instance) string {
 		return base
 	}
 
-	if shorter, hasNumber := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-"); hasNumber && job.Name == base && isTaken(shorter) {
-		base = shorter
+	// If NAME exists, the copy of NAME-2 is NAME-3 rather than NAME-2-2.
+	stem, numbered := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-")
+	if numbered && job.Name == base && isTaken(stem) {
+		base = stem
 	}
 
 	for n := 2; ; n++ {
-		if name := fmt.Sprintf("%.*s-%d", maxBaseName, base, n); !isTaken(name) {
+		name := fmt.Sprintf("%.*s-%d", maxBaseName, base, n)
+		if !isTaken(name) {
 			return name
 		}
 	}

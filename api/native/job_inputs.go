@@ -7,13 +7,11 @@ import (
 	"fmt"
 	"io"
 	"path"
-	"slices"
 	"strings"
 
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
-	"berth/model/jobmetrics"
 	"berth/runtime/archive"
 	"berth/state"
 )
@@ -32,8 +30,11 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 		return err
 	}
 
-	// The owner may be a cluster admin who is no member. addResults limits the view to what is open to the owner.
-	v := &api.View{View: view, Service: in.Service, Caller: access.Principal{User: owner, Role: model.RoleClusterAdmin}}
+	// Act as a cluster admin, since the owner may be one without being a member of the workspace. addResults still
+	// checks that the owner can read each volume.
+	caller := access.Principal{User: owner, Role: model.RoleClusterAdmin}
+	v := &api.View{View: view, Service: in.Service, Caller: caller}
+
 	var skipped strings.Builder
 	bundle := archive.NewBundle(w, "")
 	bundle.Skip = func(name, reason string) {
@@ -48,12 +49,15 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 		}
 	}
 
-	// A job may have been started again, closed or deleted during the copy.
-	if _, _, err = in.Service.Cluster.View().InputsOf(run); err == nil && skipped.Len() > 0 {
-		err = bundle.AddFile(archive.SkippedListName, []byte(skipped.String()))
-	}
-	if err != nil {
+	// Check again, because a job may have been restarted, made private or deleted during the copy.
+	if _, _, err := in.Service.Cluster.View().InputsOf(run); err != nil {
 		return err
+	}
+
+	if skipped.Len() > 0 {
+		if err := bundle.AddFile(archive.SkippedListName, []byte(skipped.String())); err != nil {
+			return err
+		}
 	}
 	return bundle.Close()
 }
@@ -73,37 +77,50 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	}
 
 	table, copies, reports, err := findResultsOfJobs(ctx, v, input.Job)
-	if err == nil {
-		err = addResults(ctx, v, bundle, input.Folder, copies)
-	}
-	if at := slices.IndexFunc(reports, func(r *jobmetrics.Report) bool { return r.IsMissing }); err == nil && at >= 0 {
-		err = model.Errorf(model.CodeUnavailable, "%s", reports[at].Problem)
-	}
 	if err != nil {
 		return err
+	}
+	if err := addResults(ctx, v, bundle, input.Folder, copies); err != nil {
+		return err
+	}
+
+	// The table would be incomplete without every task's metrics.
+	for _, report := range reports {
+		if report.IsMissing {
+			return model.Errorf(model.CodeUnavailable, "%s", report.Problem)
+		}
 	}
 	return bundle.AddFile(path.Join(input.Folder, model.TaskTableName), table)
 }
 
 // addResults adds the results from each of copies to the bundle, under dir.
-func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder string, copies []resultCopy) error {
+func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir string, copies []resultCopy) error {
 	for _, c := range copies {
-		switch {
-		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
-		case c.expendable: // the job has finished without this volume, so its dependents can run without it too
-			bundle.Skip(path.Join(folder, c.folder), "the volume from an earlier attempt is unavailable")
-		case c.err != nil:
+		if errors.Is(c.err, errNoFiles) || errors.Is(c.err, errNoDisk) {
+			continue
+		}
+
+		name := path.Join(dir, c.folder)
+		if c.expendable {
+			// The job finished without this volume, so its dependents can run without it too.
+			bundle.Skip(name, "the volume from an earlier attempt is unavailable")
+			continue
+		}
+		if c.err != nil {
 			return c.err
-		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
+		}
+
+		volume := v.Volume(c.files.volume)
+		if !state.IsOpenTo(v, v.Caller.User, volume) {
 			return model.Errorf(model.CodeDenied, "the volume for %s now belongs to another job or user", c.title)
-		default:
-			write := c.files.write
-			if volume := v.Volume(c.files.volume); volume.Owner != v.Caller.User {
-				write = withoutSecrets(v, volume, write)
-			}
-			if err := bundle.AddArchive(path.Join(folder, c.folder), func(w io.Writer) error { return write(ctx, w) }); err != nil {
-				return err
-			}
+		}
+
+		write := c.files.write
+		if volume.Owner != v.Caller.User {
+			write = withoutSecrets(v, volume, write)
+		}
+		if err := bundle.AddArchive(name, func(w io.Writer) error { return write(ctx, w) }); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -114,5 +131,6 @@ func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err e
 	cause := model.ErrorOf(err)
 	name := v.Instance(cmp.Or(run.JobID(), run.Instance)).Name
 	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
-		Advise("Once `berth job results %s` succeeds, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)", job.Name, name, name)
+		Advise("Once `berth job results %s` succeeds, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)",
+			job.Name, name, name)
 }

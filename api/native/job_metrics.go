@@ -29,7 +29,9 @@ func registerJobMetrics(r *api.Router) {
 }
 
 // listMetrics returns a report on a job's latest run. For an array or gang, it returns one for each task or rank.
-func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
+func listMetrics(
+	ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput,
+) (*api.PageResponse[jobmetrics.Report], error) {
 	if err := v.CheckReader(inst); err != nil {
 		return nil, err
 	}
@@ -37,7 +39,8 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	jobs := slices.Values([]*model.Instance{inst})
 	if inst.HasParts() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
-			return nil, model.InvalidField("curve", "%s is an array; specify a single metric or a single job", inst.Name)
+			return nil, model.InvalidField("curve",
+				"%s is an array; specify a single metric or a single job", inst.Name)
 		}
 		jobs = state.PartsOf(v, inst)
 	}
@@ -50,11 +53,14 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 		}
 	}
 
-	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return taskKey(r.Name) })
-	if err == nil {
-		fetchMetrics(ctx, v, page.Body.Items, in.Curve)
+	// Paginate first, so that only one page of metrics has to be fetched.
+	key := func(r *jobmetrics.Report) string { return taskKey(r.Name) }
+	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, key)
+	if err != nil {
+		return nil, err
 	}
-	return page, err
+	fetchMetrics(ctx, v, page.Body.Items, in.Curve)
+	return page, nil
 }
 
 // newMetricsReport returns an empty report that identifies a job and its run, or nil if the job has never run on a
@@ -77,8 +83,14 @@ const metricsTimeout = 15 * time.Second
 // says why.
 func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	fetchMetricsFromNodes(ctx, v, reports, curve)
-	lacksSummary := func(r *jobmetrics.Report) bool { return r.IsMissing || r.IsEmpty() }
-	fetchSavedMetrics(ctx, v, slices.Collect(api.Filter(slices.Values(reports), lacksSummary)), curve)
+
+	var unfilled []*jobmetrics.Report
+	for _, report := range reports {
+		if report.IsMissing || report.IsEmpty() {
+			unfilled = append(unfilled, report)
+		}
+	}
+	fetchSavedMetrics(ctx, v, unfilled, curve)
 }
 
 // fetchMetricsFromNodes fills in reports by asking their runs' nodes, all at once.
@@ -100,7 +112,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	}
 
 	var requests sync.WaitGroup
-	for id, ofNode := range byNode {
+	for id, byRun := range byNode {
 		problem := "the node that stored the results was removed from the cluster"
 		node := v.Node(id)
 		if node != nil {
@@ -109,15 +121,17 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {
-			for runs := range slices.Chunk(slices.Sorted(maps.Keys(ofNode)), jobmetrics.MaxRuns) {
+			// Ask in batches. After the first error, mark the remaining runs as missing without asking again.
+			all := slices.Sorted(maps.Keys(byRun))
+			for runs := range slices.Chunk(all, jobmetrics.MaxRuns) {
 				if err == nil {
-					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
+					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, byRun)
 				}
 				if err != nil {
 					for _, run := range runs {
-						ofNode[run].Problem = problem
-						ofNode[run].IsHostSilent = node != nil
-						ofNode[run].IsMissing = true
+						byRun[run].Problem = problem
+						byRun[run].IsHostSilent = node != nil
+						byRun[run].IsMissing = true
 					}
 				}
 			}
@@ -128,7 +142,9 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 
 // askForMetrics fills in one node's reports, which are keyed by run ID. It ignores summaries of any other run, so a
 // node can't report on other nodes' runs.
-func askForMetrics(ctx context.Context, agent model.NodeService, request jobmetrics.Request, reports map[string]*jobmetrics.Report) error {
+func askForMetrics(
+	ctx context.Context, agent model.NodeService, request jobmetrics.Request, reports map[string]*jobmetrics.Report,
+) error {
 	summaries, err := agent.RunMetrics(ctx, request)
 	for _, summary := range summaries {
 		if report := reports[summary.Run]; report != nil {

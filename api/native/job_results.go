@@ -37,21 +37,23 @@ func registerJobResults(r *api.Router) {
 // getJobResults responds with a job's results. For an array or gang, the archive holds one directory, which contains
 // jobs.csv and a subdirectory for each task. If a task's results can't be copied, the download continues and lists that
 // task in problems.txt.
-func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
-	if err := v.CheckReader(array); err != nil {
+func getJobResults(
+	ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput,
+) (*huma.StreamResponse, error) {
+	if err := v.CheckReader(job); err != nil {
 		return nil, err
 	}
-	if !array.HasParts() {
-		return getSingleJobResults(ctx, v, array, in)
+	if !job.HasParts() {
+		return getSingleJobResults(ctx, v, job, in)
 	}
 
-	table, copies, _, err := findResultsOfJobs(ctx, v, array)
+	table, copies, _, err := findResultsOfJobs(ctx, v, job)
 	if err != nil {
 		return nil, err
 	}
 
-	return streamJobResults(ctx, v, in, array.ID, func(ctx context.Context, w io.Writer) error {
-		bundle := archive.NewBundle(w, array.Name+"-results")
+	return streamJobResults(ctx, v, in, job.ID, func(ctx context.Context, w io.Writer) error {
+		bundle := archive.NewBundle(w, job.Name+"-results")
 		if err := bundle.AddFile(model.TaskTableName, table); err != nil {
 			return err
 		}
@@ -61,29 +63,37 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 
 // streamJobResults responds with the archive that write produces. It appends a list of the archive's files, which keeps
 // them out of the user's later uploads.
-func streamJobResults(ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter) (*huma.StreamResponse, error) {
-	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, objectID, func(ctx context.Context, w *stream.Response) error {
-		return archive.WithResultList(w, func(w io.Writer) error { return write(ctx, w) })
-	})
+func streamJobResults(
+	ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter,
+) (*huma.StreamResponse, error) {
+	send := func(ctx context.Context, resp *stream.Response) error {
+		return archive.WithResultList(resp, func(w io.Writer) error { return write(ctx, w) })
+	}
+	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, objectID, send)
 }
 
 // findResultsOfJobs returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
 // metrics reports that went into the table.
-func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
-	var jobs []model.Instance
+func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) (
+	table []byte, copies []resultCopy, reports []*jobmetrics.Report, err error,
+) {
 	var layout *model.ArrayLayout // nil for a gang
 	if array.JobArray != nil {
 		layout = array.JobArray.Layout()
 	}
+	containersPerTask := max(1, array.Size) // each task can be a gang
 
-	for _, m := range state.ContainersOf(v, array) {
-		shown := *m
+	var jobs []model.Instance
+	for _, part := range state.ContainersOf(v, array) {
+		shown := *part
 		if layout != nil {
-			shown.Values = layout.Values(len(jobs) / max(1, array.Size))
+			task := len(jobs) / containersPerTask
+			shown.Values = layout.Values(task)
 		}
 		addLatestRun(v, &shown)
 		jobs = append(jobs, shown)
-		if report := newMetricsReport(v, m); report != nil {
+
+		if report := newMetricsReport(v, part); report != nil {
 			reports = append(reports, report)
 		}
 	}
@@ -95,31 +105,41 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 	}
 
 	var text bytes.Buffer
-	err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled))
-	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, err
+	if err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled)); err != nil {
+		return nil, nil, nil, err
+	}
+	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, nil
 }
 
 // copiesOfJobs returns the results on all volumes of an array's tasks or a gang's ranks. reports must be in the same
 // order as jobs, but can skip some of them.
-func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
+func copiesOfJobs(
+	v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report,
+) (copies []resultCopy) {
 	disks := disksByInstance(v, array)
 	for i := range jobs {
-		m := &jobs[i]
-		run, hasFiles := &model.Run{}, false // for a task without a report
-		if len(reports) > 0 && reports[0].Instance == m.ID {
-			run, hasFiles = v.Run(reports[0].Run), !reports[0].IsEmpty()
+		job := &jobs[i]
+
+		// Find the run with the latest results. It stays empty for a task that hasn't started.
+		run := &model.Run{}
+		hasFiles := false
+		if len(reports) > 0 && reports[0].Instance == job.ID {
+			run = v.Run(reports[0].Run)
+			hasFiles = !reports[0].IsEmpty()
 			reports = reports[1:]
-		} else if own := disks[m.ID]; len(own) > 0 { // after a transfer, only the volumes are left
-			id := cmp.Or(m.Volume, own[len(own)-1].ID)
+		} else if own := disks[job.ID]; len(own) > 0 {
+			// After a transfer, the runs are gone and only the volumes are left.
+			id := cmp.Or(job.Volume, own[len(own)-1].ID)
 			run = &model.Run{ID: id, Volume: id}
 			hasFiles = true
 		}
 
-		copies = append(copies, copiesOfOtherDisks(v, m, m.PartNumber(), disks[m.ID], run.Volume)...)
-		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and
-		// has no report about a later attempt before that attempt starts.
+		copies = append(copies, copiesOfOtherDisks(v, job, job.PartNumber(), disks[job.ID], run.Volume)...)
+
+		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
+		// its log, and has no report for a later attempt until that attempt starts.
 		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
-			copies = append(copies, newResultCopy(v, m.Name, m.PartNumber(), run.ID))
+			copies = append(copies, newResultCopy(v, job.Name, job.PartNumber(), run.ID))
 		}
 	}
 	return copies
@@ -130,24 +150,35 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
 	// A job that was transferred to another user has no run, so default to its volume. That works because a volume has
 	// the ID of one of its earlier runs.
-	run, disk := job.Volume, job.Volume // a volume has the id of an earlier run
+	run = job.Volume
+	latest := job.Volume
 	if report := newMetricsReport(v, job); report != nil {
-		run, disk = report.Run, v.Run(report.Run).Volume
+		run = report.Run
+		latest = v.Run(report.Run).Volume
 	}
-	return run, copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
+
+	disks := disksByInstance(v, job)[job.ID]
+	return run, copiesOfOtherDisks(v, job, "", disks, latest)
 }
 
 // getSingleJobResults responds with the results of a job without tasks or ranks.
-func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
+func getSingleJobResults(
+	ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput,
+) (*huma.StreamResponse, error) {
 	run, copies := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "", run)
-	switch {
-	case len(copies) == 0 && run == "":
-		return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
-	case len(copies) == 0 && latest.err != nil:
-		return nil, latest.err
-	case len(copies) == 0 && !latest.files.outdated:
-		return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
+
+	// With a single volume and nothing to report in problems.txt, send its archive as is.
+	if len(copies) == 0 {
+		if run == "" {
+			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
+		}
+		if latest.err != nil {
+			return nil, latest.err
+		}
+		if !latest.files.outdated {
+			return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
+		}
 	}
 
 	copies = append(copies, latest)
@@ -158,10 +189,13 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 
 // resultCopy describes the results on one volume: where to read them, or why they can't be read.
 type resultCopy struct {
-	title, folder string
-	files         *results
-	err           error
-	expendable    bool // of an earlier attempt, on a volume that is out of reach and whose results have no backup
+	title  string // names the results in messages
+	folder string // their directory in the archive
+	files  *results
+	err    error
+
+	// expendable is true for an earlier attempt's results if their volume is unavailable and they have no backup.
+	expendable bool
 }
 
 func newResultCopy(v *api.View, title, folder, run string) resultCopy {
@@ -181,7 +215,9 @@ func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volum
 }
 
 // copiesOfOtherDisks returns the results on all of a job's volumes except latest, each in its own directory under dir.
-func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string) (copies []resultCopy) {
+func copiesOfOtherDisks(
+	v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string,
+) (copies []resultCopy) {
 	for _, disk := range disks {
 		if disk.ID == latest {
 			continue
@@ -206,9 +242,15 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 		if c.err == nil {
 			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.write(ctx, w) })
 		}
-		if err := cmp.Or(ctx.Err(), bundle.Err()); err != nil {
+
+		// Only give up if the download itself has failed.
+		if err := ctx.Err(); err != nil {
 			return err
 		}
+		if err := bundle.Err(); err != nil {
+			return err
+		}
+
 		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
 			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
 		}

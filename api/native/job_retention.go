@@ -16,7 +16,8 @@ type pruneInput struct {
 }
 
 func registerRetention(r *api.Router) {
-	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete finished jobs and their volumes, logs and results", api.WithTarget(pruneJobs))
+	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs",
+		"Delete finished jobs and their volumes, logs and results", api.WithTarget(pruneJobs))
 }
 
 // pruneJobs deletes the requested jobs that finished no later than EndedBy.
@@ -63,20 +64,23 @@ func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
 
 // warnAboutStorage warns if a node's storage is nearly full and volumes without a run take up at least a tenth of it.
 func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
+	totalMiB := n.Facts.StorageMiB
+	usedMiB := totalMiB - n.Free.StorageMiB
 	idleMiB := state.StorageOn(v, n.ID).IdleMiB
-	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {
-		about := model.StatusWarning{
-			Severity: model.SeverityWarning,
-			Code:     "storage_nearly_full",
-			Kind:     "node",
-			ID:       n.ID,
-			Name:     n.Name,
-			More:     "berth job prune --older-than 30d --dry-run",
-		}
-
-		warn(s, about,
-			message.New("node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
-				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
-				Advise("To find old jobs: `%s`", about.More))
+	if n.NoRuns || idleMiB < totalMiB/10 || !model.IsNearlyFull(usedMiB, totalMiB) {
+		return
 	}
+
+	about := model.StatusWarning{
+		Severity: model.SeverityWarning,
+		Code:     "storage_nearly_full",
+		Kind:     "node",
+		ID:       n.ID,
+		Name:     n.Name,
+		More:     "berth job prune --older-than 30d --dry-run",
+	}
+	warn(s, about, message.New(
+		"node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
+		n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
+		Advise("To find old jobs: `%s`", about.More))
 }

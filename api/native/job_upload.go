@@ -23,7 +23,8 @@ func registerUploads(r *api.Router) {
 		"Upload files for a new instance. Unused uploads are deleted after an hour", api.Once(storeUpload),
 		api.ReturnCreated, api.TakeStream("gzipped tar archive (max 1 GiB)"))
 	api.AddObject(r, "GET /uploads/chunks", "get-upload-chunks",
-		"List the chunks of your recent uploads that this server has. The CLI uses this to send only what changed", getUploadChunks)
+		"List the chunks of your recent uploads that this server has. The CLI uses this to send only what changed",
+		getUploadChunks)
 }
 
 type uploadChunksInput struct {
@@ -42,7 +43,10 @@ func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*
 		return nil, err
 	}
 	chunks, err := agent.ListUploadChunks(ctx, uploader, in.Name)
-	return &model.UploadChunks{Chunks: append([]string{}, chunks...)}, err
+	if err != nil {
+		return nil, err
+	}
+	return &model.UploadChunks{Chunks: append([]string{}, chunks...)}, nil
 }
 
 // findUploadStore returns the agent that stores uploads, and the ID that it stores the caller's uploads under.
@@ -80,8 +84,9 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	defer cancel()
 
 	body := in.Upload()
-	start := make([]byte, len(gzipMagic))
-	if _, err := io.ReadFull(body, start); err != nil || string(start) != gzipMagic {
+	magic := make([]byte, len(gzipMagic))
+	_, err = io.ReadFull(body, magic)
+	if err != nil || string(magic) != gzipMagic {
 		return nil, model.Errorf(model.CodeInvalid, "upload must be a gzipped tar archive")
 	}
 
@@ -94,14 +99,19 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 
 // addUpload adds the uploaded files and the working directory to a new instance's spec. The upload must be the caller's
 // own.
-func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest) error {
+func addUpload(
+	ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest,
+) error {
 	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, uploaderID(v, w)) {
 		return model.InvalidField("upload.id", "not one of your uploads in workspace %s", w.Slug)
 	}
 
 	spec.Upload = b.Upload
-	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
+	if err := spec.SetWorkDir(b.WorkDir); err != nil {
 		return err
+	}
+	if b.Upload == nil {
+		return nil
 	}
 	spec.Provenance = spec.Provenance.WithUpload(b.Upload)
 
@@ -119,7 +129,8 @@ func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) erro
 
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict, "can't start %s on a new volume: its uploaded files are no longer available", job.Name).
+		return model.Errorf(model.CodeConflict,
+			"can't start %s on a new volume: its uploaded files are no longer available", job.Name).
 			Advise("Submit a new job to upload the files again")
 	}
 	return err

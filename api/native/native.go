@@ -9,19 +9,57 @@ import (
 
 // Register adds all of the package's routes to r. Each file registers the routes for its own handlers.
 func Register(r *api.Router) {
-	for _, register := range []func(*api.Router){
-		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerCaches, registerSSHKeys, registerKeys,
-		registerKillSwitches, registerPrices, registerUsage, registerCluster, registerSnapshots, registerStatus,
-		registerNodes, registerDevices, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
-		registerInstanceActions, registerUploads, registerRuns, registerMetrics, registerVolumes, registerExec,
-		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
-		registerTimeline, registerAudit, registerJoinTokens, registerUsers, registerIdentity,
-		registerRunResults, registerJobResults, registerJobMetrics, registerExplain, registerRetention,
-		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerOwnershipTransfer,
-		registerWait, registerNodeHealthCheck, registerLedger, registerBackups, registerSaveImage,
-	} {
-		register(r)
-	}
+	registerWorkspaces(r)
+	registerMembers(r)
+	registerProjects(r)
+	registerSecrets(r)
+	registerCaches(r)
+	registerSSHKeys(r)
+	registerKeys(r)
+	registerKillSwitches(r)
+	registerPrices(r)
+	registerUsage(r)
+	registerCluster(r)
+	registerSnapshots(r)
+	registerStatus(r)
+	registerNodes(r)
+	registerDevices(r)
+	registerNodeActions(r)
+	registerShares(r)
+	registerEvents(r)
+	registerTemplates(r)
+	registerInstances(r)
+	registerInstanceActions(r)
+	registerUploads(r)
+	registerRuns(r)
+	registerMetrics(r)
+	registerVolumes(r)
+	registerExec(r)
+	registerLogs(r)
+	registerFiles(r)
+	registerQueue(r)
+	registerReservations(r)
+	registerNotifications(r)
+	registerTimeline(r)
+	registerAudit(r)
+	registerJoinTokens(r)
+	registerUsers(r)
+	registerIdentity(r)
+	registerRunResults(r)
+	registerJobResults(r)
+	registerJobMetrics(r)
+	registerExplain(r)
+	registerRetention(r)
+	registerJobAgain(r)
+	registerEndpoints(r)
+	registerInstanceCreate(r)
+	registerInstanceUpdate(r)
+	registerOwnershipTransfer(r)
+	registerWait(r)
+	registerNodeHealthCheck(r)
+	registerLedger(r)
+	registerBackups(r)
+	registerSaveImage(r)
 }
 
 // AsInvalidField turns an error about a missing or ambiguous object into a validation error for the field that names

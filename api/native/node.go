@@ -29,12 +29,17 @@ func listNodes(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespons
 		func(n *model.Node) *model.Node { return presentNode(v, n) })
 }
 
-// presentNode adds the node's runs. Names and ids of runs that the caller may not see are removed, and so are the ids of
-// quarantined containers (those without a known run), about which only cluster admins decide.
+// maxStuckEntries limits how many entries a draining node's Stuck list shows.
+const maxStuckEntries = 20
+
+// presentNode returns a node with its runs and images, as the caller is allowed to see it. It hides the names and IDs
+// of runs in other workspaces. It also hides the IDs of quarantined containers (those without a known run) from
+// everyone but cluster admins, who decide what happens to them.
 func presentNode(v *api.View, n *model.Node) *model.Node {
 	shown := v.DescribeNode(n)
 	for i := range shown.Runs {
-		if run := &shown.Runs[i]; !v.CanSee(run.Workspace) {
+		run := &shown.Runs[i]
+		if !v.CanSee(run.Workspace) {
 			*run = model.NodeRun{Phase: run.Phase, EndsAt: run.EndsAt}
 		}
 	}
@@ -43,7 +48,7 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 		shown.Volumes = describeNodeVolumes(v, n)
 		if n.DrainsVolumes {
 			shown.BackupsLeft, shown.Stuck = v.DescribeDrain(n.ID, v.Now())
-			shown.Stuck = shown.Stuck[:min(len(shown.Stuck), 20)]
+			shown.Stuck = shown.Stuck[:min(len(shown.Stuck), maxStuckEntries)]
 		}
 	}
 
@@ -52,19 +57,22 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 		shown.Images = append(shown.Images, image.NodeImage)
 	}
 
-	// Waiting lists what the node offers and no cluster admin has accepted yet. The list can name shared directories of
-	// other workspaces.
-	if shown.Waiting != nil && !v.IsClusterAdmin() {
+	if v.IsClusterAdmin() {
+		return shown
+	}
+
+	// Waiting lists what the node offers that no cluster admin has accepted yet, which can include other workspaces'
+	// shared directories.
+	if shown.Waiting != nil {
 		shown.Waiting.Items = nil
 	}
 
 	for i := range shown.Orphans {
-		if o := &shown.Orphans[i]; !v.IsClusterAdmin() {
-			o.Container = ""
-			o.Instance = ""
-			o.Volume = ""
-			o.Cluster = ""
-		}
+		orphan := &shown.Orphans[i]
+		orphan.Container = ""
+		orphan.Instance = ""
+		orphan.Volume = ""
+		orphan.Cluster = ""
 	}
 	return shown
 }

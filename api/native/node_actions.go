@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 
 	"berth/api"
@@ -45,41 +44,55 @@ type orphanInput struct {
 }
 
 func registerNodeActions(r *api.Router) {
+	cordon := func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }
+	uncordon := func(node string) state.Command { return &state.CordonNode{Node: node} }
+	undrain := func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }
+	fence := func(node string) state.Command { return &state.FenceNode{Node: node} }
+	resetKey := func(node string) state.Command { return &state.ResetNodeKey{Node: node} }
+
 	api.AddObject(r, "POST /nodes/{id}/update", "update-node",
 		"Update a node's labels or whether it accepts runs. Existing runs continue", updateNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Accept a worker's new or changed hardware so that runs can use it", acceptNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Mark a node as unschedulable. Existing runs continue",
-		onNode(func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }), api.Conditional)
-
-	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Mark a cordoned or fenced node as schedulable",
-		onNode(func(node string) state.Command { return &state.CordonNode{Node: node} }), api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node",
+		"Accept a worker's new or changed hardware so that runs can use it", acceptNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node",
+		"Mark a node as unschedulable. Existing runs continue", onNode(cordon), api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node",
+		"Mark a cordoned or fenced node as schedulable", onNode(uncordon), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/drain", "drain-node",
-		"Drain a node. No new runs start on it, and existing runs are stopped at the deadline", drainNode, api.Conditional)
-
-	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
-		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are marked lost and can restart on other nodes",
-		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
-
+		"Drain a node. No new runs start on it, and existing runs are stopped at the deadline",
+		drainNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain", onNode(undrain), api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node",
+		"Confirm that an unreachable node is powered off. Its runs are marked lost and can restart on other nodes",
+		onNode(fence), api.Conditional)
 	api.AddRoute(r, "POST /nodes/{id}/restore", "restore-node",
-		"Declare an unreachable or removed node lost. Fences the node and restores its instances from backups", restoreNode)
-	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Revoke a node's key so that the node can rejoin with a new key and keep its identity",
-		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
-
+		"Declare an unreachable or removed node lost. Fences the node and restores its instances from backups",
+		restoreNode)
+	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key",
+		"Revoke a node's key so that the node can rejoin with a new key and keep its identity",
+		onNode(resetKey), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
-		"Promote a worker to server, or demote a server to worker. next_role is set until the change completes", setNodeRole, api.Conditional)
-	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node", "Remove an empty node from the cluster. Its ID can't be reused", removeNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/reap", "reap-orphan", "Stop a quarantined container on a node", reapOrphan, api.Conditional)
+		"Promote a worker to server, or demote a server to worker. next_role is set until the change completes",
+		setNodeRole, api.Conditional)
+	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node",
+		"Remove an empty node from the cluster. Its ID can't be reused", removeNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/reap", "reap-orphan",
+		"Stop a quarantined container on a node", reapOrphan, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/adopt", "adopt-orphan",
 		"Adopt a quarantined container as its instance's run", adoptOrphan, api.Conditional)
 }
 
 func setNodeRole(ctx context.Context, v *api.View, in *roleInput) (*model.Node, error) {
-	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.SetNodeRole{Node: node, Role: in.Body.Role} })
+	return changeNode(ctx, v, in.ID, func(node string) state.Command {
+		return &state.SetNodeRole{Node: node, Role: in.Body.Role}
+	})
 }
 
-// changeNode proposes a command for a node and returns the node.
-func changeNode(ctx context.Context, v *api.View, ref string, command func(node string) state.Command) (*model.Node, error) {
+// A nodeCommand builds a command for the node with the given ID.
+type nodeCommand func(node string) state.Command
+
+// changeNode proposes a command for the node that ref names, and returns the updated node.
+func changeNode(ctx context.Context, v *api.View, ref string, command nodeCommand) (*model.Node, error) {
 	n, err := v.FindNode(ref)
 	if err != nil {
 		return nil, err
@@ -87,11 +100,16 @@ func changeNode(ctx context.Context, v *api.View, ref string, command func(node 
 	if _, err := v.Propose(ctx, command(n.ID)); err != nil {
 		return nil, err
 	}
-	return presentNode(v, cmp.Or(v.Node(n.ID), n)), nil // another request may have removed the node meanwhile
+
+	// Another request may have removed the node since.
+	if updated := v.Node(n.ID); updated != nil {
+		n = updated
+	}
+	return presentNode(v, n), nil
 }
 
 // onNode returns a handler that proposes a command for the node in the path.
-func onNode(command func(node string) state.Command) func(context.Context, *api.View, *NodeTarget) (*model.Node, error) {
+func onNode(command nodeCommand) func(context.Context, *api.View, *NodeTarget) (*model.Node, error) {
 	return func(ctx context.Context, v *api.View, in *NodeTarget) (*model.Node, error) {
 		return changeNode(ctx, v, in.ID, command)
 	}
@@ -109,11 +127,16 @@ func updateNode(ctx context.Context, v *api.View, in *updateNodeInput) (*model.N
 }
 
 func acceptNode(ctx context.Context, v *api.View, in *acceptInput) (*model.Node, error) {
-	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.AcceptNode{Node: node, IfIndex: in.Body.Index} })
+	return changeNode(ctx, v, in.ID, func(node string) state.Command {
+		return &state.AcceptNode{Node: node, IfIndex: in.Body.Index}
+	})
 }
 
 func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, error) {
-	seconds := *cmp.Or(in.Body.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds())))
+	seconds := int64(model.DefaultDrainTimeout.Seconds())
+	if in.Body.DeadlineSeconds != nil {
+		seconds = *in.Body.DeadlineSeconds
+	}
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.DrainNode{Node: node, Seconds: seconds, Volumes: in.Body.Volumes}
 	})
@@ -134,7 +157,9 @@ func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node
 
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
 	n, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
+		return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes}
+	})
 }
 
 func restoreNode(ctx context.Context, v *api.View, in *restoreNodeInput) (*struct{}, error) {

@@ -13,7 +13,8 @@ type healthCheckInput struct {
 }
 
 func registerNodeHealthCheck(r *api.Router) {
-	api.AddObject(r, "POST /nodes/{id}/check", "check-node", "Run a health check on a node's free GPUs and wait for the results", checkNodeHealth)
+	api.AddObject(r, "POST /nodes/{id}/check", "check-node",
+		"Run a health check on a node's free GPUs and wait for the results", checkNodeHealth)
 }
 
 // checkNodeHealth tests a node's free GPUs. Canceling the request stops the test.
@@ -36,5 +37,8 @@ func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*m
 	defer cancel()
 
 	results, err := agent.CheckGPUHealth(ctx, in.Body)
-	return &model.NodeHealthCheck{Node: n.ID, Name: n.Name, GPUs: results}, err
+	if err != nil {
+		return nil, err
+	}
+	return &model.NodeHealthCheck{Node: n.ID, Name: n.Name, GPUs: results}, nil
 }

@@ -11,8 +11,10 @@ import (
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
 func registerJoinTokens(r *api.Router) {
-	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a join token for adding nodes to the cluster", createJoinToken, api.ReturnCreated)
-	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List join tokens, sorted by ID. Includes expired tokens and omits secrets", listTokens)
+	api.AddObject(r, "POST /cluster/tokens", "create-join-token",
+		"Create a join token for adding nodes to the cluster", createJoinToken, api.ReturnCreated)
+	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens",
+		"List join tokens, sorted by ID. Includes expired tokens and omits secrets", listTokens)
 	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
 	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token",
 		"Revoke a join token. Nodes that already joined with it aren't affected", revokeToken, api.Conditional)

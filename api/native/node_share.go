@@ -17,7 +17,8 @@ type shareInput struct {
 }
 
 func registerShares(r *api.Router) {
-	api.AddRoute(r, "GET /shares", "list-shares", "List the shares available to your workspaces on each node", listShares)
+	api.AddRoute(r, "GET /shares", "list-shares",
+		"List the shares available to your workspaces on each node", listShares)
 	api.AddObject(r, "GET /shares/{name}", "get-share", "Get a share on a node", getShare)
 }
 
@@ -31,7 +32,8 @@ func getShare(_ context.Context, v *api.View, in *shareInput) (*model.ShareOnNod
 			return s, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "share %q not found", in.Name).Advise("To list shares: `berth share ls`")
+	return nil, model.Errorf(model.CodeNotFound, "share %q not found", in.Name).
+		Advise("To list shares: `berth share ls`")
 }
 
 func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ShareOnNode], error) {
@@ -69,18 +71,20 @@ func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 // warnAboutShares adds a warning for each share that no run can use.
 func warnAboutShares(v *api.View, s *model.Overview) {
 	for _, share := range sharesOn(v, slices.Collect(v.Nodes())) {
-		if share.Problem != "" {
-			about := model.StatusWarning{
-				Severity: model.SeverityError,
-				Code:     "share_unavailable",
-				Reason:   share.Name,
-				Nodes:    []string{share.NodeName},
-				Kind:     "share",
-				ID:       share.Name,
-				Name:     share.Name,
-				More:     "berth share ls",
-			}
-			warn(s, about, message.New("share %s is unavailable on node %s: %s", share.Name, share.NodeName, share.Problem))
+		if share.Problem == "" {
+			continue
 		}
+
+		about := model.StatusWarning{
+			Severity: model.SeverityError,
+			Code:     "share_unavailable",
+			Reason:   share.Name,
+			Nodes:    []string{share.NodeName},
+			Kind:     "share",
+			ID:       share.Name,
+			Name:     share.Name,
+			More:     "berth share ls",
+		}
+		warn(s, about, message.New("share %s is unavailable on node %s: %s", share.Name, share.NodeName, share.Problem))
 	}
 }

@@ -29,7 +29,11 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 		releaseCaller()
 		return nil, err
 	}
-	return func() { releasePlanner(); releaseCaller() }, nil
+
+	return func() {
+		releasePlanner()
+		releaseCaller()
+	}, nil
 }
 
 type queueInput struct {
@@ -49,7 +53,8 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	}
 	defer release()
 
-	rows := api.Filter(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return !r.IsHidden || in.Others })
+	forecast := v.ForecastQueue(runNamer(v))
+	rows := api.Filter(forecast, func(r *model.QueueRow) bool { return !r.IsHidden || in.Others })
 	list := api.LongList[model.QueueRow]{
 		Name: "queue",
 		Key:  queueKey,
@@ -59,10 +64,11 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	}
 
 	if !in.Others {
-		list.Total = new(0)
+		total := 0
 		for w := range v.VisibleWorkspaces() {
-			*list.Total += v.CountPendingRunsIn(w.ID)
+			total += v.CountPendingRunsIn(w.ID)
 		}
+		list.Total = &total
 	} else if all := v.CountPendingRuns(); all > maxCountedRows {
 		list.Total = &all
 	}

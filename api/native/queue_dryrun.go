@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"berth/api"
 	"berth/api/images"
@@ -23,15 +22,17 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 	}
 
 	if p := &answers[0]; count == 1 && p.Fits {
-		if denial := v.CheckAdmission(run, &state.Suggestion{Node: p.Node, Devices: p.Devices}, v.Now()); denial != nil {
+		place := &state.Suggestion{Node: p.Node, Devices: p.Devices}
+		if denial := v.CheckAdmission(run, place, v.Now()); denial != nil {
 			p.Denied = denial.Message
 		}
 	}
 
 	// The check above only covers a single run that fits now. Concurrency limits can be checked without a place.
 	out := summarizePlacements(answers, count)
-	if out.Denied == "" { // the check above covers only a single run that fits now
-		if denial := v.CheckAdmission(run, nil, v.Now()); denial != nil && denial.Code == model.CodeConcurrency {
+	if out.Denied == "" {
+		denial := v.CheckAdmission(run, nil, v.Now())
+		if denial != nil && denial.Code == model.CodeConcurrency {
 			out.Denied = denial.Message
 		}
 	}
@@ -69,9 +70,8 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		Status:        model.StatusStopped,
 		Reason:        "dry_run",
 		Message:       "nothing was created",
+		Parent:        v.Caller.Instance,
 	}
-
-	inst.Parent = v.Caller.Instance
 	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst = inst.WithTimeLimits(w)
@@ -87,9 +87,11 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		Resources:   inst.Resources,
 		Spec:        inst.Spec,
 	}
-
 	run.Size = inst.Size
-	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size))}
+	placement := planPlacement(v, run, w, max(1, inst.Size))
+	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: placement}
+
+	// Matching cached setups needs the secrets, which the returned instance doesn't carry.
 	sealed := *inst
 	sealed.Secrets = c.Secrets
 	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
@@ -98,8 +100,8 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	if err != nil {
 		return nil, err
 	}
-
 	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
+
 	if old := v.Instance(replaced); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
 	}
@@ -108,15 +110,22 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 
 // tryCreation returns the error that the state would give for creating an instance or gang, if any.
 func tryCreation(v *api.View, c state.CreateInstance, replaced string) error {
-	c.ID, c.Run = api.NewID(), api.NewID()
-	commands := []state.Command{&c}
+	c.ID = api.NewID()
+	c.Run = api.NewID()
 	for rank := range c.Ranks {
 		c.Ranks[rank] = api.NewID()
 	}
-	c.Start = c.Start && replaced == ""
-	if v.Instance(replaced) != nil { // somebody may have deleted it meanwhile
-		commands = slices.Insert(commands, 0, state.Command(&state.DeleteInstance{ID: replaced}))
+
+	// Don't try to start a replacement, because the old instance's run still counts against the limits.
+	if replaced != "" {
+		c.Start = false
 	}
+
+	var commands []state.Command
+	if v.Instance(replaced) != nil { // it may already have been deleted
+		commands = append(commands, &state.DeleteInstance{ID: replaced})
+	}
+	commands = append(commands, &c)
 	return v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
 }
 
@@ -130,7 +139,9 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	if granted := state.GrantOn(v.View, place.Node, run.Resources); granted != run.Resources {
 		p.Resources = &granted
 	}
-	p.Price = v.Costs(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
+
+	suggestion := &state.Suggestion{Node: place.Node, Devices: place.Devices}
+	p.Price = v.Costs(v.Now()).PriceAt(run, suggestion, v.Caller.StateCaller())
 	if p.Price != nil && !p.Fits {
 		p.Price = &model.RunPrice{Rate: p.Price.Rate}
 	}
@@ -145,11 +156,13 @@ func summarizePlacements(answers []model.Placement, count int) model.Placement {
 		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
 	}
 
-	switch {
-	case count == 1:
-	case out.Fits:
-		out = model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
-	case len(answers) > 1:
+	if count == 1 {
+		return out
+	}
+	if out.Fits {
+		return model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
+	}
+	if len(answers) > 1 {
 		out.Message = fmt.Sprintf("%d of %d fit now. The next one doesn't: %s", len(answers)-1, count, out.Message)
 	}
 	return out

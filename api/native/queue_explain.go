@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,7 +16,9 @@ func registerExplain(r *api.Router) {
 }
 
 // explainInstance explains an instance's status. For a pending run, it includes the queue position and expected node.
-func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
+func explainInstance(
+	ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput,
+) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance:  inst.ID,
@@ -37,7 +38,8 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 	}
 
 	if run := v.Run(runToExplain(v, inst)); run != nil {
-		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
+		why.Phase = run.Phase
+		why.Network = describeGangNetwork(v, run)
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
 			if err := addPlacement(ctx, v, why, run); err != nil {
 				return nil, err
@@ -76,7 +78,10 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 
 // runToExplain returns the ID of an instance's latest run. For an array, it returns the run of the next queued task.
 func runToExplain(v *api.View, inst *model.Instance) string {
-	return cmp.Or(nextTask(v, inst), inst).Run
+	if task := nextTask(v, inst); task != nil {
+		return task.Run
+	}
+	return inst.Run
 }
 
 // describeGangNetwork describes the network between the ranks of a gang (a job whose containers start together). It
@@ -87,27 +92,30 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	}
 
 	network := &model.GangNetwork{}
-	hosts := map[string]bool{}
-	onOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
-	for _, m := range run.Ranks {
-		shown := model.RankAddress{Name: m.Name, NodeName: m.NodeName}
-		if !onOneHost {
-			shown.Address = m.Address
+	nodes := map[string]bool{}
+	multiNode := slices.ContainsFunc(run.Ranks, func(rank model.PlacedRank) bool { return rank.Node != run.Node })
+	for _, rank := range run.Ranks {
+		shown := model.RankAddress{Name: rank.Name, NodeName: rank.NodeName}
+		if multiNode {
+			shown.Address = rank.Address
 		}
 
-		if node := v.Node(m.Node); node != nil && !onOneHost && node.Facts.GangAddress == m.Address {
+		node := v.Node(rank.Node)
+		if multiNode && node != nil && node.Facts.GangAddress == rank.Address {
 			shown.Interface = node.Facts.GangInterface
-			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
-				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
+			problem := node.Facts.GangNetworkProblem().Message
+			if problem != "" && !nodes[rank.Node] { // warn once per node
+				network.Warnings = append(network.Warnings, rank.NodeName+": "+problem)
 			}
 		}
 
 		network.Ranks = append(network.Ranks, shown)
-		hosts[m.Node] = true
+		nodes[rank.Node] = true
 	}
 
-	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))
-	if onOneHost {
+	if multiNode {
+		network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(nodes))
+	} else {
 		network.Summary = "single node (traffic between ranks stays local)"
 	}
 	if run.RDMA != "" {

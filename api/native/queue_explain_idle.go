@@ -19,45 +19,60 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 	if why.Queue != nil {
 		why.Queue.InTheWay = slices.Clone(why.Queue.InTheWay)
 		for i := range why.Queue.InTheWay {
-			texts[why.Queue.InTheWay[i].Run] = &why.Queue.InTheWay[i].Idle
+			blocking := &why.Queue.InTheWay[i]
+			texts[blocking.Run] = &blocking.Idle
 		}
 	}
 
 	var nodes []string
 	for id := range texts {
 		run := v.Run(id)
-		if run == nil || run.Phase != model.PhaseRunning || run.Desired != model.RunDesiredRunning || len(run.Devices) == 0 || !v.CanSee(run.Workspace) {
+		running := run != nil && run.Phase == model.PhaseRunning && run.Desired == model.RunDesiredRunning
+		if !running || len(run.Devices) == 0 || !v.CanSee(run.Workspace) {
 			delete(texts, id)
-		} else if v.Node(run.Node).Reachable && !slices.Contains(nodes, run.Node) {
+			continue
+		}
+		if v.Node(run.Node).Reachable && !slices.Contains(nodes, run.Node) {
 			nodes = append(nodes, run.Node)
 		}
 	}
 
-	// The error is ignored, because the explanation is useful without the samples.
-	_, _ = askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples, func(node string, r model.RunSample) {
-		if text := texts[r.Run]; text != nil && v.Run(r.Run).Node == node {
-			*text = describeIdleGPUs(v.Run(r.Run), &r, v.Now())
+	describe := func(node string, sample model.RunSample) {
+		text := texts[sample.Run]
+		if text == nil {
+			return
 		}
-	})
+		if run := v.Run(sample.Run); run.Node == node {
+			*text = describeIdleGPUs(run, &sample, v.Now())
+		}
+	}
+
+	// Ignore errors, because the explanation is still useful without samples.
+	_, _ = askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples, describe)
 }
 
 // describeIdleGPUs says how long a run's GPUs have been idle and why it hasn't been stopped. It returns an empty string
 // if the GPUs are in use.
-func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string {
-	if _, known := r.Values[model.RunGPUUtilization]; !known && r.Idle == nil && run.Spec.IdleTimeout > 0 && !run.Spec.IsService() {
-		return "GPU utilization is unknown, so the idle timeout doesn't apply"
-	}
-	if r.Idle == nil || now.Sub(r.Idle.GPUsIdleSince) < time.Minute {
+func describeIdleGPUs(run *model.Run, sample *model.RunSample, now time.Time) string {
+	if sample.Idle == nil {
+		_, known := sample.Values[model.RunGPUUtilization]
+		if !known && run.Spec.IdleTimeout > 0 && !run.Spec.IsService() {
+			return "GPU utilization is unknown, so the idle timeout doesn't apply"
+		}
 		return ""
 	}
-	return fmt.Sprintf("GPUs idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
+
+	idleFor := now.Sub(sample.Idle.GPUsIdleSince)
+	if idleFor < time.Minute {
+		return ""
+	}
+	return fmt.Sprintf("GPUs idle for %s; %s", words.RoughDuration(idleFor), describeIdleStop(run, sample.Idle))
 }
 
 // describeIdleStop says when a run with idle GPUs will be stopped, or why it won't be.
 func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	stop := idle.UnusedSince.Add(time.Duration(run.Spec.IdleTimeout) * time.Second)
-	warning := run.Warnings.Of(model.ReasonIdle)
-	if warning != nil {
+	if warning := run.Warnings.Of(model.ReasonIdle); warning != nil {
 		stop = warning.EndsAt
 	}
 

@@ -36,11 +36,13 @@ type updateReservationInput struct {
 }
 
 func registerReservations(r *api.Router) {
-	api.AddRoute(r, "GET /reservations", "list-reservations", "List current and upcoming reservations, oldest first", listReservations)
+	api.AddRoute(r, "GET /reservations", "list-reservations",
+		"List current and upcoming reservations, oldest first", listReservations)
 	api.AddObject(r, "POST /reservations", "create-reservation",
 		"Reserve GPUs for a user or workspace. Runs that block the reservation get a warning and are stopped when it starts",
 		createReservation, api.ReturnCreated)
-	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation and the runs blocking it", api.WithTarget(getReservation))
+	api.AddObject(r, "GET /reservations/{id}", "get-reservation",
+		"Get a reservation and the runs blocking it", api.WithTarget(getReservation))
 	api.AddObject(r, "PATCH /reservations/{id}", "update-reservation",
 		"Update a reservation's period, GPU count or holder. It keeps the same GPUs where possible",
 		api.WithTarget(updateReservation), api.Conditional)
@@ -66,7 +68,9 @@ func listReservations(_ context.Context, v *api.View, in *api.Paging) (*api.Page
 	return api.Paginate(v, "reservations", in, slices.Values(all), func(r *model.Reservation) string { return r.ID })
 }
 
-func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *reservationInput) (*model.Reservation, error) {
+func getReservation(
+	_ context.Context, v *api.View, r *model.Reservation, _ *reservationInput,
+) (*model.Reservation, error) {
 	return presentReservation(v, r), nil
 }
 
@@ -82,19 +86,25 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		out.CreatedBy = ""
 	}
 
-	for _, h := range r.Hosts {
-		for run := range v.NodeRuns(h.Node) {
-			if name, owner := nameOfRun(v, run); run.InTheWayOf == r.ID && run.Phase.IsActive() && name != "" {
-				out.InTheWay = append(out.InTheWay, model.RunInTheWay{
-					Run:       run.ID,
-					Instance:  run.Instance,
-					Name:      name,
-					Workspace: run.Workspace,
-					User:      owner,
-					Kind:      run.Kind,
-					EndsAt:    run.Warnings.Of(model.ReasonReserved).EndsAt,
-				})
+	for _, reserved := range r.Hosts {
+		for run := range v.NodeRuns(reserved.Node) {
+			if run.InTheWayOf != r.ID || !run.Phase.IsActive() {
+				continue
 			}
+			name, owner := nameOfRun(v, run)
+			if name == "" {
+				continue // the caller can't see this run
+			}
+
+			out.InTheWay = append(out.InTheWay, model.RunInTheWay{
+				Run:       run.ID,
+				Instance:  run.Instance,
+				Name:      name,
+				Workspace: run.Workspace,
+				User:      owner,
+				Kind:      run.Kind,
+				EndsAt:    run.Warnings.Of(model.ReasonReserved).EndsAt,
+			})
 		}
 	}
 	return &out
@@ -114,41 +124,47 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			More:     "berth admin reservation get " + r.Name,
 		}
 
-		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
+		problem := cmp.Or(r.Problem, presentReservation(v, r).Note)
+		switch {
 		case problem != "":
 			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
 		case r.IsActive:
 			about.Severity = model.SeverityInfo
-			warn(s, about, message.New("reservation %s has %s reserved until %s", r.Name, words.Count(r.GPUCount, "GPU"), words.Time(r.Until)).
+			warn(s, about, message.New("reservation %s has %s reserved until %s",
+				r.Name, words.Count(r.GPUCount, "GPU"), words.Time(r.Until)).
 				Advise("For details: `%s`", about.More))
 		}
 	}
 }
 
 func createReservation(ctx context.Context, v *api.View, in *createReservationInput) (*model.Reservation, error) {
-	// res isn't nil if the request repeats an earlier one with the same Idempotency-Key.
-	res, err := v.ReplayedResult(ctx)
+	// A retry with the same Idempotency-Key gets the reservation from the first request.
+	earlier, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err
 	}
-
-	if res == nil {
-		cmd, err := newCreateReservation(v, in)
-		if err != nil {
-			return nil, err
-		}
-		if in.Body.DryRun {
-			return tryNewReservation(v, cmd)
-		}
-
-		made, err := v.Propose(ctx, cmd)
-		if err != nil {
-			return nil, err
-		}
-		res = &made
+	if earlier != nil {
+		return describeReservation(v, earlier.Object)
 	}
 
-	r, err := ReservationTarget{res.Object}.Find(v)
+	cmd, err := newCreateReservation(v, in)
+	if err != nil {
+		return nil, err
+	}
+	if in.Body.DryRun {
+		return tryNewReservation(v, cmd)
+	}
+
+	res, err := v.Propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return describeReservation(v, res.Object)
+}
+
+// describeReservation looks up a reservation and presents it to the caller.
+func describeReservation(v *api.View, id string) (*model.Reservation, error) {
+	r, err := ReservationTarget{ID: id}.Find(v)
 	if err != nil {
 		return nil, err
 	}
@@ -157,14 +173,22 @@ func createReservation(ctx context.Context, v *api.View, in *createReservationIn
 
 func newCreateReservation(v *api.View, in *createReservationInput) (*state.CreateReservation, error) {
 	b := &in.Body
-	if b.Until.IsZero() == (b.DurationSeconds == 0) {
+	hasUntil := !b.Until.IsZero()
+	hasDuration := b.DurationSeconds != 0
+	if hasUntil == hasDuration {
 		return nil, model.InvalidField("until", "set either until or duration_seconds")
 	}
 
-	from, fromErr := model.StoredTime("from", b.From)
-	until, untilErr := model.StoredTime("until", b.Until)
+	from, err := model.StoredTime("from", b.From)
+	if err != nil {
+		return nil, err
+	}
+	until, err := model.StoredTime("until", b.Until)
+	if err != nil {
+		return nil, err
+	}
 	w, err := findHoldersWorkspace(v, cmp.Or(b.Workspace, in.WorkspaceHeader), b.User)
-	if err := cmp.Or(fromErr, untilErr, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 
@@ -198,18 +222,23 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 // findHoldersWorkspace returns the workspace that ref names. If ref is empty, it returns the user's only workspace, or
 // else the default one.
 func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
-	if ref == "" && user != "" {
-		own := slices.Collect(api.Filter(v.Memberships(user), func(m *model.Member) bool {
-			w := v.VisibleWorkspace(m.Workspace)
-			return m.Role != "" && w != nil && !w.IsArchived()
-		}))
+	if ref != "" || user == "" {
+		return v.FindWorkspace(ref)
+	}
 
-		if len(own) > 1 {
-			own = slices.DeleteFunc(own, func(m *model.Member) bool { return m.IsUnsolicited })
+	var own []*model.Member
+	for m := range v.Memberships(user) {
+		w := v.VisibleWorkspace(m.Workspace)
+		if m.Role != "" && w != nil && !w.IsArchived() {
+			own = append(own, m)
 		}
-		if len(own) == 1 {
-			ref = own[0].Workspace
-		}
+	}
+
+	if len(own) > 1 {
+		own = slices.DeleteFunc(own, func(m *model.Member) bool { return m.IsUnsolicited })
+	}
+	if len(own) == 1 {
+		ref = own[0].Workspace
 	}
 	return v.FindWorkspace(ref)
 }
@@ -218,12 +247,14 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 func tryNewReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
 	cmd.ID = "dry-run"
 	r, err := tryReservation(v, cmd, cmd.ID)
-	if err == nil {
-		r.ID = ""
-		r.Name = cmd.Name
-		r.ModifyIndex = 0
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+
+	r.ID = ""
+	r.Name = cmd.Name
+	r.ModifyIndex = 0
+	return r, nil
 }
 
 // tryReservation returns a reservation as it would be after a command, without proposing the command.
@@ -237,7 +268,9 @@ func tryReservation(v *api.View, cmd state.Command, id string) (*model.Reservati
 	return presentReservation(&later, state.FindReservation(after, id)), nil
 }
 
-func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, in *updateReservationInput) (*model.Reservation, error) {
+func updateReservation(
+	ctx context.Context, v *api.View, r *model.Reservation, in *updateReservationInput,
+) (*model.Reservation, error) {
 	if err := api.RefuseChanges(ctx, r, "create a new reservation", "id", "name", "gpu_type", "node"); err != nil {
 		return nil, err
 	}
@@ -249,48 +282,55 @@ func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, i
 
 	if in.Body.DryRun {
 		tried, err := tryReservation(v, cmd, r.ID)
-		if err == nil {
-			tried.ModifyIndex = r.ModifyIndex
+		if err != nil {
+			return nil, err
 		}
-		return tried, err
+		tried.ModifyIndex = r.ModifyIndex
+		return tried, nil
 	}
 
 	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
-
-	if r, err = (ReservationTarget{r.ID}).Find(v); err != nil {
-		return nil, err
-	}
-	return presentReservation(v, r), nil
+	return describeReservation(v, r.ID)
 }
 
 func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequest) (*state.UpdateReservation, error) {
-	from, fromErr := model.StoredTime("from", b.From)
-	until, untilErr := model.StoredTime("until", b.Until)
-	cmd := &state.UpdateReservation{
+	if !b.From.IsZero() && b.StartsNow {
+		return nil, model.InvalidField("from", "set either from or starts_now")
+	}
+	if !b.Until.IsZero() && b.DurationSeconds != 0 {
+		return nil, model.InvalidField("until", "set either until or duration_seconds")
+	}
+
+	var workspaceID string
+	if b.Workspace != "" {
+		w, err := v.FindWorkspace(b.Workspace)
+		if err != nil {
+			return nil, err
+		}
+		workspaceID = w.ID
+	}
+
+	from, err := model.StoredTime("from", b.From)
+	if err != nil {
+		return nil, err
+	}
+	until, err := model.StoredTime("until", b.Until)
+	if err != nil {
+		return nil, err
+	}
+
+	return &state.UpdateReservation{
 		ID:        id,
+		Workspace: workspaceID,
 		User:      b.User,
 		GPUCount:  b.GPUCount,
 		From:      from,
 		StartsNow: b.StartsNow,
 		Until:     until,
 		Seconds:   b.DurationSeconds,
-	}
-
-	switch {
-	case !b.From.IsZero() && b.StartsNow:
-		return nil, model.InvalidField("from", "set either from or starts_now")
-	case !b.Until.IsZero() && b.DurationSeconds != 0:
-		return nil, model.InvalidField("until", "set either until or duration_seconds")
-	case b.Workspace != "":
-		w, err := v.FindWorkspace(b.Workspace)
-		if err != nil {
-			return nil, err
-		}
-		cmd.Workspace = w.ID
-	}
-	return cmd, cmp.Or(fromErr, untilErr)
+	}, nil
 }
 
 func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) (*struct{}, error) {

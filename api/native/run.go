@@ -36,7 +36,8 @@ type runInput struct {
 func registerRuns(r *api.Router) {
 	api.AddRoute(r, "GET /runs", "list-runs", "List runs in a workspace (* for all), oldest first", listRuns)
 	api.AddObject(r, "GET /runs/{id}", "get-run", "Get a run", getRun)
-	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs", "List an instance's runs, oldest first", api.WithTarget(listInstanceRuns))
+	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs",
+		"List an instance's runs, oldest first", api.WithTarget(listInstanceRuns))
 }
 
 func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageResponse[model.Run], error) {
@@ -45,9 +46,10 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		return nil, err
 	}
 
-	node, instance := in.Node, model.CanonicalID(in.Instance)
-	if node != "" {
-		n, err := v.FindNode(node)
+	instance := model.CanonicalID(in.Instance)
+	var node string
+	if in.Node != "" {
+		n, err := v.FindNode(in.Node)
 		if err != nil {
 			return nil, err
 		}
@@ -60,7 +62,8 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 
 	matches := func(run *model.Run) bool {
 		return matchesCount(&model.StatusCount{Kind: run.Kind, Status: string(run.Phase)}) &&
-			matchesInstance(instance, run) && !v.HidesRun(run) &&
+			matchesInstance(instance, run) &&
+			!v.HidesRun(run) &&
 			matchesFilter(node, run.Node) &&
 			(!in.Latest || isLatest(v, run))
 	}
@@ -78,7 +81,9 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		Name: "runs",
 		Key:  runKey,
 		Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
-		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) },
+		From: func(key string) iter.Seq[*model.Run] {
+			return api.Filter(rowsFrom(workspaces, key, v.Runs), matches)
+		},
 	}
 
 	// The state only keeps counts by phase and kind, so the total is unknown with any other filter.
@@ -105,8 +110,8 @@ func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok 
 
 	// InstanceRuns stops at the first deleted run, even though older ones may still exist.
 	runs = slices.Collect(v.InstanceRuns(instance))
-	// InstanceRuns ends at a deleted run, although older runs may exist.
-	return runs, len(runs) > 0 && !slices.ContainsFunc(runs, func(run *model.Run) bool { return run.Replaces != "" && v.Run(run.Replaces) == nil })
+	replacesDeleted := func(run *model.Run) bool { return run.Replaces != "" && v.Run(run.Replaces) == nil }
+	return runs, len(runs) > 0 && !slices.ContainsFunc(runs, replacesDeleted)
 }
 
 func runKey(run *model.Run) string { return rowKey(run.Workspace, run.ID) }
@@ -122,7 +127,9 @@ func isLatest(v *api.View, run *model.Run) bool {
 }
 
 // paginateRuns returns one page of runs, as the caller is allowed to see them.
-func paginateRuns(v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run]) (*api.PageResponse[model.Run], error) {
+func paginateRuns(
+	v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run],
+) (*api.PageResponse[model.Run], error) {
 	return api.Paginate(v, list, in, rows, runKey, func(run *model.Run) *model.Run { return presentRun(v, run) })
 }
 
@@ -134,20 +141,25 @@ func getRun(_ context.Context, v *api.View, in *runInput) (*model.Run, error) {
 	return presentRun(v, run), nil
 }
 
-func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *instanceRunsInput) (*api.PageResponse[model.Run], error) {
-	isChanged := func(run *model.Run) bool { return in.After == 0 || run.ModifyIndex > in.After }
-	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, api.Filter(v.InstanceRuns(inst.ID), isChanged))
+func listInstanceRuns(
+	_ context.Context, v *api.View, inst *model.Instance, in *instanceRunsInput,
+) (*api.PageResponse[model.Run], error) {
+	changed := api.Filter(v.InstanceRuns(inst.ID), func(run *model.Run) bool {
+		return in.After == 0 || run.ModifyIndex > in.After
+	})
+	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, changed)
 }
 
 // presentRun returns a copy of a run with its cost so far and its lease (the time that's already paid for). The command
 // and its environment are only visible to the owner of the run or its instance, and to the workspace's owners and
 // admins.
 func presentRun(v *api.View, run *model.Run) *model.Run {
-	n := *v.WithMeter(run, v.Now())
+	shown := *v.WithMeter(run, v.Now())
+	shown.Borrowed = state.IsBorrowed(v.View, run)
+
 	inst := v.Instance(run.Instance)
-	n.Borrowed = state.IsBorrowed(v.View, run)
 	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
-		n.Spec = run.Spec.ForMembers()
+		shown.Spec = run.Spec.ForMembers()
 	}
-	return &n
+	return &shown
 }

@@ -42,14 +42,15 @@ func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 		return spec, nil
 	}
 
-	at, err := model.ParseTime("since", r.Since)
-	if age, durationErr := time.ParseDuration(r.Since); durationErr == nil && age >= 0 {
-		at = now.Add(-age)
-		err = nil
+	if age, err := time.ParseDuration(r.Since); err == nil && age >= 0 {
+		spec.Since = now.Add(-age).UTC()
+		return spec, nil
 	}
 
+	at, err := model.ParseTime("since", r.Since)
 	if err != nil {
-		return spec, model.InvalidField("since", "must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)
+		return spec, model.InvalidField("since",
+			"must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)
 	}
 	spec.Since = at.UTC()
 	return spec, nil
@@ -116,14 +117,16 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		}
 	}
 
-	for name, values := range redact.EnvSecrets(slices.Concat(inst.Spec.Env, run.Spec.Env)) {
+	env := slices.Concat(inst.Spec.Env, run.Spec.Env)
+	for name, values := range redact.EnvSecrets(env) {
 		for i, value := range values {
 			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
 		}
 	}
 
 	for name, value := range sealed {
-		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {
+		secrets[name], err = v.Service.Cluster.Open(value)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -147,7 +150,8 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 
 	run = v.Run(cmp.Or(in.Run, inst.Run))
 	if in.Previous {
-		if run, err = previousRun(v, inst); err != nil {
+		run, err = previousRun(v, inst)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -165,7 +169,8 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 			"run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message).
 			Advise("To see the previous run's logs: `berth logs %s --previous`", inst.Name)
 	case run.Node == "":
-		return nil, model.Errorf(model.CodeConflict, "run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message)
+		return nil, model.Errorf(model.CodeConflict,
+			"run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}
 	return run, CheckOutputRetained(run)
 }

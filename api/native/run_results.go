@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"maps"
-	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -32,9 +30,9 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	if err != nil {
 		return nil, err
 	}
-	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, found.volume, func(ctx context.Context, w *stream.Response) error {
-		return found.write(ctx, w)
-	})
+
+	send := func(ctx context.Context, resp *stream.Response) error { return found.write(ctx, resp) }
+	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, found.volume, send)
 }
 
 // results is a volume's $BERTH_RESULTS directory.
@@ -48,8 +46,9 @@ type results struct {
 
 // These errors are for runs without a volume.
 var (
-	errNoFiles = model.Errorf(model.CodeNotFound, "no results: the run wrote nothing to $BERTH_RESULTS, or its results were deleted")
-	errNoDisk  = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
+	errNoFiles = model.Errorf(model.CodeNotFound,
+		"no results: the run wrote nothing to $BERTH_RESULTS, or its results were deleted")
+	errNoDisk = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
 // findResults locates the $BERTH_RESULTS directory on a run's volume, which all of its attempts share. Permissions are
@@ -81,66 +80,78 @@ func findResults(v *api.View, id string) (*results, error) {
 		return nil, err
 	}
 
-	found, err := chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
-	if err == nil && v.CheckOwner(volume) != nil {
+	last := cmp.Or(lastRunOn(v, volume), run)
+	found, err := chooseResults(v, volume, last)
+	if err != nil {
+		return nil, err
+	}
+	if v.CheckOwner(volume) != nil {
 		found.write = withoutSecrets(v, volume, found.write)
 	}
-	return found, err
+	return found, nil
 }
 
 // withoutSecrets wraps write so that it hides the secrets of the volume's owner. If those can't be determined, the
 // returned writer fails without sending anything.
 func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outputWriter {
 	values, err := privateValuesOn(v, volume)
-	if run := lastRunOn(v, volume); err == nil && run != nil && run.Spec.API != "" {
+	if err != nil {
+		return func(context.Context, io.Writer) error { return err }
+	}
+	if run := lastRunOn(v, volume); run != nil && run.Spec.API != "" {
 		values[model.RunTokenKey] = model.AllRunTokens(v.Service.Cluster, run.ID)
 	}
 
 	return func(ctx context.Context, w io.Writer) error {
-		if err != nil {
-			return err
+		var secrets []string
+		for _, named := range values {
+			secrets = append(secrets, named...)
 		}
-		return redact.Archive(w, slices.Concat(slices.Collect(maps.Values(values))...), func(w io.Writer) error { return write(ctx, w) })
+		return redact.Archive(w, secrets, func(w io.Writer) error { return write(ctx, w) })
 	}
 }
 
 // chooseResults decides whether to read a volume's results from its node or from their backup. last is the most recent
 // run on the volume.
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
-	files, err := findResultsOnNode(v, volume, last)
-	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {
+	files, nodeErr := findResultsOnNode(v, volume, last)
+	if nodeErr == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User
 	}
+	fromNode := func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }
 
-	found := &results{
-		volume: volume.ID,
-		write:  func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) },
-	}
-
+	// An outdated backup is only better than nothing if the volume is unavailable.
 	saved := v.SavedResults(volume)
 	node := v.Node(volume.Node)
-	away := node == nil || !node.Reachable || volume.IsLost()
-	switch {
-	case saved == nil || saved.IsOutdated && !away:
-		return found, err
-	case err != nil:
-		found.write = savedResults(v, saved)
-	default:
-		found.write = withFallback(v, node, found.write, savedResults(v, saved))
+	unavailable := node == nil || !node.Reachable || volume.IsLost()
+	if saved == nil || (saved.IsOutdated && !unavailable) {
+		if nodeErr != nil {
+			return nil, nodeErr
+		}
+		return &results{volume: volume.ID, write: fromNode}, nil
 	}
 
-	found.outdated = saved.IsOutdated
-	return found, nil
+	write := savedResults(v, saved)
+	if nodeErr == nil {
+		write = withFallback(v, node, fromNode, write)
+	}
+	return &results{volume: volume.ID, write: write, outdated: saved.IsOutdated}, nil
 }
 
+// findResultsOnNode locates a volume's files on its node, either on the volume itself or in last's running container.
 func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
-	switch {
-	case !last.Phase.IsActive(), volume.Incoming != nil:
+	if !last.Phase.IsActive() || volume.Incoming != nil {
 		return findStoredFiles(v, volume, last)
-	case last.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "the results volume is in use by attempt %d, which is %s", last.Attempt, last.Phase).
+	}
+	if last.Phase.CanBecome(model.PhaseRunning) {
+		return nil, model.Errorf(model.CodeConflict,
+			"the results volume is in use by attempt %d, which is %s", last.Attempt, last.Phase).
 			Advise("Try again once it's running")
 	}
+
 	agent, err := v.Service.Cluster.Node(last.Node)
-	return runningFiles(v, volume.ID, agent, last), err
+	if err != nil {
+		return nil, err
+	}
+	return runningFiles(v, volume.ID, agent, last), nil
 }

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 
 	"berth/api"
@@ -31,16 +30,20 @@ type removeSecretInput struct {
 func registerSecrets(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets",
 		"List workspace secrets followed by your own, without values", api.WithTarget(listSecrets))
-	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret", "Get a secret without its value", api.WithTarget(getSecret))
+	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret",
+		"Get a secret without its value", api.WithTarget(getSecret))
 	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret",
-		"Create or replace a secret. Containers get the new value on their next start", api.WithTarget(setSecret), api.Conditional)
+		"Create or replace a secret. Containers get the new value on their next start",
+		api.WithTarget(setSecret), api.Conditional)
 	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "delete-secret",
 		"Delete a secret. Instances that use it can no longer start", api.WithTarget(removeSecret), api.Conditional)
 }
 
-func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {
-	return api.Paginate(v, "secrets of "+w.ID, &in.Paging, v.Secrets(w.ID, v.Caller.User),
-		func(s *model.NamedSecret) string { return s.Owner + "\x00" + s.Name }, presentSecret)
+func listSecrets(
+	_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput,
+) (*api.PageResponse[model.NamedSecret], error) {
+	key := func(s *model.NamedSecret) string { return s.Owner + "\x00" + s.Name }
+	return api.Paginate(v, "secrets of "+w.ID, &in.Paging, v.Secrets(w.ID, v.Caller.User), key, presentSecret)
 }
 
 func presentSecret(s *model.NamedSecret) *model.NamedSecret {
@@ -50,7 +53,13 @@ func presentSecret(s *model.NamedSecret) *model.NamedSecret {
 }
 
 func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInput) (*model.NamedSecret, error) {
-	if s := cmp.Or(findSecret(v, w, in.Name, in.Shared), findSecret(v, w, in.Name, true)); s != nil {
+	// The caller's own secret takes precedence over the workspace's.
+	if !in.Shared {
+		if s := findSecret(v, w, in.Name, false /* shared */); s != nil {
+			return s, nil
+		}
+	}
+	if s := findSecret(v, w, in.Name, true /* shared */); s != nil {
 		return s, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "secret %q not found in workspace %s", in.Name, w.Slug).
@@ -61,7 +70,8 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 // returns nil if there is none.
 func findSecret(v *api.View, w *model.Workspace, name string, shared bool) *model.NamedSecret {
 	for s := range v.Secrets(w.ID, v.Caller.User) {
-		if s.Name == name && (s.Owner == "") == shared {
+		workspaceWide := s.Owner == ""
+		if s.Name == name && workspaceWide == shared {
 			return presentSecret(s)
 		}
 	}
@@ -79,12 +89,17 @@ func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecr
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, &state.SetSecret{Workspace: w.ID, Name: in.Name, Value: sealed, Shared: in.Body.Shared}); err != nil {
+
+	cmd := &state.SetSecret{Workspace: w.ID, Name: in.Name, Value: sealed, Shared: in.Body.Shared}
+	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
 
-	deleted := &model.NamedSecret{Workspace: w.ID, Name: in.Name, Shared: in.Body.Shared} // the answer if another request has just deleted the secret
-	return cmp.Or(findSecret(v, w, in.Name, in.Body.Shared), deleted), nil
+	if s := findSecret(v, w, in.Name, in.Body.Shared); s != nil {
+		return s, nil
+	}
+	// Another request has already deleted the secret.
+	return &model.NamedSecret{Workspace: w.ID, Name: in.Name, Shared: in.Body.Shared}, nil
 }
 
 func removeSecret(ctx context.Context, v *api.View, w *model.Workspace, in *removeSecretInput) (*struct{}, error) {

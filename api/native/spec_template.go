@@ -30,7 +30,8 @@ type deleteTemplateInput struct {
 
 func registerTemplates(r *api.Router) {
 	api.AddObject(r, "POST /templates", "create-template", "Create a template", createTemplate, api.ReturnCreated)
-	api.AddObject(r, "PUT /templates/{name}", "set-template", "Create or replace a template", putTemplate, api.Conditional)
+	api.AddObject(r, "PUT /templates/{name}", "set-template",
+		"Create or replace a template", putTemplate, api.Conditional)
 	api.AddRoute(r, "GET /templates", "list-templates", "List templates, sorted by name", listTemplates)
 	api.AddObject(r, "GET /templates/{name}", "get-template", "Get a template", getTemplate)
 	api.AddRoute(r, "DELETE /templates/{name}", "delete-template",
@@ -40,13 +41,15 @@ func registerTemplates(r *api.Router) {
 // createTemplate creates a template. So that clients can retry, it accepts an existing name if the template is
 // identical.
 func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (*model.Template, error) {
-	t := &in.Body
 	replay, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err
 	}
+
+	t := &in.Body
 	t.Kind = cmp.Or(t.Kind, model.KindInteractive)
-	if existing := v.Template(t.Name); replay == nil && existing != nil && !sameTemplate(*existing, *t) {
+	existing := v.Template(t.Name)
+	if replay == nil && existing != nil && !sameTemplate(*existing, *t) {
 		return nil, model.Errorf(model.CodeExists, "template %q already exists", existing.Name).
 			Advise("Choose another name, or overwrite it with --replace (PUT in the API)")
 	}
@@ -61,9 +64,16 @@ func sameTemplate(x, y model.Template) bool {
 		t.UpdatedAt = time.Time{}
 		t.ModifyIndex = 0
 	}
-	xs, errX := json.Marshal(x)
-	ys, errY := json.Marshal(y)
-	return errX == nil && errY == nil && bytes.Equal(xs, ys)
+
+	xJSON, err := json.Marshal(x)
+	if err != nil {
+		return false
+	}
+	yJSON, err := json.Marshal(y)
+	if err != nil {
+		return false
+	}
+	return bytes.Equal(xJSON, yJSON)
 }
 
 func putTemplate(ctx context.Context, v *api.View, in *putTemplateInput) (*model.Template, error) {
@@ -111,5 +121,6 @@ func findTemplate(v *api.View, name string) (*model.Template, error) {
 	if t != nil || err != nil {
 		return t, err
 	}
-	return nil, model.InvalidField("template.name", "template %q not found", name).Advise("To list templates: `berth template ls`")
+	return nil, model.InvalidField("template.name", "template %q not found", name).
+		Advise("To list templates: `berth template ls`")
 }

@@ -22,10 +22,13 @@ type removeUserInput struct {
 }
 
 func registerUsers(r *api.Router) {
-	api.AddRoute(r, "GET /users", "list-users", "List users in workspaces you can access (all users for cluster admins), sorted by name", listUsers)
-	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user and their memberships in workspaces you can access", getUser)
+	api.AddRoute(r, "GET /users", "list-users",
+		"List users in workspaces you can access (all users for cluster admins), sorted by name", listUsers)
+	api.AddObject(r, "GET /users/{user}", "get-user",
+		"Get a user and their memberships in workspaces you can access", getUser)
 	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
-		"Revoke a user's access and stop all their runs. Files are kept. The X-Berth-Notice header lists what was revoked or stopped", removeUser)
+		"Revoke a user's access and stop all their runs. Files are kept. The X-Berth-Notice header lists what was revoked or stopped",
+		removeUser)
 }
 
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
@@ -51,7 +54,7 @@ func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{
 // API keys that the caller can see.
 func visibleUsers(v *api.View) []*model.User {
 	all := map[string]*model.User{}
-	user := func(name string) *model.User {
+	findOrAdd := func(name string) *model.User {
 		if all[name] == nil {
 			all[name] = &model.User{Name: name, Memberships: []model.Member{}}
 		}
@@ -60,20 +63,20 @@ func visibleUsers(v *api.View) []*model.User {
 
 	if v.Caller.Role == model.RoleClusterAdmin && v.Chosen == "" {
 		for name := range v.UserNames() {
-			user(name)
+			findOrAdd(name)
 		}
 	}
 
 	for m := range v.Memberships("") {
 		if w := v.Workspace(m.Workspace); w.DeletedAt.IsZero() && v.CanSee(w.ID) {
-			u := user(m.User)
+			u := findOrAdd(m.User)
 			u.Memberships = append(u.Memberships, *m)
 		}
 	}
 
 	for k := range VisibleKeys(v) {
 		if k.Status(v.At()) == "valid" {
-			user(k.User).Keys++
+			findOrAdd(k.User).Keys++
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *model.User) int { return cmp.Compare(a.Name, b.Name) })

@@ -33,18 +33,26 @@ type changeMemberInput struct {
 func registerMembers(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members",
 		"List workspace members and blocked users, sorted by name", api.WithTarget(listMembers))
-	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
-	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a workspace member or blocked user", api.WithTarget(getMember))
-	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change a member's role", api.WithTarget(changeMember))
+	api.AddObject(r, "POST /workspaces/{id}/members", "add-member",
+		"Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
+	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member",
+		"Get a workspace member or blocked user", api.WithTarget(getMember))
+	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member",
+		"Change a member's role", api.WithTarget(changeMember))
 	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member",
-		"Remove a user from a workspace and stop their runs. The X-Berth-Notice header lists what was revoked or stopped", api.WithTarget(removeMember))
+		"Remove a user from a workspace and stop their runs. The X-Berth-Notice header lists what was revoked or stopped",
+		api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user",
 		"Block a user from starting runs in a workspace. Running instances aren't affected", setBlocked(true))
-	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
+	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user",
+		"Allow a blocked user to start runs again", setBlocked(false))
 }
 
-func listMembers(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.Member], error) {
-	return api.Paginate(v, "members of "+w.ID, &in.Paging, v.Members(w.ID), func(m *model.Member) string { return m.User })
+func listMembers(
+	_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput,
+) (*api.PageResponse[model.Member], error) {
+	key := func(m *model.Member) string { return m.User }
+	return api.Paginate(v, "members of "+w.ID, &in.Paging, v.Members(w.ID), key)
 }
 
 func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInput) (*model.Member, error) {
@@ -68,7 +76,8 @@ func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemb
 
 func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*model.Member, error) {
 	if m := v.Member(w.ID, in.User); m != nil {
-		if err := api.RefuseChanges(ctx, m, "add, remove, block or unblock the member instead", "workspace", "user", "blocked"); err != nil {
+		const advice = "add, remove, block or unblock the member instead"
+		if err := api.RefuseChanges(ctx, m, advice, "workspace", "user", "blocked"); err != nil {
 			return nil, err
 		}
 	}
@@ -77,9 +86,15 @@ func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *chan
 
 // ChangeMember proposes a command for a user in a workspace, and returns the updated member. If the user is no longer a
 // member, the result has no role.
-func ChangeMember(ctx context.Context, v *api.View, w *model.Workspace, user string, cmd state.Command) (*model.Member, error) {
+func ChangeMember(
+	ctx context.Context, v *api.View, w *model.Workspace, user string, cmd state.Command,
+) (*model.Member, error) {
 	_, err := v.Propose(ctx, cmd)
-	return cmp.Or(v.Member(w.ID, user), &model.Member{Workspace: w.ID, User: user}), err
+	member := v.Member(w.ID, user)
+	if member == nil {
+		member = &model.Member{Workspace: w.ID, User: user}
+	}
+	return member, err
 }
 
 func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*struct{}, error) {
@@ -89,7 +104,8 @@ func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *Memb
 
 // setBlocked returns the handler that blocks or unblocks a user.
 func setBlocked(blocked bool) func(context.Context, *api.View, *MemberTarget) (*model.Member, error) {
-	return api.WithTarget(func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
+	handle := func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
 		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: blocked})
-	})
+	}
+	return api.WithTarget(handle)
 }

@@ -12,7 +12,6 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/state"
-	"berth/state/memdb"
 )
 
 type listVolumesInput struct {
@@ -31,7 +30,7 @@ type VolumeTarget struct {
 // Find returns the volume for a request that changes it. If several volumes have the name, it prefers a detached one,
 // such as a deleted instance's.
 func (t VolumeTarget) Find(v *api.View) (*model.Volume, error) {
-	return findVolume(v, t.ID, t.Ref(), true)
+	return findVolume(v, t.ID, t.Ref(), true /* prefersDetached */)
 }
 
 type volumeInput struct {
@@ -55,7 +54,8 @@ type moveVolumeInput struct {
 }
 
 func registerVolumes(r *api.Router) {
-	api.AddRoute(r, "GET /volumes", "list-volumes", "List volumes in a workspace (* for all), oldest first", listVolumes)
+	api.AddRoute(r, "GET /volumes", "list-volumes",
+		"List volumes in a workspace (* for all), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
 		"Postpone the automatic deletion of a detached volume", api.WithTarget(keepVolume), api.Conditional)
@@ -77,7 +77,8 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	}
 	if in.Instance != "" {
 		candidates = func(workspaceID, from string) iter.Seq[*model.Volume] {
-			return api.Filter(slices.Values(v.VolumesOf(workspaceID, in.Instance)), func(volume *model.Volume) bool { return volume.ID >= from })
+			volumes := slices.Values(v.VolumesOf(workspaceID, in.Instance))
+			return api.Filter(volumes, func(volume *model.Volume) bool { return volume.ID >= from })
 		}
 	}
 
@@ -85,17 +86,25 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		if v.Caller.Run != "" && v.CheckOwner(volume) != nil {
 			return false
 		}
-		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsBackup == "") && (!in.Detached || volume.Detached)
+		if in.Detached && !volume.Detached {
+			return false
+		}
+		// The volumes of an array's tasks are only listed when the request names a task.
+		if in.Instance == "" && volume.Array == "" {
+			return true
+		}
+		return in.Instance == volume.Instance && volume.ShowsBackup == ""
 	}
 
-	return api.LongList[model.Volume]{
+	list := api.LongList[model.Volume]{
 		Name: "volumes",
 		From: func(key string) iter.Seq[*model.Volume] {
 			return api.Filter(rowsFrom(workspaces, key, candidates), matches)
 		},
 		Key:  func(volume *model.Volume) string { return rowKey(volume.Workspace, volume.ID) },
 		Show: func(volume *model.Volume) *model.Volume { return presentVolume(v, volume) },
-	}.Page(v, &in.Paging)
+	}
+	return list.Page(v, &in.Paging)
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {
@@ -104,7 +113,7 @@ func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, 
 
 // describeVolume looks up a volume and presents it to the caller.
 func describeVolume(v *api.View, ref, workspaceRef string) (*model.Volume, error) {
-	volume, err := findVolume(v, ref, workspaceRef, false)
+	volume, err := findVolume(v, ref, workspaceRef, false /* prefersDetached */)
 	if err != nil {
 		return nil, err
 	}
@@ -117,26 +126,31 @@ func describeVolume(v *api.View, ref, workspaceRef string) (*model.Volume, error
 }
 
 func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.Volume, error) {
-	volume, err := findVolume(v, in.ID, in.Ref(), false)
+	volume, err := findVolume(v, in.ID, in.Ref(), false /* prefersDetached */)
 	if err != nil {
 		return nil, err
 	}
 
-	target := &model.Node{}
+	var target string
 	if in.Body.Node != "" {
-		if target, err = v.FindNode(in.Body.Node); err != nil {
+		n, err := v.FindNode(in.Body.Node)
+		if err != nil {
 			return nil, AsInvalidField("node", err)
 		}
+		target = n.ID
 	}
 
 	awaitUnmount(ctx, v, volume.ID)
-	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target.ID}); err != nil {
+	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target}); err != nil {
 		return nil, err
 	}
 
-	// Without a move in the answer, clients take the move for complete.
-	if now := v.Volume(volume.ID); now != nil && now.Incoming == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
-		return nil, model.Errorf(model.CodeConflict, "can't move the volume for %s: %s", now.Name, now.MoveFailure.Message)
+	// Clients take a response without a move in progress to mean success, so report a move that has already failed.
+	if after := v.Volume(volume.ID); after != nil && after.Incoming == nil {
+		if failure := after.MoveFailure; failure != nil && failure != volume.MoveFailure {
+			return nil, model.Errorf(model.CodeConflict,
+				"can't move the volume for %s: %s", after.Name, failure.Message)
+		}
 	}
 	return describeVolume(v, volume.ID, "")
 }
@@ -149,7 +163,12 @@ const unmountTimeout = 15 * time.Second
 func awaitUnmount(ctx context.Context, v *api.View, id string) {
 	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
 	defer cancel()
-	for view := v.View; isUnmounting(view, view.Volume(id)) && view.Wait(ctx, state.TopicRuns, state.TopicVolumes) == nil; {
+
+	view := v.View
+	for isUnmounting(view, view.Volume(id)) {
+		if err := view.Wait(ctx, state.TopicRuns, state.TopicVolumes); err != nil {
+			return // try the move anyway
+		}
 		view = v.Service.Cluster.View()
 	}
 }
@@ -159,8 +178,10 @@ func isUnmounting(view state.View, volume *model.Volume) bool {
 	if volume == nil || !volume.OnDisk || volume.Incoming != nil {
 		return false
 	}
-	if user := memdb.First(memdb.Filter(view.NodeRuns(volume.Node), func(run *model.Run) bool { return run.Volume == volume.ID })); user != nil {
-		return user.Phase.IsTerminal()
+	for run := range view.NodeRuns(volume.Node) {
+		if run.Volume == volume.ID {
+			return run.Phase.IsTerminal()
+		}
 	}
 	return volume.IdleMiB == 0
 }
@@ -178,7 +199,9 @@ func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keep
 
 func removeVolume(ctx context.Context, v *api.View, in *removeVolumeInput) (*struct{}, error) {
 	volume, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID, Purge: in.Purge} })
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
+		return &state.RemoveVolume{ID: volume.ID, Purge: in.Purge}
+	})
 }
 
 // visibleVolume returns the volume with the given ID, or nil if there is none or the caller can't see it.
@@ -202,25 +225,28 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		return nil, err
 	}
 
-	var attached *model.Volume
-	var detached []*model.Volume
 	named, err := volumesOfOneOwner(v, w, ref)
 	if err != nil {
 		return nil, err
 	}
 
+	var attached *model.Volume
+	var detached []*model.Volume
 	for _, volume := range named {
-		switch {
-		case volume.ShowsBackup != "":
-		case volume.Detached:
+		if volume.ShowsBackup != "" {
+			continue
+		}
+		if volume.Detached {
 			detached = append(detached, volume)
-		default:
+		} else {
 			attached = volume
 		}
 	}
 
-	if kept := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups); attached != nil || len(kept) > 0 {
-		detached = kept // a name means a deleted volume only if there is no other
+	// A deleted volume that's only kept for its backups counts only if nothing else has the name.
+	undeleted := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups)
+	if attached != nil || len(undeleted) > 0 {
+		detached = undeleted
 	}
 
 	switch {
@@ -244,21 +270,23 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 // first.
 func ambiguousVolumeError(name string, detached []*model.Volume) error {
 	const maxListed = 5
+	older := max(0, len(detached)-maxListed)
+
 	var choices []string
-	for _, volume := range detached[max(0, len(detached)-maxListed):] {
+	for _, volume := range detached[older:] {
 		details := "created " + words.Time(volume.CreatedAt)
 		if volume.IdleMiB > 0 {
 			details += ", " + words.Size(volume.IdleMiB) + " on disk"
 		}
 		choices = append(choices, volume.ID+" ("+details+")")
 	}
-
-	if older := len(detached) - maxListed; older > 0 {
+	if older > 0 {
 		choices = append(choices, words.Count(older, "older volume"))
 	}
 
 	return model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), name).
-		Advise("Specify the volume by ID: %s. To list volumes with their IDs: `berth volume ls -o wide`", strings.Join(choices, " or "))
+		Advise("Specify the volume by ID: %s. To list volumes with their IDs: `berth volume ls -o wide`",
+			strings.Join(choices, " or "))
 }
 
 // volumesOfOneOwner returns the volumes of the instances that ref names, by ID or by name. Names follow the same rules
@@ -266,11 +294,19 @@ func ambiguousVolumeError(name string, detached []*model.Volume) error {
 func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Volume, error) {
 	owner, name := model.SplitOwnedRef(ref)
 	all := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
-	isOther := func(x *model.Volume) bool { return x.Name == name && x.Owner != cmp.Or(owner, v.Caller.User) }
-	if own := slices.DeleteFunc(slices.Clone(all), isOther); len(own) > 0 || len(all) == 0 || owner != "" {
+
+	// A name means the caller's own volumes, unless ref specifies an owner. An instance ID matches any owner.
+	wantedOwner := cmp.Or(owner, v.Caller.User)
+	own := slices.DeleteFunc(slices.Clone(all), func(volume *model.Volume) bool {
+		return volume.Name == name && volume.Owner != wantedOwner
+	})
+	if len(own) > 0 || len(all) == 0 || owner != "" {
 		return volumesOfOneScope(v, ref, own)
 	}
-	if v.MayOmitOwner() && !slices.ContainsFunc(all, func(x *model.Volume) bool { return x.Owner != all[0].Owner }) {
+
+	// Some callers can leave out the owner, as long as only one user has volumes with that name.
+	severalOwners := slices.ContainsFunc(all, func(volume *model.Volume) bool { return volume.Owner != all[0].Owner })
+	if v.MayOmitOwner() && !severalOwners {
 		return volumesOfOneScope(v, ref, all)
 	}
 
@@ -286,21 +322,27 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 	}
 
 	first := all[0]
-	in := func(scope string) []*model.Volume {
-		return slices.DeleteFunc(slices.Clone(all), func(x *model.Volume) bool { return scopeOfVolume(v, x) != scope })
+	inScope := func(scope string) []*model.Volume {
+		return slices.DeleteFunc(slices.Clone(all), func(volume *model.Volume) bool {
+			return scopeOfVolume(v, volume) != scope
+		})
 	}
 
-	switch inst, refusal := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name)); {
-	case inst != nil:
-		return in(inst.JobScope()), nil
-	case v.NameScope != "" && len(in(v.NameScope)) > 0:
-		return in(v.NameScope), nil
-	case v.NameScope != "" && first.Owner == v.Caller.User:
-		return in(""), nil
+	inst, refusal := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name))
+	switch {
+	case inst != nil: // the name resolves to an existing job
+		return inScope(inst.JobScope()), nil
+	case v.NameScope != "" && len(inScope(v.NameScope)) > 0: // the caller's repository had such a job
+		return inScope(v.NameScope), nil
+	case v.NameScope != "" && first.Owner == v.Caller.User: // fall back to volumes from no repository
+		return inScope(""), nil
 	case refusal != nil:
 		return nil, refusal
-	case len(in(scopeOfVolume(v, first))) < len(all):
-		return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: several repositories had a job with that name", ref).
+	}
+
+	if same := inScope(scopeOfVolume(v, first)); len(same) < len(all) {
+		return nil, model.Errorf(model.CodeConflict,
+			"%s is ambiguous: several repositories had a job with that name", ref).
 			Advise("Change to the job's directory, or specify the volume by ID. To list volumes: `berth volume ls`")
 	}
 	return all, nil
@@ -308,11 +350,11 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 
 // scopeOfVolume returns the name scope that a volume belongs to. It prefers the instance's scope, because a volume that
 // was rediscovered after a cluster restore has none.
-func scopeOfVolume(v *api.View, x *model.Volume) string {
-	if inst := v.Instance(x.Instance); inst != nil {
+func scopeOfVolume(v *api.View, volume *model.Volume) string {
+	if inst := v.Instance(volume.Instance); inst != nil {
 		return inst.JobScope()
 	}
-	return x.Scope
+	return volume.Scope
 }
 
 // findVolumeToAttach returns the ID of the volume or backup that a new instance should start from. It returns an empty
@@ -321,9 +363,11 @@ func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string,
 	if ref == "" {
 		return "", nil
 	}
-	volume, err := findVolume(v, ref, w.ID, true)
-	if c := visibleBackup(v, ref); c != nil { // findVolume has updated an outdated view
-		return c.ID, nil
+
+	// Call findVolume first even though a backup takes precedence, because it refreshes a stale view.
+	volume, err := findVolume(v, ref, w.ID, true /* prefersDetached */)
+	if backup := visibleBackup(v, ref); backup != nil {
+		return backup.ID, nil
 	}
 	if err != nil {
 		return "", AsInvalidField("volume", err)

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -16,11 +15,14 @@ import (
 // presentVolume returns a copy of a volume with the status of its backups and the progress of any move or restore.
 func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	shown := *volume
-	if c := state.LastBackup(v.View, volume.ID); c != nil {
-		shown.LastBackupAt, shown.IsBackupCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
+	if last := state.LastBackup(v.View, volume.ID); last != nil {
+		shown.LastBackupAt = last.CreatedAt
+		shown.IsBackupCurrent = !state.HasChangedSince(volume, last)
 	}
-	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && c.Problem == "" && v.IsRestorable(c) {
-		shown.ResultsBackupAt = c.CreatedAt
+
+	saved := v.SavedResults(volume)
+	if saved != nil && !saved.IsOutdated && saved.Problem == "" && v.IsRestorable(saved) {
+		shown.ResultsBackupAt = saved.CreatedAt
 	}
 
 	shown.BackupFailure = state.BackupFailure(v.View, volume.Subject())
@@ -31,15 +33,16 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if volume.Incoming != nil {
 		shown.Incoming = new(*volume.Incoming)
 		shown.Incoming.ReceivedMiB = askReceivedMiB(v, volume.Incoming)
-		shown.Reason, shown.Message = model.ReasonVolumeIncoming, describeMove(v, &shown)
+		shown.Reason = model.ReasonVolumeIncoming
+		shown.Message = describeMove(v, &shown)
 	}
 	return &shown
 }
 
 // askReceivedMiB asks the receiving node how much of a move has arrived. It returns 0 if the node doesn't respond in
 // time.
-func askReceivedMiB(v *api.View, a *model.Move) int64 {
-	agent, err := v.Service.Cluster.Node(a.Node)
+func askReceivedMiB(v *api.View, move *model.Move) int64 {
+	agent, err := v.Service.Cluster.Node(move.Node)
 	if err != nil || v.PullTime >= maxPullTime {
 		return 0
 	}
@@ -48,29 +51,42 @@ func askReceivedMiB(v *api.View, a *model.Move) int64 {
 	defer cancel()
 
 	start := time.Now()
-	status, _ := agent.Disks().ReceiveStatus(ctx, a.File)
+	status, _ := agent.Disks().ReceiveStatus(ctx, move.File) // progress is optional, so an error just shows as 0
 	v.PullTime += time.Since(start)
 	return status.MiB
 }
 
 func describeMove(v *api.View, volume *model.Volume) string {
-	a := volume.Incoming
 	action := "restoring volume on"
 	if volume.IsMoving() {
 		action = "moving volume from " + nodeName(v, volume.Node) + " to"
 	}
-	return fmt.Sprintf("%s %s (%d%% of %s)", action, nodeName(v, a.Node), a.Percent(), words.Size(a.DataMiB))
+	move := volume.Incoming
+	return fmt.Sprintf("%s %s (%d%% of %s)", action, nodeName(v, move.Node), move.Percent(), words.Size(move.DataMiB))
 }
 
-func nodeName(v *api.View, id string) string { return cmp.Or(v.Node(id), &model.Node{Name: id}).Name }
+// nodeName returns a node's name, or its ID if it has been removed.
+func nodeName(v *api.View, id string) string {
+	if n := v.Node(id); n != nil {
+		return n.Name
+	}
+	return id
+}
 
 // addMoveProgress replaces the message of an instance whose run is waiting for its volume to be moved or restored.
 func addMoveProgress(v *api.View, inst *model.Instance) {
 	volume := v.Volume(inst.Volume)
-	if volume != nil && volume.Incoming != nil && inst.Status == model.StatusPending && inst.LatestRun != nil && !inst.AwaitsDependencies() {
-		shown := presentVolume(v, volume)
-		inst.Reason, inst.Message, inst.LatestRun.PullPercent = shown.Reason, shown.Message, new(shown.Incoming.Percent())
+	if volume == nil || volume.Incoming == nil {
+		return
 	}
+	if inst.Status != model.StatusPending || inst.LatestRun == nil || inst.AwaitsDependencies() {
+		return
+	}
+
+	shown := presentVolume(v, volume)
+	inst.Reason = shown.Reason
+	inst.Message = shown.Message
+	inst.LatestRun.PullPercent = new(shown.Incoming.Percent())
 }
 
 // describeNodeVolumes returns the volumes that still have data on a draining node.
@@ -115,10 +131,18 @@ func countBackups(v *api.View, s *model.Overview) {
 // workspace selects the backups of cluster-wide images.
 func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*state.Risk) {
 	names := map[string]bool{}
-	example := ""
+	var example string
 	for _, risk := range allLate {
-		if risk.Workspace == w.ID && (risk.Owner == v.Caller.User || v.IsClusterAdmin() || v.CanManage(w.ID)) {
-			names[risk.String()], example = true, cmp.Or(example, risk.String()+": "+risk.Problem)
+		if risk.Workspace != w.ID {
+			continue
+		}
+		if risk.Owner != v.Caller.User && !v.IsClusterAdmin() && !v.CanManage(w.ID) {
+			continue
+		}
+
+		names[risk.String()] = true
+		if example == "" {
+			example = risk.String() + ": " + risk.Problem
 		}
 	}
 	if len(names) == 0 {
@@ -135,11 +159,11 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 	}
 
 	count := words.Count(len(names), "overdue backup")
-	place := "workspace " + w.Slug
 	if len(allLate) == state.MaxLateBackups {
 		count = "at least " + count
 	}
 
+	place := "workspace " + w.Slug
 	if w.ID == "" {
 		about.Kind = "cluster"
 		about.More = "berth image ls"

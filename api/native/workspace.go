@@ -31,9 +31,11 @@ type updateWorkspaceInput struct {
 
 func registerWorkspaces(r *api.Router) {
 	api.AddObject(r, "POST /workspaces", "create-workspace", "Create a workspace", createWorkspace, api.ReturnCreated)
-	api.AddRoute(r, "GET /workspaces", "list-workspaces", "List workspaces, including archived ones, oldest first", listWorkspaces)
+	api.AddRoute(r, "GET /workspaces", "list-workspaces",
+		"List workspaces, including archived ones, oldest first", listWorkspaces)
 	api.AddObject(r, "GET /workspaces/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
-	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Update a workspace. Set a limit to null to remove it", api.WithTarget(updateWorkspace), api.Conditional)
+	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace",
+		"Update a workspace. Set a limit to null to remove it", api.WithTarget(updateWorkspace), api.Conditional)
 	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace",
 		"Permanently archive a workspace and stop its runs", api.WithTarget(archiveWorkspace), api.Conditional)
 	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace",
@@ -53,7 +55,8 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 
 	// These settings are applied as an update within the same command. Ceilings are the highest limits that the
 	// workspace's owners can set.
-	if b.WorkspaceLimitsChange != (model.WorkspaceLimitsChange{}) || b.KillSwitch != nil || b.IsDefault != nil {
+	setsLimits := b.WorkspaceLimitsChange != model.WorkspaceLimitsChange{}
+	if setsLimits || b.KillSwitch != nil || b.IsDefault != nil {
 		create.With = &state.UpdateWorkspace{
 			Limits:     b.LimitTable,
 			Ceilings:   b.Ceilings.LimitTable,
@@ -65,14 +68,17 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 }
 
 func listWorkspaces(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Workspace], error) {
-	return api.PaginateCached(v, "workspaces", in, v.VisibleWorkspaces(), func(w *model.Workspace) string { return w.ID }, v.WithSpending)
+	key := func(w *model.Workspace) string { return w.ID }
+	return api.PaginateCached(v, "workspaces", in, v.VisibleWorkspaces(), key, v.WithSpending)
 }
 
 func getWorkspace(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.Workspace, error) {
 	return v.WithSpending(w), nil
 }
 
-func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateWorkspaceInput) (*model.Workspace, error) {
+func updateWorkspace(
+	ctx context.Context, v *api.View, w *model.Workspace, in *updateWorkspaceInput,
+) (*model.Workspace, error) {
 	if err := api.RefuseChanges(ctx, w, "the body refers to a different workspace", "id"); err != nil {
 		return nil, err
 	}
@@ -109,15 +115,18 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	})
 }
 
-func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*model.Workspace, error) {
+func archiveWorkspace(
+	ctx context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget,
+) (*model.Workspace, error) {
 	return ChangeWorkspace(ctx, v, &state.ArchiveWorkspace{ID: w.ID})
 }
 
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
 	// v.Chosen is set if the URL starts with /w/WORKSPACE. Such a request couldn't see the new workspace.
-	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
-		return nil, model.Errorf(model.CodeDenied, "can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
+	if _, ok := cmd.(*state.CreateWorkspace); ok && v.Chosen != "" {
+		return nil, model.Errorf(model.CodeDenied,
+			"can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
 			Advise("Use the URL without %sWORKSPACE", api.WorkspacePrefix)
 	}
 
@@ -140,14 +149,21 @@ type deleteWorkspaceInput struct {
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *deleteWorkspaceInput) (*struct{}, error) {
 	w, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, LoseVolumes: in.LoseVolumes} })
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
+		return &state.DeleteWorkspace{ID: w.ID, LoseVolumes: in.LoseVolumes}
+	})
 }
 
 // workspaceRows returns the rows in one workspace, or in all visible workspaces if ref is "*". They're sorted by
 // workspace and then by ID.
-func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T]) (iter.Seq[*T], error) {
+func workspaceRows[T any](
+	v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T],
+) (iter.Seq[*T], error) {
 	workspaces, err := findWorkspaces(v, ref)
-	return rowsFrom(workspaces, "", rows), err
+	if err != nil {
+		return nil, err
+	}
+	return rowsFrom(workspaces, "", rows), nil
 }
 
 // findWorkspaces returns the workspace that ref names. If ref is "*", it returns all visible workspaces, sorted by ID.
@@ -167,14 +183,18 @@ func rowKey(workspaceID, id string) string { return workspaceID + " " + id }
 
 // rowsFrom returns the rows in the given workspaces, starting at the one whose rowKey is key. The rows function returns
 // a single workspace's rows, starting at the ID from.
-func rowsFrom[T any](workspaces []*model.Workspace, key string, rows func(workspaceID, from string) iter.Seq[*T]) iter.Seq[*T] {
-	first, firstID, _ := strings.Cut(key, " ")
+func rowsFrom[T any](
+	workspaces []*model.Workspace, key string, rows func(workspaceID, from string) iter.Seq[*T],
+) iter.Seq[*T] {
+	firstWorkspace, firstID, _ := strings.Cut(key, " ")
 	return func(yield func(*T) bool) {
 		for _, w := range workspaces {
-			from := ""
-			if w.ID < first {
+			if w.ID < firstWorkspace {
 				continue
-			} else if w.ID == first {
+			}
+
+			from := ""
+			if w.ID == firstWorkspace {
 				from = firstID
 			}
 			for row := range rows(w.ID, from) {

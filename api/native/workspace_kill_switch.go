@@ -34,7 +34,9 @@ func getKillSwitch(_ context.Context, v *api.View, w *model.Workspace, _ *worksp
 	return describeKillSwitch(v, w), nil
 }
 
-func setKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, in *killSwitchInput) (*model.KillSwitch, error) {
+func setKillSwitch(
+	ctx context.Context, v *api.View, w *model.Workspace, in *killSwitchInput,
+) (*model.KillSwitch, error) {
 	return applyKillSwitch(ctx, v, w, in.Body.Active, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
 }
 
@@ -67,8 +69,10 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 
 // applyKillSwitch proposes change, which turns a kill switch on or off. It returns the switch with the runs that it
 // just stopped. A nil w means the cluster's kill switch.
-func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command) (*model.KillSwitch, error) {
-	before := slices.Collect(api.Filter(slices.Values(activeRuns(v, w)), isStoppable))
+func applyKillSwitch(
+	ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command,
+) (*model.KillSwitch, error) {
+	before := slices.DeleteFunc(activeRuns(v, w), func(run *model.Run) bool { return !isStoppable(run) })
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
@@ -82,8 +86,11 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 		return k, nil
 	}
 
-	for run := range api.Filter(slices.Values(activeRuns(v, w)), isStoppedBySwitch) {
-		addStoppedRun(v, k, run)
+	// List the runs that are still stopping, and then those that finished right away.
+	for _, run := range activeRuns(v, w) {
+		if isStoppedBySwitch(run) {
+			addStoppedRun(v, k, run)
+		}
 	}
 	for _, old := range before {
 		if run := v.Run(old.ID); run != nil && run.Phase.IsTerminal() && isStoppedBySwitch(run) {
@@ -153,12 +160,15 @@ func addStoppedRun(v *api.View, k *model.KillSwitch, run *model.Run) {
 		s.Name = inst.Name
 	}
 
-	list := &k.Runs
-	if n := v.Node(run.Node); n != nil {
+	n := v.Node(run.Node)
+	if n != nil {
 		s.NodeName = n.Name
-		if !n.Reachable {
-			list, s.Deadline = &k.Unreachable, v.OfflineDeadline(run)
-		}
 	}
-	*list = append(*list, s)
+
+	if n != nil && !n.Reachable {
+		s.Deadline = v.OfflineDeadline(run)
+		k.Unreachable = append(k.Unreachable, s)
+	} else {
+		k.Runs = append(k.Runs, s)
+	}
 }

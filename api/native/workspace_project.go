@@ -41,12 +41,16 @@ type updateProjectInput struct {
 
 func registerProjects(r *api.Router) {
 	const one = "/workspaces/{id}/projects/{project}"
-	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List projects in a workspace, oldest first", api.WithTarget(listProjects))
-	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
+	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects",
+		"List projects in a workspace, oldest first", api.WithTarget(listProjects))
+	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project",
+		"Create a project", api.WithTarget(createProject), api.ReturnCreated)
 	api.AddObject(r, "GET "+one, "get-project", "Get a project", api.WithTarget(getProject))
 	api.AddObject(r, "PATCH "+one, "update-project", "Update a project", api.WithTarget(updateProject), api.Conditional)
-	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project that has no instances", deleteProject, api.Conditional)
-	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count a project's runs by phase", api.WithTarget(projectStats))
+	api.AddRoute(r, "DELETE "+one, "delete-project",
+		"Delete a project that has no instances", deleteProject, api.Conditional)
+	api.AddObject(r, "GET "+one+"/stats", "get-project-stats",
+		"Count a project's runs by phase", api.WithTarget(projectStats))
 }
 
 // FindProject finds a project in a workspace by ID or title. Titles don't have to be unique, so it fails with
@@ -57,7 +61,9 @@ func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, e
 		if p := v.Project(ref); p != nil && p.Workspace == w.ID {
 			return p
 		}
-		named = slices.Collect(api.Filter(v.Projects(w.ID), func(p *model.Project) bool { return p.Title == ref }))
+
+		hasTitle := func(p *model.Project) bool { return p.Title == ref }
+		named = slices.Collect(api.Filter(v.Projects(w.ID), hasTitle))
 		if len(named) > 0 {
 			return named[0]
 		}
@@ -89,11 +95,16 @@ func findProjectID(v *api.View, w *model.Workspace, ref string) (string, error) 
 	return p.ID, nil
 }
 
-func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.Project], error) {
-	return api.Paginate(v, "projects of "+w.ID, &in.Paging, v.Projects(w.ID), func(p *model.Project) string { return p.ID })
+func listProjects(
+	_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput,
+) (*api.PageResponse[model.Project], error) {
+	key := func(p *model.Project) string { return p.ID }
+	return api.Paginate(v, "projects of "+w.ID, &in.Paging, v.Projects(w.ID), key)
 }
 
-func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*model.Project, error) {
+func createProject(
+	ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput,
+) (*model.Project, error) {
 	b := &in.Body
 	return ChangeProject(ctx, v, w.ID, &state.CreateProject{
 		Workspace:   w.ID,
@@ -113,7 +124,10 @@ func ChangeProject(ctx context.Context, v *api.View, workspaceID string, cmd sta
 	if err != nil {
 		return nil, err
 	}
-	return ProjectTarget{api.Target{ID: workspaceID}, res.Object}.Find(v) // fails if the project has been deleted meanwhile
+
+	// This fails if another request has already deleted the project.
+	target := ProjectTarget{Target: api.Target{ID: workspaceID}, Project: res.Object}
+	return target.Find(v)
 }
 
 func getProject(_ context.Context, _ *api.View, p *model.Project, _ *projectInput) (*model.Project, error) {
