@@ -85,7 +85,7 @@ const maxImportsPerUser = 2
 // admitImport checks that the caller can add an image for a workspace to a node right now. On success, the caller must
 // call release when the import is done.
 func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace string) (release func(), err error) {
-	if err := checkOtherWorkspaces(v, node, workspace); err != nil {
+	if err := checkWorkspaceLimit(v, node, workspace); err != nil {
 		return nil, err
 	}
 	return v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)

@@ -25,7 +25,7 @@ import (
 // Pin returns the digest that an image name currently refers to for an owner's instances in a workspace. If the
 // registry is unreachable, it falls back to the last digest known for the name.
 func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (string, error) {
-	return pin(ctx, v, scopesOf(workspace, owner), image, true /* mayBeStale */)
+	return pin(ctx, v, scopesOf(workspace, owner), image, true /* allowStale */)
 }
 
 // Update returns the digest that an instance should use after an update. Unlike Pin, it fails if the registry is
@@ -34,20 +34,20 @@ func Update(ctx context.Context, v *api.View, inst *model.Instance) (string, err
 	if err := checkSetupKept(v, inst); err != nil {
 		return "", err
 	}
-	return pin(ctx, v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image, false /* mayBeStale */)
+	return pin(ctx, v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image, false /* allowStale */)
 }
 
-func pin(ctx context.Context, v *api.View, scopes []oci.Scope, image string, mayBeStale bool) (string, error) {
-	digest, err := resolve(ctx, v, scopes, image, mayBeStale)
+func pin(ctx context.Context, v *api.View, scopes []oci.Scope, image string, allowStale bool) (string, error) {
+	digest, err := resolve(ctx, v, scopes, image, allowStale)
 	if err != nil {
 		return "", err
 	}
 	return digest, v.CheckNotWithdrawn(image, digest)
 }
 
-// resolve returns the digest for an image name. If mayBeStale is set and the registry is unreachable, it may return a
+// resolve returns the digest for an image name. If allowStale is set and the registry is unreachable, it may return a
 // digest that the name had earlier.
-func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string, mayBeStale bool) (string, error) {
+func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string, allowStale bool) (string, error) {
 	reference, err := oci.ParseReference(image)
 	if err != nil {
 		return "", newImageError("%v", err)
@@ -78,7 +78,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		return digest, nil
 	case ctx.Err() != nil:
 		return "", ctx.Err()
-	case mayBeStale && model.CodeOf(err) == model.CodeUnavailable:
+	case allowStale && model.CodeOf(err) == model.CodeUnavailable:
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
@@ -109,7 +109,7 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 
 	for _, scope := range scopes {
 		name := v.ImageName(scope.StoredName(reference.String()))
-		if name != nil && !isOfOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
+		if name != nil && !isSavedByOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
 			return name.Digest
 		}
 	}
@@ -120,10 +120,10 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 	return ""
 }
 
-// isOfOtherInstance reports whether an image name was saved from inside an instance other than the caller's. Such a
-// name is only valid in that instance. Otherwise a container could save itself as python:3.12 and receive the secrets
+// isSavedByOtherInstance reports whether an image name was saved from inside an instance other than the caller's. Such
+// a name is only valid in that instance. Otherwise a container could save itself as python:3.12 and receive the secrets
 // of its owner's next job.
-func isOfOtherInstance(v *api.View, name *model.ImageName) bool {
+func isSavedByOtherInstance(v *api.View, name *model.ImageName) bool {
 	return name != nil && name.SavedBy != "" && name.SavedBy != v.Caller.Instance
 }
 
@@ -235,7 +235,7 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			}
 
 			if reference == missing {
-				if isOfOtherInstance(v, v.ImageName(image.Reference)) {
+				if isSavedByOtherInstance(v, v.ImageName(image.Reference)) {
 					return ". Your image with this name was saved from inside an instance, so only that instance can use it. Save it again from outside"
 				}
 				return fmt.Sprintf(

@@ -100,7 +100,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 				"node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
 
-		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
+		if notice := noticeForSave(&saved, c.Spec.DataDir()); notice != "" {
 			api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
 		}
 		return saved.Image, nil
@@ -244,9 +244,9 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 	}, nil
 }
 
-// describeOmissions returns a notice about what was left out of a saved image and which secrets ended up in it, or an
+// noticeForSave returns a notice about what was left out of a saved image and which secrets ended up in it, or an
 // empty string if there's nothing to report.
-func describeOmissions(saved *model.SavedImage, dataDir string) string {
+func noticeForSave(saved *model.SavedImage, dataDir string) string {
 	var notes []string
 	if len(saved.Packages) > 0 {
 		notes = append(notes, fmt.Sprintf("packages in %s weren't saved because they're in the data directory "+

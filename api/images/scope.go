@@ -49,9 +49,9 @@ func checkNotArchived(w *model.Workspace) error {
 // workspace has its own disk quota for images, so without this limit a user with many workspaces could fill the disk.
 const maxWorkspacesPerUser = 4
 
-// checkOtherWorkspaces rejects an import into a workspace if too many other workspaces with the same creator have
+// checkWorkspaceLimit rejects an import into a workspace if too many other workspaces with the same creator have
 // images on the node. Workspaces created by a cluster admin are exempt.
-func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
+func checkWorkspaceLimit(v *api.View, n *model.Node, workspace string) error {
 	creator := v.Workspace(workspace).CreatedBy
 	others := map[string]bool{}
 	for _, image := range n.Images {

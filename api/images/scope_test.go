@@ -70,7 +70,7 @@ func TestWorkspacesWithImages(t *testing.T) {
 	own := create("ann")
 	store := func(workspace string, pulled bool) error {
 		n.Images = append(n.Images, model.NodeImage{Reference: oci.Scope{Workspace: workspace}.StoredName(labImage), Pulled: pulled})
-		return checkOtherWorkspaces(viewAs(c, "ann", model.RoleMember), n, own)
+		return checkWorkspaceLimit(viewAs(c, "ann", model.RoleMember), n, own)
 	}
 	for range maxWorkspacesPerUser - 1 {
 		if err := store(create("ann"), false); err != nil {
