@@ -56,28 +56,28 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		return me, nil
 	}
 
-	me.Colours = memberColours(v, me.Workspaces)
+	me.Colours = memberColors(v, me.Workspaces)
 	return me, nil
 }
 
-// maxIdentityColours limits how many users an Identity lists colors for.
-const maxIdentityColours = 1000
+// maxIdentityColors limits how many users an Identity lists colors for.
+const maxIdentityColors = 1000
 
-// memberColours maps each member of the workspaces to the number of the color that clients show them in.
-func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
-	colours := map[string]int{}
+// memberColors maps each member of the workspaces to the number of the color that clients show them in.
+func memberColors(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
+	colors := map[string]int{}
 	for _, w := range workspaces {
 		for m := range v.Members(w.ID) {
-			if len(colours) == maxIdentityColours {
-				return colours
+			if len(colors) == maxIdentityColors {
+				return colors
 			}
 			// An entry without a role is a blocked user, not a member.
 			if m.Role != "" {
-				colours[m.User] = m.Colour
+				colors[m.User] = m.Colour
 			}
 		}
 	}
-	return colours
+	return colors
 }
 
 func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.LoginCode, error) {

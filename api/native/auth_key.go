@@ -49,32 +49,32 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.Iss
 // keyIDLength is the number of random characters in an API key's ID.
 const keyIDLength = 12
 
-// CreateKey creates an API key and returns it with its secret. For a workspace key, b.Workspace is resolved by
+// CreateKey creates an API key and returns it with its secret. For a workspace key, req.Workspace is resolved by
 // View.FindWorkspace, so it may be empty.
-func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*model.IssuedKey, error) {
+func CreateKey(ctx context.Context, v *api.View, req *model.CreateKeyRequest) (*model.IssuedKey, error) {
 	secret := newKeySecret()
 	cmd := &state.CreateKey{
 		ID:           strings.ToLower(rand.Text()[:keyIDLength]),
-		Kind:         b.Kind,
+		Kind:         req.Kind,
 		Hash:         model.HashKey(secret),
-		Name:         b.Name,
-		User:         b.User,
-		TTLSeconds:   b.TTLSeconds,
-		AllowedIPs:   b.AllowedIPs,
-		ReadOnly:     b.ReadOnly,
-		ReadContents: b.ReadContents,
-		Service:      b.Service,
-		ServicesOnly: b.ServicesOnly,
+		Name:         req.Name,
+		User:         req.User,
+		TTLSeconds:   req.TTLSeconds,
+		AllowedIPs:   req.AllowedIPs,
+		ReadOnly:     req.ReadOnly,
+		ReadContents: req.ReadContents,
+		Service:      req.Service,
+		ServicesOnly: req.ServicesOnly,
 	}
 
-	if b.Kind == model.KeyWorkspace {
-		w, err := v.FindWorkspace(b.Workspace)
+	if req.Kind == model.KeyWorkspace {
+		w, err := v.FindWorkspace(req.Workspace)
 		if err != nil {
 			return nil, err
 		}
 		cmd.Workspace = w.ID
-	} else if b.Workspace != "" {
-		return nil, model.InvalidField("workspace", "can't be set for %s keys", b.Kind)
+	} else if req.Workspace != "" {
+		return nil, model.InvalidField("workspace", "can't be set for %s keys", req.Kind)
 	}
 	return issueKey(ctx, v, cmd, secret)
 }

@@ -108,7 +108,7 @@ func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*mode
 
 // testBucket checks that the cluster can use a bucket, and returns the claim to use it with. The claim is only stored
 // with the cluster's first write to the bucket, so a rejected request leaves the bucket unchanged.
-func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, takesOver bool) (
+func testBucket(ctx context.Context, c *model.Cluster, req model.BucketRequest, takesOver bool) (
 	model.BucketClaim, error,
 ) {
 	var none model.BucketClaim
@@ -117,7 +117,7 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 		return model.Errorf(model.CodeConflict, "bucket test failed, so nothing was changed: %v", err)
 	}
 
-	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
+	bucket, err := backupstore.OpenBucket(req.URL, req.AccessKey, req.SecretKey)
 	if err != nil {
 		return none, err
 	}
@@ -133,11 +133,11 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 
 	if stored.ID != "" && stored.ID != claim.ID {
 		if stored.Cluster != c.ID {
-			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", b.URL).
+			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", req.URL).
 				Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")
 		}
 		if !takesOver {
-			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", b.URL).
+			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", req.URL).
 				Advise("If this cluster is replacing that copy, add --take-over")
 		}
 		claim.ID = rand.Text()

@@ -171,10 +171,10 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 // outdateTimeout limits how long it can take to mark a volume's backups as outdated.
 const outdateTimeout = 30 * time.Second
 
-// withOutdatedBackups calls write, which changes an instance's files. If they're on a volume that no run is using, it
-// marks the volume's backups as outdated so that new ones are made. It does that both before the write, in case this
+// writeAndOutdateBackups calls write, which changes an instance's files. If they're on a volume that no run is using,
+// it marks the volume's backups as outdated so that new ones are made. It does that both before the write, in case this
 // server crashes, and afterward, in case a backup was made in between.
-func withOutdatedBackups(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
+func writeAndOutdateBackups(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
 	if files.disk == nil {
 		return write()
 	}

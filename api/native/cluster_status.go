@@ -31,7 +31,7 @@ type statusInput struct {
 
 func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overview, error) {
 	server := v.Service.Cluster.Status()
-	s := &model.Overview{
+	overview := &model.Overview{
 		Cluster:   v.Cluster(),
 		User:      v.Caller.User,
 		Server:    v.NodeID,
@@ -54,63 +54,63 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 			Kind:     "cluster",
 			More:     "berth admin cluster clock reset",
 		}
-		warn(s, about, message.New(
+		warn(overview, about, message.New(
 			"cluster time (%s) is %s ahead of this server's clock and is frozen until the clock catches up",
 			words.ExactTime(v.At()), words.Duration(ahead)).
 			Advise("If the server's clock is correct, run `%s`", about.More))
 	}
 
 	if text := v.DescribeUpgrade(); text != "" {
-		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},
+		warn(overview, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},
 			message.Plain(text))
 	}
 
 	for n := range v.Nodes() {
 		shown := v.DescribeNode(n)
-		countNode(s, shown)
-		warnAboutNode(s, shown)
-		warnAboutStorage(v, s, shown)
-		warnAboutNewServer(v, s, n)
-		warnAboutDevices(v, s, n)
-		warnAboutDrains(v, s, n)
-		warnAboutNotices(v, s, n)
+		countNode(overview, shown)
+		warnAboutNode(overview, shown)
+		warnAboutStorage(v, overview, shown)
+		warnAboutNewServer(v, overview, n)
+		warnAboutDevices(v, overview, n)
+		warnAboutDrains(v, overview, n)
+		warnAboutNotices(v, overview, n)
 	}
 
 	for d := range v.Devices() {
-		countDevice(s, state.WithReservation(v.View, d))
+		countDevice(overview, state.WithReservation(v.View, d))
 	}
 
-	warnAboutEvictions(v, s)
-	warnAboutGuarantees(v, s)
-	warnAboutReservations(v, s)
-	warnAboutShares(v, s)
-	countBackups(v, s)
+	warnAboutEvictions(v, overview)
+	warnAboutGuarantees(v, overview)
+	warnAboutReservations(v, overview)
+	warnAboutShares(v, overview)
+	countBackups(v, overview)
 
 	late := v.LateBackups(v.Now())
-	warnAboutBackups(v, s, &model.Workspace{}, late) // for cluster-wide images
+	warnAboutBackups(v, overview, &model.Workspace{}, late) // for cluster-wide images
 	for w := range v.VisibleWorkspaces() {
-		s.Workspaces++
-		warnAboutWorkspace(v, s, w)
-		warnAboutBackups(v, s, w, late)
+		overview.Workspaces++
+		warnAboutWorkspace(v, overview, w)
+		warnAboutBackups(v, overview, w, late)
 		for c := range v.InstanceCounts(w.ID) {
-			s.Instances[string(c.InstanceStatus())] += c.Count
+			overview.Instances[string(c.InstanceStatus())] += c.Count
 		}
 		for c := range v.RunCounts(w.ID) {
-			s.Runs[c.Status] += c.Count
+			overview.Runs[c.Status] += c.Count
 		}
 	}
 
-	s.EndingSoon = endingSoon(v)
-	s.LongestWaiting = longestWaiting(v)
-	warnAboutPrices(v, s)
-	warnAboutTargets(v, s)
+	overview.EndingSoon = endingSoon(v)
+	overview.LongestWaiting = longestWaiting(v)
+	warnAboutPrices(v, overview)
+	warnAboutTargets(v, overview)
 
-	s.Warnings = append(s.Warnings, health.Check(ctx, v, server)...)
-	s.Warnings = health.Arrange(s.Warnings)
+	overview.Warnings = append(overview.Warnings, health.Check(ctx, v, server)...)
+	overview.Warnings = health.Arrange(overview.Warnings)
 	if !in.All {
-		s.Warnings = health.Group(s.Warnings)
+		overview.Warnings = health.Group(overview.Warnings)
 	}
-	return s, nil
+	return overview, nil
 }
 
 func countNode(s *model.Overview, n *model.Node) {

@@ -168,7 +168,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 
 	warnAboutExpiry(v, s, w)
-	warnAboutSpace(v, s, w)
+	warnAboutStateSize(v, s, w)
 	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
 	}

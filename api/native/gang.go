@@ -25,7 +25,7 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 	gang.Run = rank.Run
 	gang.LatestRun = rank.LatestRun
 	gang.Reason = rank.Reason
-	gang.Price = priceOfAll(ranks)
+	gang.Price = combinedPrice(ranks)
 	gang.NextStart = rank.NextStart
 	gang.PublicPorts = rank.PublicPorts
 	gang.Remedy = rank.Remedy
@@ -96,9 +96,9 @@ func addRank(gang, rank *model.Instance) {
 	}
 }
 
-// priceOfAll returns the combined price of the ranks' active runs, or nil if none has a price. The rate is the sum over
-// all ranks, and the other fields come from the rank whose budget runs out first.
-func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
+// combinedPrice returns the total price of the ranks' active runs, or nil if none has a price. The rate is the sum
+// over all ranks, and the other fields come from the rank whose budget runs out first.
+func combinedPrice(ranks []*model.Instance) (sum *model.RunPrice) {
 	var rate int64
 	for _, rank := range ranks {
 		price := rank.Price
@@ -106,7 +106,7 @@ func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
 			continue
 		}
 
-		if sum == nil || isPaidShorter(price, sum) {
+		if sum == nil || runsOutSooner(price, sum) {
 			sum = new(*price)
 		}
 		rate += price.Rate
@@ -115,8 +115,8 @@ func priceOfAll(ranks []*model.Instance) (sum *model.RunPrice) {
 	return sum
 }
 
-// isPaidShorter reports whether a's budget runs out before b's. A zero PaidUntil means that it never does.
-func isPaidShorter(a, b *model.RunPrice) bool {
+// runsOutSooner reports whether a's budget runs out before b's. A zero PaidUntil means that it never does.
+func runsOutSooner(a, b *model.RunPrice) bool {
 	return !a.PaidUntil.IsZero() && (b.PaidUntil.IsZero() || a.PaidUntil.Before(b.PaidUntil))
 }
 

@@ -29,29 +29,29 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 // CreateInstance creates an instance. workspaceRef is the ID or slug of the workspace to use if the request doesn't
 // name one. If both are empty, the caller's key determines the workspace.
 func CreateInstance(
-	ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest,
+	ctx context.Context, v *api.View, workspaceRef string, req *model.CreateInstanceRequest,
 ) (*model.Instance, error) {
 	// A retry with the same Idempotency-Key gets the instance from the first request.
-	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
+	requested := &model.Instance{Name: req.Name, Kind: req.Kind, Template: model.TemplateRef{Name: req.Template.Name}}
 	if replayed, err := replayedInstance(ctx, v, requested); replayed != nil || err != nil {
 		return replayed, err
 	}
 
-	if b.HasLauncher && b.Ranks == 0 {
+	if req.HasLauncher && req.Ranks == 0 {
 		return nil, model.InvalidField("launcher", "only applies to gangs; set the gang size or omit the launcher")
 	}
 
-	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
+	w, err := v.FindWorkspace(cmp.Or(req.Workspace, workspaceRef))
 	if err != nil {
 		return nil, err
 	}
 
-	cmd, err := createCommand(ctx, v, w, b)
+	cmd, err := createCommand(ctx, v, w, req)
 	if err != nil {
 		return nil, err
 	}
-	if b.DryRun {
-		return planInstance(v, cmd, b.Replaces)
+	if req.DryRun {
+		return planInstance(v, cmd, req.Replaces)
 	}
 	return proposeInstance(ctx, v, cmd)
 }
@@ -77,34 +77,34 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 // createCommand builds the command that creates an instance. It renders the template, encrypts the secrets and resolves
 // the image name to a digest.
 func createCommand(
-	ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest,
+	ctx context.Context, v *api.View, w *model.Workspace, req *model.CreateInstanceRequest,
 ) (*state.CreateInstance, error) {
-	t, err := findTemplate(v, b.Template.Name)
+	tmpl, err := findTemplate(v, req.Template.Name)
 	if err != nil {
 		return nil, err
 	}
 
-	t = t.ForKind(b.Kind)
+	tmpl = tmpl.ForKind(req.Kind)
 	if len(ValidSSHKeys(v, w.ID)) > 0 {
-		t = t.WithStoredKeys()
+		tmpl = tmpl.WithStoredKeys()
 	}
 
-	spec, public, secrets, err := b.Render(t, rand.Text)
+	spec, public, secrets, err := req.Render(tmpl, rand.Text)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount); err != nil {
+	if err := w.CheckTimeLimits(&req.Spec, chooseResources(v, tmpl, req).GPUCount); err != nil {
 		return nil, err
 	}
-	if err := ChooseIdleTimeout(&spec, w, t, b); err != nil {
+	if err := ChooseIdleTimeout(&spec, w, tmpl, req); err != nil {
 		return nil, err
 	}
-	if err := addUpload(ctx, v, &spec, w, b); err != nil {
+	if err := addUpload(ctx, v, &spec, w, req); err != nil {
 		return nil, err
 	}
 
-	deleteAt, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
+	deleteAt, err := model.StoredTime("to_be_deleted_at", req.ToBeDeletedAt)
 	if err != nil {
 		return nil, err
 	}
@@ -117,25 +117,25 @@ func createCommand(
 		}
 	}
 
-	project, err := findProjectID(v, w, b.Project)
+	project, err := findProjectID(v, w, req.Project)
 	if err != nil {
 		return nil, err
 	}
 
-	volume, err := findVolumeToAttach(v, w, b.Volume)
+	volume, err := findVolumeToAttach(v, w, req.Volume)
 	if err != nil {
 		return nil, err
 	}
 
-	skipRegistry := b.DryRun && b.SkipsRegistry
+	skipRegistry := req.DryRun && req.SkipsRegistry
 	if !skipRegistry {
-		spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, b.Pull)
+		spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, req.Pull)
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	array, err := b.JobArray.WithoutRanges()
+	array, err := req.JobArray.WithoutRanges()
 	if err != nil {
 		return nil, err
 	}
@@ -143,39 +143,39 @@ func createCommand(
 	return &state.CreateInstance{
 		Workspace:          w.ID,
 		Project:            project,
-		Name:               b.Name,
-		Description:        b.Description,
-		Template:           model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
+		Name:               req.Name,
+		Description:        req.Description,
+		Template:           model.TemplateRef{Name: tmpl.Name, Variables: public, Description: tmpl.Description},
 		Secrets:            sealed,
-		Resources:          chooseResources(v, t, b),
-		Kind:               t.Kind,
+		Resources:          chooseResources(v, tmpl, req),
+		Kind:               tmpl.Kind,
 		Spec:               spec,
-		Policies:           choosePolicies(w, t, b),
-		HasDefaultFailover: t.UsesGangFailover(b),
+		Policies:           choosePolicies(w, tmpl, req),
+		HasDefaultFailover: tmpl.UsesGangFailover(req),
 		Volume:             volume,
 		ToBeDeletedAt:      deleteAt,
-		LocalFolder:        b.LocalFolder,
+		LocalFolder:        req.LocalFolder,
 		JobArray:           array,
-		Ranks:              make([]string, b.Ranks),
-		HasLauncher:        b.HasLauncher,
-		Budget:             b.Budget,
-		WebUsers:           b.WebUsers,
-		Start:              b.Start == nil || *b.Start,
-		After:              b.After,
-		Overrides:          chooseOverrides(t, b),
+		Ranks:              make([]string, req.Ranks),
+		HasLauncher:        req.HasLauncher,
+		Budget:             req.Budget,
+		WebUsers:           req.WebUsers,
+		Start:              req.Start == nil || *req.Start,
+		After:              req.After,
+		Overrides:          chooseOverrides(tmpl, req),
 	}, nil
 }
 
 // chooseOverrides returns the settings to keep if the instance is recreated. By default that's the whole request,
 // because only `berth up` mixes the user's own choices with settings from other sources.
-func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.Overrides {
+func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model.Overrides {
 	if t.Kind == model.KindJob {
 		return nil
 	}
 
-	overrides := b.Overrides
+	overrides := req.Overrides
 	if overrides == nil {
-		overrides = b.AsOverrides()
+		overrides = req.AsOverrides()
 	}
 	return overrides.WithoutSecrets(t)
 }
@@ -191,7 +191,7 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	} else if volume := v.Volume(from); volume != nil {
 		run := lastRunOn(v, volume)
 		if run == nil {
-			run = runOfDetached(v, volume)
+			run = lastKnownRun(v, volume)
 		}
 		earlier = run.Spec
 	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
@@ -217,9 +217,9 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 
 // choosePolicies returns the policies for a new instance. A job's results get the workspace's default access, unless
 // the job takes over a volume, which may hold another job's private results.
-func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) model.Policies {
-	p := t.PoliciesOfNew(b)
-	if t.Kind == model.KindJob && b.ResultsAccess == "" && t.ResultsAccess == "" && b.Volume == "" {
+func choosePolicies(w *model.Workspace, t *model.Template, req *model.CreateInstanceRequest) model.Policies {
+	p := t.PoliciesOfNew(req)
+	if t.Kind == model.KindJob && req.ResultsAccess == "" && t.ResultsAccess == "" && req.Volume == "" {
 		p.ResultsAccess = w.DefaultResultsAccess
 	}
 	return p
@@ -227,9 +227,9 @@ func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstan
 
 // chooseResources fills in defaults for the requested resources. An instance that starts from a backup defaults to the
 // backup's storage size.
-func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequest) model.Resources {
-	r := b.Resources
-	if backup := visibleBackup(v, b.Volume); backup != nil && r.StorageMiB == nil {
+func chooseResources(v *api.View, t *model.Template, req *model.CreateInstanceRequest) model.Resources {
+	r := req.Resources
+	if backup := visibleBackup(v, req.Volume); backup != nil && r.StorageMiB == nil {
 		r.StorageMiB = new(backup.SizeMiB)
 	}
 	return r.WithDefaults(t.Resources)
@@ -238,11 +238,11 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 // ChooseIdleTimeout gives an instance or job with GPUs the workspace's idle timeout, unless the request or the template
 // sets one. It returns an error if an instance without GPUs has an idle timeout.
 func ChooseIdleTimeout(
-	spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest,
+	spec *model.RunSpec, w *model.Workspace, t *model.Template, req *model.CreateInstanceRequest,
 ) error {
-	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
-	if b.IdleTimeout == nil && t.IdleTimeout == nil && spec.GetsDefaultIdleTimeout(t.Kind, gpus) {
+	gpus := req.Resources.WithDefaults(t.Resources).GPUCount
+	if req.IdleTimeout == nil && t.IdleTimeout == nil && spec.GetsDefaultIdleTimeout(t.Kind, gpus) {
 		spec.IdleTimeout = w.DefaultIdleTimeout
 	}
-	return b.CheckIdleTimeout(spec, gpus)
+	return req.CheckIdleTimeout(spec, gpus)
 }

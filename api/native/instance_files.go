@@ -25,22 +25,22 @@ type filesInput struct {
 }
 
 const (
-	filesPath = "/instances/{id}/files"
-	filesOf   = "Also accepts a stopped instance or the ID of a detached volume"
+	filesPath   = "/instances/{id}/files"
+	alsoAccepts = "Also accepts a stopped instance or the ID of a detached volume"
 )
 
 func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath, "copy-from-instance",
-		"Download a file or directory from an instance as a tar archive. "+filesOf,
+		"Download a file or directory from an instance as a tar archive. "+alsoAccepts,
 		copyFrom, api.ReturnStream(api.BinaryType, api.Binary()))
 	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance",
-		"Extract a tar archive into a directory in an instance. "+filesOf,
+		"Extract a tar archive into a directory in an instance. "+alsoAccepts,
 		copyTo, api.TakeStream("streamed tar archive"),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files",
-		"List a directory or get file details in an instance. "+filesOf, listFiles)
+		"List a directory or get file details in an instance. "+alsoAccepts, listFiles)
 	api.AddRoute(r, "GET "+filesPath+"/content", "get-file",
-		"Download a single file from an instance. "+filesOf,
+		"Download a single file from an instance. "+alsoAccepts,
 		getFile, api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
@@ -141,7 +141,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	body := in.Upload()
 	id, err := files.open(ctx)
 	if err == nil {
-		err = withOutdatedBackups(ctx, v, files, func() error {
+		err = writeAndOutdateBackups(ctx, v, files, func() error {
 			return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body)
 		})
 	}

@@ -214,15 +214,15 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
 	}
-	return findStoredFiles(v, volume, runOfDetached(v, volume))
+	return findStoredFiles(v, volume, lastKnownRun(v, volume))
 }
 
 // unknownDataDir is where a volume's data directory appears if its original path is no longer known.
 const unknownDataDir = "/workspace"
 
-// runOfDetached reconstructs the last run on a detached volume from whatever is left: the run itself, the instance, or
+// lastKnownRun reconstructs the last run on a detached volume from whatever is left: the run itself, the instance, or
 // a backup. It never returns nil.
-func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
+func lastKnownRun(v *api.View, volume *model.Volume) *model.Run {
 	// For a volume opened from a backup, go by the volume that was backed up.
 	backup := v.Backup(volume.ShowsBackup)
 	if backup != nil {

@@ -117,7 +117,7 @@ func transferVolumeOwnership(
 	cmd := &state.TransferVolumeOwnership{
 		ID:          volume.ID,
 		To:          in.Body.To,
-		ImageDigest: runOfDetached(v, volume).Spec.ImageDigest,
+		ImageDigest: lastKnownRun(v, volume).Spec.ImageDigest,
 	}
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), cmd); err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ func checkInstanceForSecrets(
 	if err := searchInstance(ctx, v, inst, variables, secretscan.NewSearch(values)); err != nil {
 		return err
 	}
-	return refreshBackups(ctx, v, givenVolumes(v, inst))
+	return refreshBackups(ctx, v, transferredVolumes(v, inst))
 }
 
 // checkSecretsExist returns an error if an instance used a secret that has since been deleted, since there's no way to
@@ -86,7 +86,7 @@ func searchInstance(
 	}
 
 	scanner := secretscan.NewScanner(search)
-	settings := strings.NewReader(givenSettings(inst, variables))
+	settings := strings.NewReader(transferredSettings(inst, variables))
 	if err := scanner.Scan(ctx, "its command or settings", settings); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func searchInstance(
 		reason := model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet")
 		return api.SearchError(inst.Name, reason)
 	}
-	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
+	return searchVolumes(ctx, v, inst.Name, transferredVolumes(v, inst), search)
 }
 
 // envOfInstance returns the environment variables of both an instance and its latest run, which can differ after an
@@ -122,7 +122,7 @@ func envOfInstance(v *api.View, inst *model.Instance) []process.EnvVar {
 // privateValuesOn returns the private values that a volume's files may contain.
 func privateValuesOn(v *api.View, volume *model.Volume) (map[string][]string, error) {
 	job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job), &model.Instance{})
-	env := slices.Concat(job.Spec.Env, runOfDetached(v, volume).Spec.Env)
+	env := slices.Concat(job.Spec.Env, lastKnownRun(v, volume).Spec.Env)
 	return v.PrivateValues(volume.Workspace, volume.Owner, job.Secrets, env)
 }
 
@@ -164,8 +164,8 @@ func (r *chunkReader) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// givenSettings returns all of the free-form text that an instance's new owner gets, joined into one string.
-func givenSettings(inst *model.Instance, variables map[string]string) string {
+// transferredSettings returns all of the free-form text that an instance's new owner gets, joined into one string.
+func transferredSettings(inst *model.Instance, variables map[string]string) string {
 	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description})
 	texts = slices.AppendSeq(texts, maps.Values(variables))
 	if inst.JobArray != nil {
@@ -176,9 +176,10 @@ func givenSettings(inst *model.Instance, variables map[string]string) string {
 	return strings.Join(texts, " ")
 }
 
-// givenVolumes returns the volumes that are transferred with an instance, including those of a job's tasks or ranks.
-func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
-	disks := disksByInstance(v, inst)
+// transferredVolumes returns the volumes that are transferred with an instance, including those of a job's tasks or
+// ranks.
+func transferredVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
+	disks := volumesByInstance(v, inst)
 	for _, id := range slices.Sorted(maps.Keys(disks)) {
 		given = append(given, disks[id]...)
 	}
@@ -188,7 +189,7 @@ func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 // checkVolumeForSecrets is like checkInstanceForSecrets, but for a detached volume.
 func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
 	what := "the volume for " + volume.Name
-	last := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
+	last := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: lastKnownRun(v, volume).Spec}
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err
 	}
@@ -226,7 +227,7 @@ func searchVolumes(
 func searchVolume(
 	ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search,
 ) ([]secretscan.Finding, error) {
-	last := runOfDetached(v, volume)
+	last := lastKnownRun(v, volume)
 	files, err := findStoredFiles(v, volume, last)
 	if err != nil {
 		return nil, err

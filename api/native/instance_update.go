@@ -36,13 +36,13 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 	return changeInstance(ctx, v, &in.InstanceTarget, update)
 }
 
-func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
-	spec, err := inst.RenderChange(b.Spec)
+func updateCommand(v *api.View, inst *model.Instance, req *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
+	spec, err := inst.RenderChange(req.Spec)
 	if err != nil {
 		return nil, err
 	}
 
-	ports, err := inst.PortsWithAccess(b.PortAccess)
+	ports, err := inst.PortsWithAccess(req.PortAccess)
 	if err != nil {
 		return nil, err
 	}
@@ -50,31 +50,31 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 
 	cmd := &state.UpdateInstance{
 		ID:            inst.ID,
-		Name:          b.Name,
-		ToBeDeletedAt: b.ToBeDeletedAt,
-		Resources:     b.Resources,
+		Name:          req.Name,
+		ToBeDeletedAt: req.ToBeDeletedAt,
+		Resources:     req.Resources,
 		Spec:          spec,
-		Policies:      b.PolicyRequest,
-		After:         b.After,
-		Budget:        b.Budget,
-		WebUsers:      b.WebUsers,
-		Keep:          b.Keep,
-		MaxParallel:   b.MaxParallel,
+		Policies:      req.PolicyRequest,
+		After:         req.After,
+		Budget:        req.Budget,
+		WebUsers:      req.WebUsers,
+		Keep:          req.Keep,
+		MaxParallel:   req.MaxParallel,
 	}
 
-	if b.Description.Set {
-		cmd.Description = new(model.TextOf(b.Description.Value))
+	if req.Description.Set {
+		cmd.Description = new(model.TextOf(req.Description.Value))
 	}
 
-	if b.Project.Set {
-		id, err := findProjectID(v, v.Workspace(inst.Workspace), model.TextOf(b.Project.Value))
+	if req.Project.Set {
+		id, err := findProjectID(v, v.Workspace(inst.Workspace), model.TextOf(req.Project.Value))
 		if err != nil {
 			return nil, err
 		}
 		cmd.Project = &id
 	}
 
-	if at := b.ToBeDeletedAt.Value; at != nil {
+	if at := req.ToBeDeletedAt.Value; at != nil {
 		stored, err := model.StoredTime("to_be_deleted_at", *at)
 		if err != nil {
 			return nil, err

@@ -146,7 +146,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 
 // againCommand returns the command that creates a copy of a job, except for its name. The copy gets its own volume, and
 // has no dependencies and no deletion time.
-func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInstance {
+func againCommand(job *model.Instance, req *model.AgainRequest) *state.CreateInstance {
 	cmd := &state.CreateInstance{
 		Workspace:          job.Workspace,
 		Project:            job.Project,
@@ -157,7 +157,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 		Kind:               job.Kind,
 		Spec:               job.Spec,
 		Policies:           job.Policies,
-		JobArray:           b.JobArray,
+		JobArray:           req.JobArray,
 		Budget:             job.Budget,
 		Start:              true,
 		Ranks:              make([]string, job.Size),
@@ -167,23 +167,23 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	}
 
 	cmd.Spec.FreshRoot = false
-	if count := b.Resources.GPUCount; count != nil && *count != 1 {
+	if count := req.Resources.GPUCount; count != nil && *count != 1 {
 		cmd.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
 
-	model.Overlay(&cmd.Resources, &b.Resources)
+	model.Overlay(&cmd.Resources, &req.Resources)
 	if cmd.Resources.GPUCount == 0 {
 		cmd.Spec.IdleTimeout = 0
 	}
-	if b.JobArray == nil && job.JobArray != nil {
+	if req.JobArray == nil && job.JobArray != nil {
 		cmd.JobArray = &job.JobArray.ArraySpec
 	}
-	if b.Budget.Set {
-		cmd.Budget = b.Budget.Value
+	if req.Budget.Set {
+		cmd.Budget = req.Budget.Value
 	}
 
-	if len(b.Command) > 0 {
-		cmd.Spec.Command = b.Command
+	if len(req.Command) > 0 {
+		cmd.Spec.Command = req.Command
 		cmd.Template.Variables = maps.Clone(job.Template.Variables)
 		delete(cmd.Template.Variables, "command") // it holds the old command
 	}

@@ -76,7 +76,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 		return addResults(ctx, v, bundle, input.Folder, copies)
 	}
 
-	table, copies, reports, err := findResultsOfJobs(ctx, v, input.Job)
+	table, copies, reports, err := findResultsOfParts(ctx, v, input.Job)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 // addResults adds the results from each of copies to the bundle, under dir.
 func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir string, copies []resultCopy) error {
 	for _, c := range copies {
-		if errors.Is(c.err, errNoFiles) || errors.Is(c.err, errNoDisk) {
+		if errors.Is(c.err, errNoFiles) || errors.Is(c.err, errNoVolume) {
 			continue
 		}
 

@@ -47,7 +47,7 @@ func getJobResults(
 		return getSingleJobResults(ctx, v, job, in)
 	}
 
-	table, copies, _, err := findResultsOfJobs(ctx, v, job)
+	table, copies, _, err := findResultsOfParts(ctx, v, job)
 	if err != nil {
 		return nil, err
 	}
@@ -72,9 +72,9 @@ func streamJobResults(
 	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, objectID, send)
 }
 
-// findResultsOfJobs returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
+// findResultsOfParts returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
 // metrics reports that went into the table.
-func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) (
+func findResultsOfParts(ctx context.Context, v *api.View, array *model.Instance) (
 	table []byte, copies []resultCopy, reports []*jobmetrics.Report, err error,
 ) {
 	var layout *model.ArrayLayout // nil for a gang
@@ -108,15 +108,15 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 	if err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled)); err != nil {
 		return nil, nil, nil, err
 	}
-	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, nil
+	return text.Bytes(), copiesOfParts(v, array, jobs, reports), reports, nil
 }
 
-// copiesOfJobs returns the results on all volumes of an array's tasks or a gang's ranks. reports must be in the same
+// copiesOfParts returns the results on all volumes of an array's tasks or a gang's ranks. reports must be in the same
 // order as jobs, but can skip some of them.
-func copiesOfJobs(
+func copiesOfParts(
 	v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report,
 ) (copies []resultCopy) {
-	disks := disksByInstance(v, array)
+	disks := volumesByInstance(v, array)
 	for i := range jobs {
 		job := &jobs[i]
 
@@ -134,7 +134,7 @@ func copiesOfJobs(
 			hasFiles = true
 		}
 
-		copies = append(copies, copiesOfOtherDisks(v, job, job.PartNumber(), disks[job.ID], run.Volume)...)
+		copies = append(copies, copiesOfOtherVolumes(v, job, job.PartNumber(), disks[job.ID], run.Volume)...)
 
 		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
 		// its log, and has no report for a later attempt until that attempt starts.
@@ -157,8 +157,8 @@ func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []re
 		latest = v.Run(report.Run).Volume
 	}
 
-	disks := disksByInstance(v, job)[job.ID]
-	return run, copiesOfOtherDisks(v, job, "", disks, latest)
+	disks := volumesByInstance(v, job)[job.ID]
+	return run, copiesOfOtherVolumes(v, job, "", disks, latest)
 }
 
 // getSingleJobResults responds with the results of a job without tasks or ranks.
@@ -203,8 +203,8 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 	return resultCopy{title: title, folder: folder, files: files, err: err}
 }
 
-// disksByInstance returns the volumes of a job and its tasks that may hold files, keyed by instance ID.
-func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
+// volumesByInstance returns the volumes of a job and its tasks that may hold files, keyed by instance ID.
+func volumesByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
 		if volume.MayHaveData() && !volume.Purging && volume.ShowsBackup == "" && volume.Owner == job.Owner {
@@ -214,8 +214,9 @@ func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volum
 	return disks
 }
 
-// copiesOfOtherDisks returns the results on all of a job's volumes except latest, each in its own directory under dir.
-func copiesOfOtherDisks(
+// copiesOfOtherVolumes returns the results on all of a job's volumes except latest, each in its own directory under
+// dir.
+func copiesOfOtherVolumes(
 	v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string,
 ) (copies []resultCopy) {
 	for _, disk := range disks {

@@ -44,9 +44,9 @@ func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 }
 
-// warnAboutSpace adds a warning if a workspace or one of its members is close to a limit on how much of the cluster
+// warnAboutStateSize adds a warning if a workspace or one of its members is close to a limit on how much of the cluster
 // state they can use.
-func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
+func warnAboutStateSize(v *api.View, s *model.Overview, w *model.Workspace) {
 	for user, problem := range v.NearlyFullSpaces(w.ID) { // user is empty for the workspace's own limit
 		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
 			about := model.StatusWarning{

@@ -100,24 +100,24 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 // addUpload adds the uploaded files and the working directory to a new instance's spec. The upload must be the caller's
 // own.
 func addUpload(
-	ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest,
+	ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, req *model.CreateInstanceRequest,
 ) error {
-	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, uploaderID(v, w)) {
+	if req.Upload != nil && !strings.HasPrefix(req.Upload.ID, uploaderID(v, w)) {
 		return model.InvalidField("upload.id", "not one of your uploads in workspace %s", w.Slug)
 	}
 
-	spec.Upload = b.Upload
-	if err := spec.SetWorkDir(b.WorkDir); err != nil {
+	spec.Upload = req.Upload
+	if err := spec.SetWorkDir(req.WorkDir); err != nil {
 		return err
 	}
-	if b.Upload == nil {
+	if req.Upload == nil {
 		return nil
 	}
-	spec.Provenance = spec.Provenance.WithUpload(b.Upload)
+	spec.Provenance = spec.Provenance.WithUpload(req.Upload)
 
 	// Check that the upload exists. Every server gets the list of uploads that instances need whenever it changes, and
 	// made-up upload IDs could make that list very long.
-	return transfer.CheckUpload(ctx, v.Service.Cluster, b.Upload)
+	return transfer.CheckUpload(ctx, v.Service.Cluster, req.Upload)
 }
 
 // checkCodeExists returns an error if no server has a job's uploaded files anymore. Call it before starting the job on

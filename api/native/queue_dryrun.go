@@ -41,38 +41,38 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 
 // planInstance returns the instance that a command would create, along with its Plan. replaced is the ID of the
 // instance that it would replace, if any.
-func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model.Instance, error) {
-	if err := tryCreation(v, *c, replaced); err != nil {
+func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*model.Instance, error) {
+	if err := tryCreation(v, *cmd, replaced); err != nil {
 		return nil, err
 	}
 
-	w := v.Workspace(c.Workspace)
+	w := v.Workspace(cmd.Workspace)
 	inst := &model.Instance{
 		Workspace:     w.ID,
-		Project:       c.Project,
-		Name:          c.Name,
-		Description:   c.Description,
+		Project:       cmd.Project,
+		Name:          cmd.Name,
+		Description:   cmd.Description,
 		Owner:         v.Caller.User,
 		ClusterID:     v.Cluster().ID,
-		Template:      c.Template,
-		Resources:     c.Resources,
-		Kind:          c.Kind,
-		Spec:          c.Spec,
-		Policies:      c.Policies,
-		ToBeDeletedAt: c.ToBeDeletedAt,
-		LocalFolder:   c.LocalFolder,
+		Template:      cmd.Template,
+		Resources:     cmd.Resources,
+		Kind:          cmd.Kind,
+		Spec:          cmd.Spec,
+		Policies:      cmd.Policies,
+		ToBeDeletedAt: cmd.ToBeDeletedAt,
+		LocalFolder:   cmd.LocalFolder,
 		CreatedAt:     v.Now(),
-		JobArray:      model.NewArray(c.JobArray),
-		Gang:          c.Gang(),
-		Budget:        c.Budget,
-		WebUsers:      model.SortedUsers(c.WebUsers),
+		JobArray:      model.NewArray(cmd.JobArray),
+		Gang:          cmd.Gang(),
+		Budget:        cmd.Budget,
+		WebUsers:      model.SortedUsers(cmd.WebUsers),
 		Desired:       model.DesiredStopped,
 		Status:        model.StatusStopped,
 		Reason:        "dry_run",
 		Message:       "nothing was created",
 		Parent:        v.Caller.Instance,
 	}
-	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, c.LocalFolder.Scope)
+	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, cmd.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
@@ -93,10 +93,10 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 
 	// Matching cached setups needs the secrets, which the returned instance doesn't carry.
 	sealed := *inst
-	sealed.Secrets = c.Secrets
+	sealed.Secrets = cmd.Secrets
 	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
 
-	wait, err := state.BindDependencies(v.View, inst, c.After)
+	wait, err := state.BindDependencies(v.View, inst, cmd.After)
 	if err != nil {
 		return nil, err
 	}
@@ -109,23 +109,23 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 }
 
 // tryCreation returns the error that the state would give for creating an instance or gang, if any.
-func tryCreation(v *api.View, c state.CreateInstance, replaced string) error {
-	c.ID = api.NewID()
-	c.Run = api.NewID()
-	for rank := range c.Ranks {
-		c.Ranks[rank] = api.NewID()
+func tryCreation(v *api.View, cmd state.CreateInstance, replaced string) error {
+	cmd.ID = api.NewID()
+	cmd.Run = api.NewID()
+	for rank := range cmd.Ranks {
+		cmd.Ranks[rank] = api.NewID()
 	}
 
 	// Don't try to start a replacement, because the old instance's run still counts against the limits.
 	if replaced != "" {
-		c.Start = false
+		cmd.Start = false
 	}
 
 	var commands []state.Command
 	if v.Instance(replaced) != nil { // it may already have been deleted
 		commands = append(commands, &state.DeleteInstance{ID: replaced})
 	}
-	commands = append(commands, &c)
+	commands = append(commands, &cmd)
 	return v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
 }
 

@@ -172,45 +172,45 @@ func describeReservation(v *api.View, id string) (*model.Reservation, error) {
 }
 
 func newCreateReservation(v *api.View, in *createReservationInput) (*state.CreateReservation, error) {
-	b := &in.Body
-	hasUntil := !b.Until.IsZero()
-	hasDuration := b.DurationSeconds != 0
+	req := &in.Body
+	hasUntil := !req.Until.IsZero()
+	hasDuration := req.DurationSeconds != 0
 	if hasUntil == hasDuration {
 		return nil, model.InvalidField("until", "set either until or duration_seconds")
 	}
 
-	from, err := model.StoredTime("from", b.From)
+	from, err := model.StoredTime("from", req.From)
 	if err != nil {
 		return nil, err
 	}
-	until, err := model.StoredTime("until", b.Until)
+	until, err := model.StoredTime("until", req.Until)
 	if err != nil {
 		return nil, err
 	}
-	w, err := findHoldersWorkspace(v, cmp.Or(b.Workspace, in.WorkspaceHeader), b.User)
+	w, err := findHolderWorkspace(v, cmp.Or(req.Workspace, in.WorkspaceHeader), req.User)
 	if err != nil {
 		return nil, err
 	}
 
 	cmd := &state.CreateReservation{
-		Name:      b.Name,
+		Name:      req.Name,
 		Workspace: w.ID,
-		User:      b.User,
-		GPUCount:  b.GPUCount,
-		GPUType:   b.GPUType,
+		User:      req.User,
+		GPUCount:  req.GPUCount,
+		GPUType:   req.GPUType,
 		From:      from,
 		Until:     until,
-		Seconds:   b.DurationSeconds,
-		Preferred: b.PreferredGPUs,
+		Seconds:   req.DurationSeconds,
+		Preferred: req.PreferredGPUs,
 	}
 
 	// A request that names no holder at all reserves the GPUs for the caller.
-	if b.Workspace == "" {
-		cmd.User = cmp.Or(b.User, v.Caller.User)
+	if req.Workspace == "" {
+		cmd.User = cmp.Or(req.User, v.Caller.User)
 	}
 
-	if b.Node != "" {
-		n, err := v.FindNode(b.Node)
+	if req.Node != "" {
+		n, err := v.FindNode(req.Node)
 		if err != nil {
 			return nil, AsInvalidField("node", err)
 		}
@@ -219,9 +219,9 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	return cmd, nil
 }
 
-// findHoldersWorkspace returns the workspace that ref names. If ref is empty, it returns the user's only workspace, or
+// findHolderWorkspace returns the workspace that ref names. If ref is empty, it returns the user's only workspace, or
 // else the default one.
-func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
+func findHolderWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
 	if ref != "" || user == "" {
 		return v.FindWorkspace(ref)
 	}
@@ -295,28 +295,30 @@ func updateReservation(
 	return describeReservation(v, r.ID)
 }
 
-func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequest) (*state.UpdateReservation, error) {
-	if !b.From.IsZero() && b.StartsNow {
+func newUpdateReservation(
+	v *api.View, id string, req *model.UpdateReservationRequest,
+) (*state.UpdateReservation, error) {
+	if !req.From.IsZero() && req.StartsNow {
 		return nil, model.InvalidField("from", "set either from or starts_now")
 	}
-	if !b.Until.IsZero() && b.DurationSeconds != 0 {
+	if !req.Until.IsZero() && req.DurationSeconds != 0 {
 		return nil, model.InvalidField("until", "set either until or duration_seconds")
 	}
 
 	var workspaceID string
-	if b.Workspace != "" {
-		w, err := v.FindWorkspace(b.Workspace)
+	if req.Workspace != "" {
+		w, err := v.FindWorkspace(req.Workspace)
 		if err != nil {
 			return nil, err
 		}
 		workspaceID = w.ID
 	}
 
-	from, err := model.StoredTime("from", b.From)
+	from, err := model.StoredTime("from", req.From)
 	if err != nil {
 		return nil, err
 	}
-	until, err := model.StoredTime("until", b.Until)
+	until, err := model.StoredTime("until", req.Until)
 	if err != nil {
 		return nil, err
 	}
@@ -324,12 +326,12 @@ func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequ
 	return &state.UpdateReservation{
 		ID:        id,
 		Workspace: workspaceID,
-		User:      b.User,
-		GPUCount:  b.GPUCount,
+		User:      req.User,
+		GPUCount:  req.GPUCount,
 		From:      from,
-		StartsNow: b.StartsNow,
+		StartsNow: req.StartsNow,
 		Until:     until,
-		Seconds:   b.DurationSeconds,
+		Seconds:   req.DurationSeconds,
 	}, nil
 }
 

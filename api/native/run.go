@@ -69,7 +69,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	}
 
 	// Avoid scanning whole workspaces if the request is about a single volume or instance.
-	if few, ok := findFewRuns(v, in.Volume, instance); ok {
+	if few, ok := findIndexedRuns(v, in.Volume, instance); ok {
 		few = slices.DeleteFunc(few, func(run *model.Run) bool {
 			return !matches(run) || !slices.Contains(workspaces, v.Workspace(run.Workspace))
 		})
@@ -98,9 +98,9 @@ func matchesInstance(filter string, run *model.Run) bool {
 	return matchesFilter(filter, run.Instance) || run.Group == filter || run.Array == filter
 }
 
-// findFewRuns returns all runs of a volume or an instance without reading any others. ok is false if that isn't
+// findIndexedRuns returns all runs of a volume or an instance without reading any others. ok is false if that isn't
 // possible.
-func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok bool) {
+func findIndexedRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok bool) {
 	if volumeID != "" {
 		if volume := v.Volume(volumeID); volume != nil {
 			runs = slices.Collect(v.RunsOn(volume))

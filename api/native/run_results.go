@@ -48,7 +48,7 @@ type results struct {
 var (
 	errNoFiles = model.Errorf(model.CodeNotFound,
 		"no results: the run wrote nothing to $BERTH_RESULTS, or its results were deleted")
-	errNoDisk = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
+	errNoVolume = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
 // findResults locates the $BERTH_RESULTS directory on a run's volume, which all of its attempts share. Permissions are
@@ -74,7 +74,7 @@ func findResults(v *api.View, id string) (*results, error) {
 		return nil, errNoFiles
 	}
 	if volume == nil {
-		return nil, errNoDisk
+		return nil, errNoVolume
 	}
 	if err := v.CheckReader(volume); err != nil {
 		return nil, err

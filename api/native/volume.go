@@ -120,7 +120,7 @@ func describeVolume(v *api.View, ref, workspaceRef string) (*model.Volume, error
 
 	shown := presentVolume(v, volume)
 	if volume.Detached && v.CheckOwner(volume) == nil {
-		shown.StartDir = runOfDetached(v, volume).Spec.StartDir()
+		shown.StartDir = lastKnownRun(v, volume).Spec.StartDir()
 	}
 	return shown, nil
 }

@@ -43,25 +43,25 @@ func registerWorkspaces(r *api.Router) {
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput) (*model.Workspace, error) {
-	b := &in.Body
+	req := &in.Body
 	create := &state.CreateWorkspace{
-		Name:        b.Name,
-		Slug:        b.Slug,
-		Description: b.Description,
-		Settings:    b.Settings,
-		Plan:        b.Plan,
-		Retention:   b.Retention,
+		Name:        req.Name,
+		Slug:        req.Slug,
+		Description: req.Description,
+		Settings:    req.Settings,
+		Plan:        req.Plan,
+		Retention:   req.Retention,
 	}
 
 	// These settings are applied as an update within the same command. Ceilings are the highest limits that the
 	// workspace's owners can set.
-	setsLimits := b.WorkspaceLimitsChange != model.WorkspaceLimitsChange{}
-	if setsLimits || b.KillSwitch != nil || b.IsDefault != nil {
+	setsLimits := req.WorkspaceLimitsChange != model.WorkspaceLimitsChange{}
+	if setsLimits || req.KillSwitch != nil || req.IsDefault != nil {
 		create.With = &state.UpdateWorkspace{
-			Limits:     b.LimitTable,
-			Ceilings:   b.Ceilings.LimitTable,
-			KillSwitch: b.KillSwitch,
-			IsDefault:  b.IsDefault,
+			Limits:     req.LimitTable,
+			Ceilings:   req.Ceilings.LimitTable,
+			KillSwitch: req.KillSwitch,
+			IsDefault:  req.IsDefault,
 		}
 	}
 	return ChangeWorkspace(ctx, v, create)
@@ -83,34 +83,34 @@ func updateWorkspace(
 		return nil, err
 	}
 
-	b := &in.Body
-	onFault := (*model.FaultPolicy)(b.OnFault)
-	if model.TextOf(b.OnFault) == "node" {
+	req := &in.Body
+	onFault := (*model.FaultPolicy)(req.OnFault)
+	if model.TextOf(req.OnFault) == "node" {
 		onFault = new(model.FaultPolicy) // an empty policy defers to each node's setting
 	}
 
-	readers := (*model.ResultsAccess)(b.DefaultResultsAccess)
-	if model.TextOf(b.DefaultResultsAccess) == "owner" {
+	readers := (*model.ResultsAccess)(req.DefaultResultsAccess)
+	if model.TextOf(req.DefaultResultsAccess) == "owner" {
 		readers = new(model.ResultsOwner)
 	}
 
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:                   w.ID,
-		Name:                 b.Name.Value,
-		ClearName:            b.Name.Set && b.Name.Value == nil,
-		Slug:                 b.Slug,
-		SlugUnconfirmed:      b.SlugUnconfirmed,
-		Description:          b.Description,
-		Settings:             b.Settings,
-		Retention:            b.Retention,
-		DefaultIdleTimeout:   b.DefaultIdleTimeout,
+		Name:                 req.Name.Value,
+		ClearName:            req.Name.Set && req.Name.Value == nil,
+		Slug:                 req.Slug,
+		SlugUnconfirmed:      req.SlugUnconfirmed,
+		Description:          req.Description,
+		Settings:             req.Settings,
+		Retention:            req.Retention,
+		DefaultIdleTimeout:   req.DefaultIdleTimeout,
 		OnFault:              onFault,
-		Pools:                b.Pools,
-		Plan:                 b.Plan,
-		Limits:               b.LimitTable,
-		Ceilings:             b.Ceilings.LimitTable,
-		KillSwitch:           b.KillSwitch,
-		IsDefault:            b.IsDefault,
+		Pools:                req.Pools,
+		Plan:                 req.Plan,
+		Limits:               req.LimitTable,
+		Ceilings:             req.Ceilings.LimitTable,
+		KillSwitch:           req.KillSwitch,
+		IsDefault:            req.IsDefault,
 		DefaultResultsAccess: readers,
 	})
 }

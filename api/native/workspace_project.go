@@ -105,16 +105,16 @@ func listProjects(
 func createProject(
 	ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput,
 ) (*model.Project, error) {
-	b := &in.Body
+	req := &in.Body
 	return ChangeProject(ctx, v, w.ID, &state.CreateProject{
 		Workspace:   w.ID,
-		Title:       b.Title,
-		Description: b.Description,
-		Icon:        b.Icon,
-		Status:      b.Status,
-		Settings:    b.Settings,
-		LeadType:    b.LeadType,
-		LeadID:      b.LeadID,
+		Title:       req.Title,
+		Description: req.Description,
+		Icon:        req.Icon,
+		Status:      req.Status,
+		Settings:    req.Settings,
+		LeadType:    req.LeadType,
+		LeadID:      req.LeadID,
 	})
 }
 
@@ -139,16 +139,16 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 		return nil, err
 	}
 
-	b := &in.Body
+	req := &in.Body
 	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
 		ID:          p.ID,
-		Title:       b.Title,
-		Description: b.Description,
-		Icon:        b.Icon,
-		Status:      b.Status,
-		Settings:    b.Settings,
-		LeadType:    b.LeadType,
-		LeadID:      b.LeadID,
+		Title:       req.Title,
+		Description: req.Description,
+		Icon:        req.Icon,
+		Status:      req.Status,
+		Settings:    req.Settings,
+		LeadType:    req.LeadType,
+		LeadID:      req.LeadID,
 	})
 }
 
