@@ -11,7 +11,7 @@ import (
 //go:embed SKILL.md
 var skill string
 
-// section is a part of the list of commands in berth --help.
+// section is a group of commands in berth --help.
 type section struct {
 	title    string
 	commands []*cobra.Command
@@ -35,7 +35,7 @@ func setHelp(root *cobra.Command, sections []section) {
 	})
 }
 
-// writeOverview describes the commands of the first section, and names the others.
+// writeOverview describes the commands in the first section, and only lists the names of the others.
 func writeOverview(w io.Writer, root *cobra.Command, sections []section) {
 	fmt.Fprintf(w, "berth: %s\n\n%s:\n", root.Short, sections[0].title)
 	for _, c := range sections[0].commands {

@@ -32,7 +32,7 @@ var flagSubjects = []struct{ title, flags string }{
 	{"Metadata", "name description project"},
 }
 
-// addHelpAll adds --help-all to c and its subcommands, wherever the list of flags is long.
+// addHelpAll adds --help-all to c and to each of its subcommands that has too many flags for --help.
 func addHelpAll(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addHelpAll(sub)
@@ -57,21 +57,26 @@ func addHelpAll(c *cobra.Command) {
 func writeShortHelp(w io.Writer, c *cobra.Command) {
 	summary, _, _ := strings.Cut(cmp.Or(c.Long, c.Short), "\n\n")
 	writeUsage(w, c, summary)
+
 	used := strings.Fields(c.Example)
 	writeFlags(w, "Common flags", c.LocalFlags(), func(f *pflag.Flag) bool {
 		return slices.Contains(used, "--"+f.Name) || f.Shorthand != "" && slices.Contains(used, "-"+f.Shorthand)
 	})
+
 	fmt.Fprintf(w, "\nFor all flags and more details: %s --%s\n", c.CommandPath(), helpAll)
 }
 
+// writeFullHelp shows the whole description and all flags, grouped by subject.
 func writeFullHelp(w io.Writer, c *cobra.Command) {
 	writeUsage(w, c, cmp.Or(c.Long, c.Short))
+
 	var listed []string
 	for _, subject := range flagSubjects {
 		names := strings.Fields(subject.flags)
 		listed = append(listed, names...)
 		writeFlags(w, subject.title, c.LocalFlags(), func(f *pflag.Flag) bool { return slices.Contains(names, f.Name) })
 	}
+
 	writeFlags(w, "Other flags", c.LocalFlags(), func(f *pflag.Flag) bool { return !slices.Contains(listed, f.Name) })
 	writeFlags(w, "Global flags", c.InheritedFlags(), func(*pflag.Flag) bool { return true })
 }

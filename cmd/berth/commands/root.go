@@ -15,7 +15,7 @@ import (
 	"berth/model"
 )
 
-// NewRoot returns the command berth with all its subcommands.
+// NewRoot returns the berth command with all of its subcommands.
 func NewRoot(a *cli.App, version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:     "berth",
@@ -58,15 +58,19 @@ Exit codes:
 	for _, s := range sections {
 		root.AddCommand(s.commands...)
 	}
+
+	// These two are help topics, with nothing to run.
 	root.AddCommand(&cobra.Command{Use: "basics", Short: "Connection settings and exit codes", Long: root.Long})
 	root.AddCommand(&cobra.Command{Use: "agents", Short: "A skill file for coding agents", Long: skill})
 	setHelp(root, sections)
+
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
 	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger")
+
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
 }
@@ -144,7 +148,7 @@ workspaces, templates and nodes.`,
 	}
 }
 
-// manCommand writes the manual pages that the Debian package contains.
+// manCommand writes the man pages for the Debian package.
 func manCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIR",
