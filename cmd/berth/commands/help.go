@@ -22,7 +22,8 @@ func setHelp(root *cobra.Command, sections []section) {
 	addHelpAll(root)
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
-		switch all := c.Flags().Lookup(helpAll); {
+		all := c.Flags().Lookup(helpAll)
+		switch {
 		case c == root:
 			writeOverview(c.OutOrStdout(), root, sections)
 		case all == nil:

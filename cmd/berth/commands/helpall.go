@@ -60,7 +60,8 @@ func writeShortHelp(w io.Writer, c *cobra.Command) {
 
 	used := strings.Fields(c.Example)
 	writeFlags(w, "Common flags", c.LocalFlags(), func(f *pflag.Flag) bool {
-		return slices.Contains(used, "--"+f.Name) || f.Shorthand != "" && slices.Contains(used, "-"+f.Shorthand)
+		usesShorthand := f.Shorthand != "" && slices.Contains(used, "-"+f.Shorthand)
+		return usesShorthand || slices.Contains(used, "--"+f.Name)
 	})
 
 	fmt.Fprintf(w, "\nFor all flags and more details: %s --%s\n", c.CommandPath(), helpAll)

@@ -42,17 +42,39 @@ Exit codes:
   6  berthd or the cluster is unavailable`,
 	}
 	a.AddConnectionFlags(root)
-	everyDay, inside := workload.VerbCommands(a)
+
+	common, connect := workload.VerbCommands(a)
 	sections := []section{
-		{"Common commands", append(everyDay, admin.TopCommand(a), cli.UICommand(a))},
+		{"Common commands", append(common, admin.TopCommand(a), cli.UICommand(a))},
 		{"Manage", workload.ManagingCommands(a)},
-		{"Connect", inside},
-		{"Data", []*cobra.Command{admin.ImageCommand(a), workload.TemplateCommand(a), workload.VolumeCommand(a),
-			workload.ShareCommand(a), workload.CacheCommand(a), tenancy.SecretCommand(a)}},
-		{"Team", []*cobra.Command{admin.StatusCommand(a), tenancy.UsageCommand(a), admin.EventsCommand(a),
-			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
-		{"Account", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),
-			tenancy.KeyCommand(a), tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
+		{"Connect", connect},
+		{"Data", []*cobra.Command{
+			admin.ImageCommand(a),
+			workload.TemplateCommand(a),
+			workload.VolumeCommand(a),
+			workload.ShareCommand(a),
+			workload.CacheCommand(a),
+			tenancy.SecretCommand(a),
+		}},
+		{"Team", []*cobra.Command{
+			admin.StatusCommand(a),
+			tenancy.UsageCommand(a),
+			admin.EventsCommand(a),
+			tenancy.WorkspaceCommand(a),
+			tenancy.MemberCommand(a),
+			tenancy.ProjectCommand(a),
+		}},
+		{"Account", []*cobra.Command{
+			cli.LoginCommand(a),
+			cli.LogoutCommand(a),
+			tenancy.WhoamiCommand(a),
+			cli.ContextCommand(a),
+			tenancy.KeyCommand(a),
+			tenancy.SSHKeyCommand(a),
+			tenancy.NotifyCommand(a),
+			completionCommand(),
+			versionCommand(a, version),
+		}},
 		{"Admin", []*cobra.Command{adminCommand(a), manCommand(a)}},
 	}
 	for _, s := range sections {
@@ -66,9 +88,12 @@ Exit codes:
 
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
-	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
-	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
-		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
+	cli.SetScope(root, cli.ScopeHost,
+		"login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
+	cli.SetScope(root, cli.ScopeCluster,
+		"status", "queue", "admin", "template", "whoami", "version",
+		"workspace ls", "workspace create", "workspace set", "workspace kill-switch",
+		"key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger")
 
 	a.AddDefaults(root, workload.FlagCompletions(a))
@@ -77,15 +102,30 @@ Exit codes:
 
 func adminCommand(a *cli.App) *cobra.Command {
 	return a.Group("admin", "Operate the cluster: nodes, GPUs, prices, reservations, users", nil, nil,
-		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), admin.RunbookCommand(a),
-		admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
-		admin.RegistryCommand(a), tenancy.UserCommand(a), admin.AuditCommand(a))
+		admin.NodeCommand(a),
+		admin.DeviceCommand(a),
+		clusterCommand(a),
+		admin.DoctorCommand(a),
+		admin.RunbookCommand(a),
+		admin.ReservationCommand(a),
+		tenancy.PriceCommand(a),
+		tenancy.LedgerCommand(a),
+		admin.RegistryCommand(a),
+		tenancy.UserCommand(a),
+		admin.AuditCommand(a),
+	)
 }
 
 func clusterCommand(a *cli.App) *cobra.Command {
 	return a.Group("cluster", "Manage the cluster: servers, join tokens, limits, snapshots", nil, nil,
-		admin.ClusterStatusCommand(a), admin.TokenCommand(a), tenancy.ClusterGetCommand(a), tenancy.ClusterSetCommand(a),
-		tenancy.ClusterKillSwitchCommand(a), admin.SnapshotCommand(a), admin.ClockCommand(a))
+		admin.ClusterStatusCommand(a),
+		admin.TokenCommand(a),
+		tenancy.ClusterGetCommand(a),
+		tenancy.ClusterSetCommand(a),
+		tenancy.ClusterKillSwitchCommand(a),
+		admin.SnapshotCommand(a),
+		admin.ClockCommand(a),
+	)
 }
 
 // versionReport holds the versions of this program and of the daemon.
@@ -103,11 +143,12 @@ func versionCommand(a *cli.App, version string) *cobra.Command {
 warning to stderr and still exits 0.`,
 		Example: `  berth version -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			v := versionReport{Client: version, Go: goruntime.Version()}
-			var err error
-			if v.Daemon, err = cl.Version(c.Context()); err != nil {
+			daemon, err := cl.Version(c.Context())
+			if err != nil {
 				a.PrintNote("can't get the berthd version: %s", cli.ErrorText(err))
 			}
+
+			v := versionReport{Client: version, Go: goruntime.Version(), Daemon: daemon}
 			if a.IsMachineReadable() {
 				return a.WriteDocument(v)
 			}
@@ -156,13 +197,9 @@ func manCommand(a *cli.App) *cobra.Command {
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			root := c.Root()
-			root.DisableAutoGenTag = true // no date: the same source gives the same pages
-			return doc.GenManTree(root, &doc.GenManHeader{
-				Title:   "BERTH",
-				Section: "1",
-				Source:  "berth",
-				Manual:  "berth",
-			}, a.Env.Path(args[0]))
+			root.DisableAutoGenTag = true // leave out the date, so that builds are reproducible
+			header := &doc.GenManHeader{Title: "BERTH", Section: "1", Source: "berth", Manual: "berth"}
+			return doc.GenManTree(root, header, a.Env.Path(args[0]))
 		},
 	}
 }
