@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// birth returns the inode number and the creation time of the directory; empty: unknown. They distinguish the directory
-// from a later one at the same path, which must not inherit what the user has allowed.
+// birth returns the directory's inode number and creation time, or "" if they're unknown. They tell the directory apart
+// from a later one at the same path, which must not inherit the user's approvals.
 func (f *Folder) birth() string {
 	var s unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, f.Path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {

@@ -9,14 +9,15 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// birth returns the file id and the creation time of the directory; empty: unknown. They distinguish the directory
-// from a later one at the same path, which must not inherit what the user has allowed.
+// birth returns the directory's file ID and creation time, or "" if they're unknown. They tell the directory apart from
+// a later one at the same path, which must not inherit the user's approvals.
 func (f *Folder) birth() string {
 	dir, err := os.Open(f.Path)
 	if err != nil {
 		return ""
 	}
 	defer dir.Close()
+
 	var s windows.ByHandleFileInformation
 	if err := windows.GetFileInformationByHandle(windows.Handle(dir.Fd()), &s); err != nil || s.FileIndexHigh|s.FileIndexLow == 0 {
 		return ""

@@ -13,11 +13,13 @@ import (
 // gitDelay is how long git may take from reading the clock or writing a file to putting that file in place.
 const gitDelay = 5 * time.Second
 
-// isCheckoutOf reports whether gitDir is the .git of root, or lists root as a worktree. A pointer to it proves nothing.
+// isCheckoutOf reports whether gitDir is root's own .git directory, or lists root as one of its worktrees. It isn't
+// enough that root points to gitDir, because anyone can write such a pointer.
 func isCheckoutOf(root, gitDir string) bool {
 	if gitDir == filepath.Join(root, ".git") {
 		return true
 	}
+
 	worktrees, _ := os.ReadDir(filepath.Join(gitDir, "worktrees")) // there may be none
 	for _, w := range worktrees {
 		dir := filepath.Join(gitDir, "worktrees", w.Name())
@@ -28,7 +30,8 @@ func isCheckoutOf(root, gitDir string) bool {
 	return false
 }
 
-// isOwnClone is wasClonedHere with a memory, because git gc eventually deletes the evidence. state may be empty.
+// isOwnClone is like wasClonedHere, but remembers a positive answer in the state directory, because git gc eventually
+// deletes the evidence. If state is empty, nothing is remembered.
 func isOwnClone(gitDir, state, id string) bool {
 	file := filepath.Join(state, "clones", id)
 	birth := (&Folder{Path: gitDir}).birth()
@@ -36,6 +39,7 @@ func isOwnClone(gitDir, state, id string) bool {
 	if canRemember && readSmallFile(file) == birth {
 		return true
 	}
+
 	isOwn := wasClonedHere(gitDir)
 	if isOwn && canRemember {
 		_ = output.WritePrivate(file, []byte(birth)) // the next command tries again
@@ -43,13 +47,12 @@ func isOwnClone(gitDir, state, id string) bool {
 	return isOwn
 }
 
-// firstCheckout matches the start of a reflog, and captures its time and action.
+// firstCheckout matches the first entry of a reflog, and captures its time and action.
 var firstCheckout = regexp.MustCompile(`^0+ [^\t\n]*> (\d+) [-+]\d+\t?(\w*)`)
 
-// wasClonedHere tells a clone from an unpacked or copied one, by times that only the kernel sets. A tool that restores
-// modification times gives itself away on the config file. With any other tool, the archive's author would have to
-// put the moment of unpacking in the reflog. A first commit doesn't count, since people commit what they've unpacked.
+// wasClonedHere tells a real clone from one that was unpacked or copied, using timestamps that only the kernel sets.
 func wasClonedHere(gitDir string) bool {
+	// A tool that restores modification times leaves the config file with one from before the file existed.
 	config := filepath.Join(gitDir, "config")
 	logs := filepath.Join(gitDir, "logs")
 	info, err := os.Lstat(config)

@@ -19,24 +19,30 @@ import (
 	"berth/internal/platform"
 )
 
-// Folder is a folder of this machine, as its user sees it.
+// Folder is a directory on this machine, as seen by one user.
 type Folder struct {
-	Path string // absolute, without links
-	// ID differs between folders, and between the users of a folder. A folder that is moved, copied or cloned gets
-	// another ID. All machines with the same home directory give a folder in this home directory the same ID.
+	// Path is absolute, with symlinks resolved.
+	Path string
+
+	// ID is unique to the directory and the user. It changes if the directory is moved, copied or cloned. Inside a home
+	// directory that several machines share, it's the same on all of them.
 	ID string
-	// Name is for people, such as laptop:~/train.
+
+	// Name is for display, such as laptop:~/train.
 	Name string
-	// Scope identifies the project that the folder is in, for job names. It's the same in all clones and worktrees of a
-	// git repository, on any machine. Each directory with a berth.yaml is a project of its own.
+
+	// Scope identifies the project that the directory belongs to, for job names. It's the same in all clones and
+	// worktrees of a git repository, on any machine. Each directory with a berth.yaml is a separate project.
 	Scope string
-	// Repository identifies the project for access to its cache. It equals Scope unless .git may be someone else's work.
+
+	// Repository identifies the project for access to its cache. It's the same as Scope, unless someone else could have
+	// crafted the .git directory.
 	Repository string
 
-	state string // directory for files of this package
+	state string // the directory where this package keeps its own files
 }
 
-// Find returns the folder at a path. The first call of a user creates a file in the state directory.
+// Find returns the Folder for a directory. A user's first call creates a file in the state directory.
 func Find(env local.Env, dir string) (*Folder, error) {
 	path, err := env.Abs(dir)
 	if err == nil {
@@ -51,7 +57,7 @@ func Find(env local.Env, dir string) (*Folder, error) {
 		return nil, err
 	}
 
-	// The random seed makes the ids of each user unique. The seed isn't in the configuration directory, because many
+	// The random seed makes each user's IDs unique. It isn't kept in the configuration directory, because many
 	// people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
@@ -71,15 +77,18 @@ func newFolder(env local.Env, path, state, seed string) *Folder {
 
 // identify returns Folder.ID and Folder.Name for a path.
 func identify(env local.Env, seed, path string) (id, name string) {
-	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
+	machine, _ := os.Hostname() // without one, the path alone names the directory
 	name = machine + ":" + path
-	identity := name // includes the host name: another machine may have another folder at the same path
+
+	// Outside the home directory, the same path on another machine is a different directory.
+	identity := name
 	if below, inHome := belowHome(env, path); inHome {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
 	}
 
-	if ignoresCase(filepath.Dir(path)) { // a shell keeps the capitals that were typed after cd
+	// A shell keeps whatever capitalization was typed after cd.
+	if ignoresCase(filepath.Dir(path)) {
 		identity = FoldName(identity)
 	}
 

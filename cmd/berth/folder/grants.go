@@ -10,20 +10,24 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// grants is the content of the file that stores, for one folder, what the user has allowed each container image to get.
-// berth up asks the user before an image gets local files, variables or secrets.
+// grants records what the user has approved for each container image in one directory. berth up asks before it gives an
+// image local files, variables or secrets.
 type grants struct {
-	Folder string `json:"folder"` // path, only for people who read the file
-	// Birth has the inode number and the creation time of the directory; empty: unknown. They differ between a directory
-	// and its successor at the same path, such as the clone of another repository.
-	Birth  string              `json:"birth"`
-	Images map[string][]string `json:"images"` // by image; entries such as "secrets: HF_TOKEN"
+	// Folder is the directory's path. It's only there for people who read the file.
+	Folder string `json:"folder"`
+
+	// Birth is the directory's inode number and creation time, or empty if they're unknown. It changes when another
+	// directory takes over the path, such as a clone of a different repository.
+	Birth string `json:"birth"`
+
+	// Images maps each image to its approvals, such as "secrets: HF_TOKEN".
+	Images map[string][]string `json:"images"`
 }
 
 func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f.ID+".json") }
 
-// readGrants reads the folder's grants. The result has no grants if the file is missing or damaged, or if the directory
-// may have been replaced by a new directory at the same path. The user is then asked again.
+// readGrants returns the directory's grants. It returns none if the file is missing or corrupt, or if the directory may
+// have been replaced by a new one at the same path. The user is then asked again.
 func (f *Folder) readGrants() grants {
 	g := grants{}
 	text, err := os.ReadFile(f.grantsFile())
@@ -37,17 +41,18 @@ func (f *Folder) readGrants() grants {
 	return g
 }
 
-// Granted returns what an image may get from the folder, from this machine and from the secrets of the user.
+// Granted returns the files, variables and secrets that the user has approved for an image.
 func (f *Folder) Granted(image string) []string { return f.readGrants().Images[image] }
 
-// Grant remembers that an image may get these things too.
+// Grant adds to the approvals for an image.
 func (f *Folder) Grant(image string, things []string) error {
 	g := f.readGrants()
 	all := slices.Concat(g.Images[image], things)
 	slices.Sort(all)
 	g.Folder, g.Birth = f.Path, f.birth()
 	g.Images[image] = slices.Compact(all)
-	text, _ := json.Marshal(g) // texts and lists always have a JSON form
+
+	text, _ := json.Marshal(g) // strings and lists always marshal
 	if err := output.WritePrivate(f.grantsFile(), append(text, '\n')); err != nil {
 		return fmt.Errorf("save approval: %w", err)
 	}

@@ -29,32 +29,33 @@ import (
 //  5. A file that may contain credentials is left out, and reported. A .berthignore that git tracks can't include it,
 //     because anyone who can push a commit could then read the user's credentials.
 //
-// All paths are absolute and without symbolic links. If the file system ignores case, the rules do so too, as in git.
+// All paths are absolute, with symlinks resolved. As in git, the rules ignore case if the filesystem does.
 type ignoreRules struct {
 	env          local.Env
-	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
-	localIgnore  *gitignore.Matcher     // rules of the .berthignore files that no commit can have written
-	repositories map[string]*repository // by directory; filled by enter
+	berthIgnore  *gitignore.Matcher     // rules from all .berthignore files
+	localIgnore  *gitignore.Matcher     // rules from the .berthignore files that can't have come from a commit
+	repositories map[string]*repository // the repository of each directory that enter has seen
 	ignoresCase  bool
 	home         string   // the user's home directory, if it's part of the upload
-	credentials  []string // left out by rule 5
+	credentials  []string // files left out by rule 5
 	warnings     []string
-	err          error // of the first ignore file that can't be read
+	err          error // the first failure to read an ignore file
 }
 
-// repository has the rules of a git repository, or of a directory outside of all repositories. A submodule is a repository
-// of its own: the rules of the outer repository don't apply in a submodule.
+// repository holds the ignore rules of a git repository, or of a directory that isn't in one. A submodule is a separate
+// repository, and the outer repository's rules don't apply to it.
 type repository struct {
 	root      string
 	matcher   *gitignore.Matcher
 	tracked   map[string]bool // files in the index, and their directories
-	indexErr  error           // why tracked is unknown
-	hasWarned bool            // about indexErr
+	indexErr  error           // why the index couldn't be read
+	hasWarned bool            // whether the user has been told about indexErr
 }
 
 // newIgnoreRules returns the rules for the files below dir.
 func newIgnoreRules(env local.Env, dir string) *ignoreRules {
-	dirs := []string{dir} // from the root of the repository down to dir
+	// Collect the directories from the repository's root down to dir.
+	dirs := []string{dir}
 	for !isRepository(dirs[0]) {
 		parent := filepath.Dir(dirs[0])
 		if parent == dirs[0] {
@@ -70,6 +71,7 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 	return r
 }
 
+// readRules reads the ignore files in dirs, which must be ordered from the outermost to the innermost.
 func readRules(env local.Env, dirs ...string) *ignoreRules {
 	r := &ignoreRules{
 		env:          env,
@@ -97,6 +99,7 @@ func (r *ignoreRules) enter(dir string) {
 	}
 	r.repositories[dir] = repo
 	r.addRules(repo.matcher, filepath.Join(dir, ".gitignore"), dir[len(repo.root):])
+
 	file := filepath.Join(dir, ".berthignore")
 	r.addRules(r.berthIgnore, file, dir)
 	if _, err := os.Lstat(file); err == nil && !r.mayBeTracked(file) {
@@ -104,7 +107,8 @@ func (r *ignoreRules) enter(dir string) {
 	}
 }
 
-// mayBeTracked asks all repositories around a file, even those whose rules don't apply: a commit can arrange that.
+// mayBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even those
+// whose ignore rules don't apply to the file, because a commit can arrange for them not to.
 func (r *ignoreRules) mayBeTracked(file string) bool {
 	for below, dir := file, filepath.Dir(file); dir != below; below, dir = dir, filepath.Dir(dir) {
 		if !isRepository(dir) {
@@ -122,7 +126,8 @@ func (r *ignoreRules) mayBeTracked(file string) bool {
 	return false
 }
 
-// key returns a path as the matchers and repository.tracked have it: with slashes, but none at its ends.
+// key returns a path in the form that the matchers and repository.tracked use: slash-separated, with no leading or
+// trailing slash.
 func (r *ignoreRules) key(file string) string {
 	return r.fold(strings.Trim(filepath.ToSlash(file), "/"))
 }
@@ -134,18 +139,19 @@ func (r *ignoreRules) fold(text string) string {
 	return text
 }
 
-// includesGit matches a rule that asks for .git or a part of it.
+// includesGit matches a rule that includes .git or anything in it.
 var includesGit = regexp.MustCompile(`(?im)^\x{FEFF}?!(.*/)?\.git(/.*)?[ \r]*$`)
 
 // addRules reads an ignore file whose rules apply below the directory scope.
 func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
-	// Reading a pipe, /dev/zero or /proc/self/pagemap has no end. Files in /proc have the size 0.
+	// Reading a pipe, /dev/zero or /proc/self/pagemap would never end. Files in /proc report a size of 0.
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return
 	}
 
 	text, err := os.ReadFile(file)
-	if slices.Contains(text, 0) { // > and >> of Windows PowerShell write UTF-16
+	if slices.Contains(text, 0) {
+		// Redirecting output in Windows PowerShell writes UTF-16.
 		err = fmt.Errorf("%s must be UTF-8 encoded", file)
 	}
 
@@ -160,13 +166,14 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
 }
 
-// isIgnored reports whether a file is left out. isIgnored must be called for a directory before its files.
+// isIgnored reports whether a file is left out of the upload. It must be called for a directory before its contents.
 func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	name := r.key(file)
 	if isDir {
 		name += "/"
 	}
 
+	// Rules 1 and 2: .git, and whatever a .berthignore excludes.
 	own := r.berthIgnore.MatchDetail(name)
 	repo := r.repositories[filepath.Dir(file)]
 	if isGitName(filepath.Base(file)) || own.Ignored {
@@ -176,9 +183,9 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	included := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil && !repo.hasWarned {
-			r.warnings = append(r.warnings,
-				fmt.Sprintf("skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
-					repo.root, repo.indexErr))
+			r.warnings = append(r.warnings, fmt.Sprintf(
+				"skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
+				repo.root, repo.indexErr))
 			repo.hasWarned = true
 		}
 		return true
@@ -200,8 +207,8 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 var credentialFile = regexp.MustCompile(
 	`(?i)^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$`)
 
-// isHomeDotfile reports whether a file is among the hidden files of the home directory, where programs keep their logins,
-// and isn't below a directory that an untracked .berthignore includes.
+// isHomeDotfile reports whether a file is one of the home directory's hidden files, or is inside one. That's where
+// programs keep their logins. It makes an exception for directories that an untracked .berthignore includes.
 func (r *ignoreRules) isHomeDotfile(file string) bool {
 	if r.home == "" || !strings.HasPrefix(r.key(file), r.key(r.home)+"/.") {
 		return false
@@ -228,7 +235,7 @@ func (r *ignoreRules) isIgnoredByGit(repo *repository, file string, isDir bool) 
 	return repo.matcher.MatchPath(r.key(file[len(repo.root):]), isDir)
 }
 
-// globalIgnoreFile returns the path of the user's rules for all repositories.
+// globalIgnoreFile returns the path of the user's ignore rules for all repositories.
 func globalIgnoreFile(env local.Env) string {
 	if file, err := runGit(env, "", "config", "--global", "--includes", "--path", "core.excludesFile"); err == nil {
 		return strings.TrimSuffix(file, "\n")
@@ -245,8 +252,9 @@ func (r *ignoreRules) openRepository(root string) *repository {
 		return repo
 	}
 
+	// Ask git where info/exclude is, because it's elsewhere for worktrees and submodules.
 	exclude := filepath.Join(".git", "info", "exclude")
-	if path, err := runGit(r.env, root, "rev-parse", "--git-path", "info/exclude"); err == nil { // is elsewhere for worktrees and submodules
+	if path, err := runGit(r.env, root, "rev-parse", "--git-path", "info/exclude"); err == nil {
 		exclude = strings.TrimSuffix(path, "\n")
 	}
 	if !filepath.IsAbs(exclude) {
@@ -264,19 +272,21 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	return repo
 }
 
-// gitTimeout limits a call of git, which blocks forever if a file of the repository is a named pipe.
+// gitTimeout limits each git command, because git blocks forever if one of the repository's files is a named pipe.
 const gitTimeout = time.Minute
 
-// runGit returns the output of a git command that only reads. The repository may come from an archive of a stranger, with
-// a configuration that names programs. git would start such a program as a monitor of the file system, as a hook, or to
-// fetch missing objects, so runGit switches these features off.
+// runGit runs a read-only git command and returns its output. The repository may have come from a stranger's archive,
+// with a configuration that makes git run programs: as a filesystem monitor, as a hook, or to fetch missing objects.
+// runGit turns all three off.
 func runGit(env local.Env, dir string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
 
 	git := env.Command(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
 	git.Dir = cmp.Or(dir, git.Dir)
-	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool { // in a hook of git, these variables name another repository
+
+	// If berth runs inside a git hook, the GIT_ variables point to another repository.
+	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "GIT_") && !strings.HasPrefix(variable, "GIT_CONFIG")
 	})
 

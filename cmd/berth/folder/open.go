@@ -15,13 +15,13 @@ import (
 	"berth/internal/platform"
 )
 
-// berth.yaml may come from a stranger. So the files that it names must be inside of its folder, and a berth.yaml in a
-// parent directory must belong to the user.
+// A berth.yaml may have come from a stranger. So the files it names must be inside its own directory, and a berth.yaml
+// in a parent directory must belong to the user.
 
-// ErrOutside is the error for a file or directory that isn't inside of the folder.
+// ErrOutside means that a file or directory isn't inside the folder.
 var ErrOutside = errors.New("outside the directory")
 
-// OpenFile opens a regular file for reading that must be inside of the folder, also if a part of the path is a link.
+// OpenFile opens a regular file for reading. The file must be inside the folder, even after following symlinks.
 func (f *Folder) OpenFile(path string) (*os.File, error) { return openInside(f, path, openRegular) }
 
 // openRegular opens a regular file for reading. With O_NONBLOCK, a named pipe is refused instead of blocking the open.
@@ -37,11 +37,12 @@ func openRegular(root *os.Root, name string) (*os.File, error) {
 	return file, nil
 }
 
-// OpenDir opens a directory that must be inside of the folder, also if a part of the path is a link.
+// OpenDir opens a directory. It must be inside the folder, even after following symlinks.
 func (f *Folder) OpenDir(path string) (*os.Root, error) {
 	return openInside(f, path, (*os.Root).OpenRoot)
 }
 
+// openInside calls open for a path, confined to the folder. It returns ErrOutside if the path leads out of it.
 func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, error)) (opened T, err error) {
 	root, err := os.OpenRoot(f.Path)
 	if err != nil {
@@ -58,32 +59,36 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return opened, err
 	}
+
+	// os.Root has no error type for a path that escapes, so find out whether that's what happened.
 	if target, linkErr := platform.ResolveLinks(path); linkErr == nil && !f.Contains(target) {
 		return opened, fmt.Errorf("%s is %w %s", target, ErrOutside, f.Path)
 	}
 	return opened, err
 }
 
-// Contains reports whether a path without links is in the folder.
+// Contains reports whether a path is inside the folder. The path's symlinks must already be resolved.
 func (f *Folder) Contains(path string) bool { return isInside(f.Path, path) }
 
-// IsOnOtherDrive reports whether an absolute path of Windows is on another drive or server than the folder. Such a path must
-// not even be looked up: for \\server\share, Windows logs in to the server as the user.
+// IsOnOtherDrive reports whether an absolute Windows path is on a different drive or server than the folder. Such a
+// path must not even be looked up, because for \\server\share, Windows logs in to the server as the user.
 func (f *Folder) IsOnOtherDrive(path string) bool {
 	return !strings.EqualFold(filepath.VolumeName(path), filepath.VolumeName(f.Path))
 }
 
-// ErrOtherOwner is the error for a file that another user could have written.
+// ErrOtherOwner means that another user could have written a file.
 var ErrOtherOwner = errors.New("is owned by another user")
 
-// ReadOwnFile returns the content of a file. The file and its folder must belong to the user or to root. If root uses
-// sudo, they may also belong to the user before sudo. Git has the same rule for repositories (safe.directory).
+// ReadOwnFile returns a file's contents. The file and its directory must belong to the user or to root, or under sudo,
+// to the user who ran sudo. Git has the same rule for repositories (safe.directory).
 func ReadOwnFile(env local.Env, file string) ([]byte, error) {
 	dir := filepath.Dir(file)
 	if err := checkOwner(env, dir, func() (os.FileInfo, error) { return os.Stat(dir) }); err != nil {
 		return nil, err
 	}
-	if err := checkOwner(env, file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil { // a link has an owner too
+
+	// If the file is a symlink, check the link here and its target below.
+	if err := checkOwner(env, file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil {
 		return nil, err
 	}
 

@@ -15,9 +15,9 @@ import (
 // Origin is what the user has agreed to upload to an instance. It's stored on this machine, so that neither the
 // instance nor a later berth.yaml can make a sync send anything else.
 type Origin struct {
-	Dir      string   `json:"dir"`      // absolute, without links
-	Followed []string `json:"followed"` // as for Select
-	Birth    string   `json:"birth"`    // of Dir; set by Save
+	Dir      string   `json:"dir"`      // absolute, with symlinks resolved
+	Followed []string `json:"followed"` // the directories that symlinks may be followed into
+	Birth    string   `json:"birth"`    // Dir's inode number and creation time, which Save fills in
 }
 
 func originFile(env local.Env, instanceID string) (string, error) {
@@ -32,7 +32,7 @@ func (o *Origin) Save(env local.Env, instanceID string) error {
 		return err
 	}
 	o.Birth = (&Folder{Path: o.Dir}).birth()
-	text, _ := json.Marshal(o) // strings always have a JSON form
+	text, _ := json.Marshal(o) // strings always marshal
 	return output.WritePrivate(file, text)
 }
 
@@ -53,7 +53,6 @@ func LoadOrigin(env local.Env, instanceID string) *Origin {
 	if err != nil || json.Unmarshal(text, o) != nil || isReplaced(o.Dir) || o.Birth != (&Folder{Path: o.Dir}).birth() {
 		return nil
 	}
-
 	o.Followed = slices.DeleteFunc(o.Followed, isReplaced)
 	return o
 }

@@ -67,6 +67,7 @@ func canonicalName(name string) string {
 // shortName matches the 8.3 aliases of Windows, such as git~1 and berth~1.yam.
 var shortName = regexp.MustCompile(`^([^.~]+)~\d+(\.[^.]+)?$`)
 
+// isShortNameOf reports whether Windows could use name as the 8.3 alias for long.
 func isShortNameOf(name, long string) bool {
 	const maxStem, maxExtension = 6, len(".yam")
 

@@ -11,7 +11,7 @@ import (
 
 // Checkout is the result of comparing an upload with git. Names are relative to the uploaded directory.
 type Checkout struct {
-	Commit  string // empty: not in a repository, or nothing is committed yet
+	Commit  string // empty outside a repository, and before the first commit
 	Branch  string
 	IsDirty bool // the upload has changes or files that aren't in the commit
 
@@ -26,7 +26,7 @@ type comparison struct {
 	Checkout
 	rules     *ignoreRules
 	dir       string
-	uploaded  map[string]*Entry // by their path in dir
+	uploaded  map[string]*Entry // keyed by absolute path in dir
 	untracked int               // uploaded files that no index has listed so far
 }
 
@@ -56,8 +56,8 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 	return c.Checkout, nil
 }
 
-// gitWithoutFilters returns a function like runGit for commands that read the working tree. For those, git would also
-// run the filter programs in the repository's configuration.
+// gitWithoutFilters returns a function like runGit for commands that read the working tree. Those would also run the
+// filter programs in the repository's configuration, so it disables them.
 func gitWithoutFilters(env local.Env, root string) (func(...string) (string, error), error) {
 	env.Vars = slices.DeleteFunc(slices.Clone(env.Vars), func(v string) bool { return strings.HasPrefix(v, "GIT_CONFIG=") }) // hides the others
 	options := []string{"--work-tree=" + root, "--literal-pathspecs"}
@@ -75,7 +75,7 @@ func gitWithoutFilters(env local.Env, root string) (func(...string) (string, err
 	return git, err
 }
 
-// compare adds the part of a repository or submodule that is in dir.
+// compare compares the upload with the part of a repository or submodule that's inside dir.
 func (c *comparison) compare(root, dir string) (commit, branch string, err error) {
 	git, err := gitWithoutFilters(c.rules.env, root)
 	if err != nil {
@@ -88,6 +88,7 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 		return "", "", err
 	}
 
+	// Headers look like "# branch.head main". Every other line is a changed file.
 	for line := range strings.Lines(status) {
 		switch f := strings.Fields(line); {
 		case len(f) < 3 || f[2] == "(initial)" || f[2] == "(detached)":
@@ -111,8 +112,11 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 		return err
 	}
 
-	var unwatched, hashes []string // git status skips files marked assume-unchanged or skip-worktree
+	// git status skips files that are marked assume-unchanged or skip-worktree. Collect them, to hash them below.
+	var unwatched, hashes []string
+
 	for line := range strings.SplitSeq(index, "\x00") {
+		// Each entry is "TAG MODE HASH STAGE\tNAME". The tag is H for a normal file, and S or s for skip-worktree.
 		facts, name, _ := strings.Cut(line, "\t")
 		f, file := strings.Fields(facts), filepath.Join(root, name) // tag, mode, hash, stage
 		switch e := c.uploaded[file]; {
@@ -146,7 +150,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 	return err
 }
 
-// addMissing lists a tracked file that isn't uploaded, or its topmost missing directory.
+// addMissing records a tracked file that isn't in the upload, if that could surprise the user. If whole directories are
+// missing, it records the topmost one instead.
 func (c *comparison) addMissing(file string, sparse bool) {
 	slash := ""
 	for len(filepath.Dir(file)) > len(c.dir) && c.uploaded[filepath.Dir(file)] == nil {
@@ -159,7 +164,8 @@ func (c *comparison) addMissing(file string, sparse bool) {
 	case rule.Ignored && !strings.HasPrefix(rule.Pattern, "/"):
 	case !rule.Ignored && sparse:
 		list = &c.Sparse
-	default: // deleted, or left out by its exact path
+	default:
+		// The user deleted the file, or ignored it by its exact path.
 		return
 	}
 
@@ -168,7 +174,7 @@ func (c *comparison) addMissing(file string, sparse bool) {
 	}
 }
 
-// isLFSPointer reads only files of the right size: a pointer has 125 bytes, plus the digits of the real file's size.
+// isLFSPointer reports whether a file is a Git LFS pointer. It only reads files that have a plausible size.
 func isLFSPointer(e *Entry) bool {
 	return e.Info.Size() > 125 && e.Info.Size() < 145 && e.Info.Mode().IsRegular() &&
 		strings.HasPrefix(readSmallFile(e.File), "version https://git-lfs.github.com/spec/")

@@ -21,7 +21,7 @@ import (
 // SettingsFile is the name of the file that makes a directory a project.
 const SettingsFile = "berth.yaml"
 
-// findAbove returns the nearest of dir and its parents that has an entry with one of the names, or "".
+// findAbove returns the nearest directory at or above dir that contains one of the names, or "" if there is none.
 func findAbove(dir string, names ...string) string {
 	for ; ; dir = filepath.Dir(dir) {
 		for _, name := range names {
@@ -35,8 +35,9 @@ func findAbove(dir string, names ...string) string {
 	}
 }
 
-// FindProject returns the folder whose job names apply in dir: that of the nearest berth.yaml, or else the root of the
-// git repository. It returns nil outside of both. A repository of dotfiles in the home directory doesn't count.
+// FindProject returns the project whose job names apply in dir: the nearest directory with a berth.yaml, or else the
+// root of the git repository. It returns nil if there is neither. A dotfiles repository in the home directory doesn't
+// count.
 func FindProject(env local.Env, dir string) *Folder {
 	dir, err := env.Abs(dir)
 	if err != nil {
@@ -55,7 +56,9 @@ func FindProject(env local.Env, dir string) *Folder {
 	if f, err := Find(env, project); err == nil {
 		return f
 	}
-	return newFolder(env, resolveFrom(project, "."), "", "") // without local state, which a clone doesn't need
+
+	// Local state isn't available, but a clone can be identified without it.
+	return newFolder(env, resolveFrom(project, "."), "", "")
 }
 
 // identifyProject returns Folder.Scope and Folder.Repository for a directory. folderID returns Folder.ID for a path.
@@ -68,7 +71,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 
 	gitDir := commonGitDir(root)
 
-	// The outer repository chooses a submodule's URL and commit, and hosts serve a fork's commits at its parent's URL.
+	// A submodule counts as part of its outer repository, which chooses the submodule's URL and commit. Git hosts serve
+	// a fork's commits at its parent's URL, so the submodule's own URL proves nothing.
 	for outer := root; outer != "" && outer != filepath.Dir(outer); {
 		outer = findAbove(filepath.Dir(outer), ".git")
 		if outer != "" && gitDir != commonGitDir(outer) && isInside(commonGitDir(outer), gitDir) {
@@ -88,6 +92,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 	}
 
 	scope = idOf(cmp.Or(origin, folderID(gitDir)))
+
+	// If the origin could be forged, the directory gets a cache of its own.
 	switch {
 	case !isCheckoutOf(root, gitDir):
 		return scope, idOf(folderID(root) + "\x00" + origin)
@@ -106,7 +112,7 @@ func commonGitDir(root string) string {
 	return resolveFrom(dir, readSmallFile(filepath.Join(dir, "commondir")))
 }
 
-// resolveFrom returns a path, which may be relative to dir, without links.
+// resolveFrom returns a path with its symlinks resolved. A relative path is taken as relative to dir.
 func resolveFrom(dir, path string) string {
 	if path = filepath.FromSlash(strings.TrimSpace(path)); !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
@@ -114,6 +120,7 @@ func resolveFrom(dir, path string) string {
 	if volume := filepath.VolumeName(path); len(volume) > len("C:") && !strings.EqualFold(volume, filepath.VolumeName(dir)) {
 		return dir // see IsOnOtherDrive
 	}
+
 	if resolved, err := platform.ResolveLinks(path); err == nil {
 		return resolved
 	}
@@ -151,7 +158,8 @@ func originURL(config string) (first string) {
 // scpRemote matches [USER@]HOST:PATH. A single letter before the colon is a drive.
 var scpRemote = regexp.MustCompile(`^([^/:]{2,}):(.*)$`)
 
-// normalizeRemote returns the same text for the SSH and HTTPS URLs of a repository, without credentials.
+// normalizeRemote returns the same string for a repository's SSH and HTTPS URLs, without any credentials. It returns ""
+// if there is no remote or its URL is ambiguous.
 func normalizeRemote(root, remote string) string {
 	if m := scpRemote.FindStringSubmatch(remote); m != nil && !strings.Contains(remote, "://") {
 		remote = "ssh://" + m[1] + "/" + m[2]

@@ -10,7 +10,8 @@ import (
 )
 
 // skipResults removes downloaded job results from the selection, along with the directories that this leaves empty.
-// lists are the paths of result lists. A result stays if it has changed, or if the user has asked for it.
+// lists holds the paths of the files that list those results. A result stays in the upload if the user has changed it
+// or explicitly asked for it.
 func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	if len(lists) == 0 {
 		return
@@ -18,8 +19,11 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 
 	type result struct{ file, version string }
 	listed := map[result]bool{}
+
+	// These are the directories in which something was skipped or kept.
 	hasSkipped := map[string]bool{}
 	hasKept := map[string]bool{}
+
 	for _, list := range lists {
 		dir := filepath.Dir(list)
 		hasSkipped[dir] = true
@@ -31,8 +35,9 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		}
 	}
 
+	// Go backward, so that a directory comes after its contents.
 	var skipped []Entry
-	for _, e := range slices.Backward(s.Entries) { // children first
+	for _, e := range slices.Backward(s.Entries) {
 		isResult := hasSkipped[e.File] || listed[result{e.File, archive.ResultVersion(e.Info)}]
 		if !isResult || hasKept[e.File] || rules.isRequested(e.File, e.Info.IsDir()) {
 			hasKept[filepath.Dir(e.File)] = true

@@ -16,7 +16,7 @@ import (
 	"berth/runtime/archive"
 )
 
-// Selection is what an upload of a directory contains.
+// Selection lists what goes into the upload of a directory.
 type Selection struct {
 	Sources     []archive.Source // the directory, then the targets of the links that are followed
 	Entries     []Entry          // all files, directories and links below the directory
@@ -24,35 +24,37 @@ type Selection struct {
 	Results     []string // skipped files and directories of downloaded job results
 	Credentials []string // skipped files and directories that may contain credentials
 	Warnings    []string
-	Err         error // an ignore file can't be read, so the selection may have private files
+	Err         error // set if an ignore file couldn't be read, so the selection may include private files
 
 	rules        *ignoreRules
-	ignored      map[string]bool   // by the path on this machine
-	archivePaths map[string]string // paths in the archive, by the path on this machine
-	targets      map[string]string // new targets of links, by the path of the link in the archive
+	ignored      map[string]bool   // local paths that a rule has left out
+	archivePaths map[string]string // maps each selected local path to its path in the archive
+	targets      map[string]string // maps a symlink's path in the archive to its rewritten target
 }
 
-// Entry is a file, directory or link of an upload.
+// Entry is a file, directory or symlink in an upload.
 type Entry struct {
-	Name string // below the uploaded directory
+	Name string // relative to the uploaded directory
 	Info fs.FileInfo
-	File string // absolute path on this machine; for a link that is followed, the path of the target
+	File string // the absolute local path, which for a followed symlink is that of its target
 }
 
-// DeadLinks are links that work on this machine, but whose targets aren't uploaded.
+// DeadLinks are symlinks that work on this machine, but whose targets aren't uploaded.
 type DeadLinks struct {
-	Place string   // file or directory with the targets
-	Names []string // below the uploaded directory
+	Place string   // the file or directory that they point into
+	Names []string // relative to the uploaded directory
 }
 
-// Select returns the files of a directory to upload, without the files that ignoreRules leave out. A link to an
-// uploaded file stays a link, and works in the copy even if the link is absolute. Any other link is replaced by a copy
-// of its target only if the target is inside one of the directories in followed: a link in an untrusted repository may
-// lead to ~/.ssh. dir.Path and the paths in followed must be absolute and without links.
+// Select returns the files in a directory that should be uploaded, according to ignoreRules.
+//
+// A symlink to an uploaded file stays a symlink, and works in the copy even if it's absolute. Any other symlink is only
+// replaced by a copy of its target if that's inside one of the directories in followed, because a symlink in an
+// untrusted repository could point to ~/.ssh. dir.Path and followed must be absolute, with symlinks resolved.
 func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{ignored: map[string]bool{}, archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
 	rules.home = homeInside(env, dir.Path)
+
 	var resultLists []string
 	s.addSource(dir, func(file string, isDir bool) bool {
 		if !isDir && strings.HasPrefix(filepath.Base(file), archive.ResultListName) {
@@ -65,6 +67,7 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		return s.ignored[file]
 	})
 
+	// Warn if git ignores a file that the setup would use, such as a lock file, and the user hasn't said what to do.
 	for _, name := range setupcache.ProjectFiles() {
 		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) &&
 			!slices.Contains(rules.credentials, file) {
@@ -82,7 +85,9 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s.Warnings = rules.warnings
 	s.Err = rules.err
 	s.rules = rules
-	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
+
+	// Following a symlink appends entries, which may be symlinks themselves, so this can't be a range loop.
+	for i := 0; i < len(s.Entries); i++ {
 		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
 			s.addLink(link, followed)
 		}
@@ -120,15 +125,15 @@ func (s *Selection) IsExcluded(archivePath string) bool {
 	return false
 }
 
-// addSource adds a directory or a file. source.IsIgnored is set twice: first for the walk here, and then for the later
-// packing, which must take only the files that are still selected.
+// addSource adds a directory or a file to the selection.
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
+	// Skip what's already selected, because a followed directory can contain an earlier source.
 	source.IsIgnored = func(below string, isDir bool) bool {
 		file := filepath.Join(source.Path, below)
-		return s.archivePaths[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
+		return s.archivePaths[file] != "" || isIgnored(file, isDir)
 	}
 
-	source.Scan(func(below string, entry fs.DirEntry, err error) { // Pack reports the files that can't be read
+	source.Scan(func(below string, entry fs.DirEntry, err error) {
 		file := filepath.Join(source.Path, below)
 		name := path.Join(source.Name, below)
 		s.archivePaths[file] = name
@@ -139,19 +144,19 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 		}
 	})
 
+	// When the source is packed later, it must only yield the files that are still selected then.
 	source.IsIgnored = func(below string, _ bool) bool {
 		return s.archivePaths[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
 	}
-
 	source.LinkTargets = s.targets
 	s.Sources = append(s.Sources, source)
 }
 
-// addLink handles a link in one of four ways: the link stays as it is, gets a relative target, is replaced by a copy of
-// its target, or is listed in s.Dead.
+// addLink decides what becomes of a symlink. It stays as it is, gets a relative target, is replaced by a copy of its
+// target, or is listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
 	name := s.archivePaths[link.File]
-	written, _ := os.Readlink(link.File) // after an error, ResolveLinks fails too
+	written, _ := os.Readlink(link.File) // the link has just been resolved
 	written = filepath.ToSlash(written)
 	target, err := platform.ResolveLinks(link.File)
 	worksInCopy := !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written)
@@ -174,18 +179,18 @@ func (s *Selection) addLink(link Entry, followed []string) {
 	}
 }
 
-// canFollow reports whether target is in dir, and not in a .git below dir: .git/config often has a token.
+// canFollow reports whether target is inside dir, and not in a .git directory there. .git/config often holds a token.
 func canFollow(dir, target string) bool {
 	below, err := filepath.Rel(dir, target)
 	return err == nil && filepath.IsLocal(below) && !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
 }
 
-// linkCache matches the caches into which DVC and git-annex make links.
+// linkCache matches the caches that DVC and git-annex create symlinks into.
 var linkCache = regexp.MustCompile(`^(.+)/files/md5/|^(.+/annex)/objects/`)
 
-// placeOf returns the directory under which messages list the target of a dead link: a cache, or the ignored directory that
-// contains the target. Otherwise the place is the target itself, because a parent such as the home directory contains more
-// than the user wants to upload.
+// placeOf returns the path that messages should name for a dead symlink's target: the cache or ignored directory that
+// contains it, or else the target itself. Any other parent, such as the home directory, would contain more than the
+// user wants to upload.
 func (s *Selection) placeOf(target string) string {
 	if cache := linkCache.FindStringSubmatch(filepath.ToSlash(target)); cache != nil {
 		return filepath.FromSlash(cache[1] + cache[2])
@@ -202,7 +207,7 @@ func isInside(dir, file string) bool {
 	return err == nil && filepath.IsLocal(below)
 }
 
-// IgnoredNames returns the sorted base names of what ignore rules left out, except for hidden files and Python's caches.
+// IgnoredNames returns the sorted base names of the ignored files, except for hidden files and Python's caches.
 func (s *Selection) IgnoredNames() (names []string) {
 	for file := range s.ignored {
 		if name := filepath.Base(file); !strings.HasPrefix(name, ".") && name != "__pycache__" {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// FoldName returns the same text for all spellings that a file system may take for one name: in other capitals, with accents
-// as characters of their own, or with invisible characters.
+// FoldName returns the same string for all spellings that a filesystem might treat as one name, whether they differ in
+// case, in Unicode normalization or in invisible characters.
 func FoldName(name string) string {
 	visible := strings.Map(func(r rune) rune {
 		if unicode.Is(unicode.Cf, r) {
@@ -22,12 +22,13 @@ func FoldName(name string) string {
 	return norm.NFC.String(cases.Fold().String(visible))
 }
 
-// isGitName reports whether a name is .git on some file system. Git allows no such name in a repository.
+// isGitName reports whether any filesystem would treat a name as .git. Git allows no such name in a repository.
 func isGitName(name string) bool { return FoldName(name) == ".git" }
 
-// ignoresCase reports whether a directory finds its files under names in other capitals, as is usual on macOS and Windows.
+// ignoresCase reports whether file names in a directory are case-insensitive, as they usually are on macOS and Windows.
 func ignoresCase(dir string) bool {
-	entries, _ := os.ReadDir(dir) // a directory that can't be listed has no names to compare
+	// Look up an existing file with the case of its name swapped.
+	entries, _ := os.ReadDir(dir) // a directory that can't be listed has no names to try
 	for _, entry := range entries {
 		if other := strings.Map(swapCase, entry.Name()); other != entry.Name() {
 			info, err := os.Lstat(filepath.Join(dir, entry.Name()))
@@ -35,10 +36,12 @@ func ignoresCase(dir string) bool {
 			return err == nil && otherErr == nil && os.SameFile(info, otherInfo)
 		}
 	}
+
+	// No name here has a letter, so try the parent.
 	return dir != filepath.Dir(dir) && ignoresCase(filepath.Dir(dir))
 }
 
-// swapCase changes only the letters of ASCII, on which all file systems agree.
+// swapCase swaps the case of ASCII letters, which are the only ones that all filesystems agree on.
 func swapCase(r rune) rune {
 	if r <= unicode.MaxASCII && unicode.IsLetter(r) {
 		return r ^ ('a' - 'A')

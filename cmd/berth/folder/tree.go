@@ -18,7 +18,7 @@ func (s *Selection) Tree() setupcache.Tree {
 	tree := setupcache.Tree{}
 	for _, e := range s.Entries {
 		switch e.Info.Mode().Type() {
-		case 0:
+		case 0: // a regular file
 			tree[e.Name] = sync.OnceValue(e.versionInContainer)
 		case fs.ModeSymlink:
 			target, _ := os.Readlink(e.File) // an empty target matches no setup
@@ -29,7 +29,8 @@ func (s *Selection) Tree() setupcache.Tree {
 	return tree
 }
 
-// versionInContainer returns a version that matches no setup if the file can't be read.
+// versionInContainer returns the file's version for the setup cache. If the file can't be read, it returns "", which
+// matches no setup.
 func (e Entry) versionInContainer() string {
 	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
 	if err != nil {

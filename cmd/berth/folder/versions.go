@@ -8,10 +8,11 @@ import (
 
 // VersionPlugin is a Python build plugin that reads a package's version from .git.
 type VersionPlugin struct {
-	File     string // that enables the plugin
-	Variable string // that supplies the version instead
+	File     string // the file that enables the plugin
+	Variable string // the environment variable that can supply the version instead
 }
 
+// versionPlugins has a pattern that detects each plugin in pyproject.toml or setup.py.
 var versionPlugins = []struct{ pattern, variable string }{
 	{`tool\.setuptools_scm|use_scm_version|setuptools[-_]scm\[simple|hatch[-_]vcs|flit[-_]scm`, "SETUPTOOLS_SCM_PRETEND_VERSION"},
 	{`poetry-dynamic-versioning`, "POETRY_DYNAMIC_VERSIONING_BYPASS"},
