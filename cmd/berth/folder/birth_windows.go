@@ -19,7 +19,8 @@ func (f *Folder) birth() string {
 	defer dir.Close()
 
 	var s windows.ByHandleFileInformation
-	if err := windows.GetFileInformationByHandle(windows.Handle(dir.Fd()), &s); err != nil || s.FileIndexHigh|s.FileIndexLow == 0 {
+	err = windows.GetFileInformationByHandle(windows.Handle(dir.Fd()), &s)
+	if err != nil || (s.FileIndexHigh == 0 && s.FileIndexLow == 0) {
 		return ""
 	}
 	return fmt.Sprintf("%d.%d %d", s.FileIndexHigh, s.FileIndexLow, s.CreationTime.Nanoseconds())
@@ -40,7 +41,8 @@ func kernelTimes(path string) (created, changed time.Time) {
 	}
 
 	buffer := (*byte)(unsafe.Pointer(&info)) // #nosec G103 -- the size is passed too
-	if windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()), windows.FileBasicInfo, buffer, uint32(unsafe.Sizeof(info))) != nil {
+	size := uint32(unsafe.Sizeof(info))
+	if windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()), windows.FileBasicInfo, buffer, size) != nil {
 		return created, changed
 	}
 	return created, time.Unix(0, info.changed.Nanoseconds())

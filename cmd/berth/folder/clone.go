@@ -23,7 +23,8 @@ func isCheckoutOf(root, gitDir string) bool {
 	worktrees, _ := os.ReadDir(filepath.Join(gitDir, "worktrees")) // there may be none
 	for _, w := range worktrees {
 		dir := filepath.Join(gitDir, "worktrees", w.Name())
-		if back := readSmallFile(filepath.Join(dir, "gitdir")); back != "" && resolveFrom(dir, filepath.Dir(back)) == root {
+		pointer := readSmallFile(filepath.Join(dir, "gitdir"))
+		if pointer != "" && resolveFrom(dir, filepath.Dir(pointer)) == root {
 			return true
 		}
 	}
@@ -54,24 +55,30 @@ var firstCheckout = regexp.MustCompile(`^0+ [^\t\n]*> (\d+) [-+]\d+\t?(\w*)`)
 func wasClonedHere(gitDir string) bool {
 	// A tool that restores modification times leaves the config file with one from before the file existed.
 	config := filepath.Join(gitDir, "config")
-	logs := filepath.Join(gitDir, "logs")
 	info, err := os.Lstat(config)
+	if err != nil || !info.Mode().IsRegular() {
+		return false
+	}
 	created, changed := kernelTimes(config)
 	if created.IsZero() {
 		created = changed.Add(-gitDelay)
 	}
-	if err != nil || !info.Mode().IsRegular() || info.ModTime().Before(created) || info.ModTime().After(changed) {
+	if info.ModTime().Before(created) || info.ModTime().After(changed) {
 		return false
 	}
 
+	// The reflog must start with a checkout. A commit doesn't count, because people commit what they've unpacked.
+	logs := filepath.Join(gitDir, "logs")
 	reflog := filepath.Join(logs, "HEAD")
 	entry := firstCheckout.FindStringSubmatch(readSmallFile(reflog))
 	if entry == nil || entry[2] == "commit" || resolveFrom(logs, "HEAD") != reflog {
 		return false
 	}
 
-	seconds, _ := strconv.ParseInt(entry[1], 10, 40) // too large a number is far from any file's time
-	isThen := func(t time.Time) bool { return t.Sub(time.Unix(seconds, 0)).Abs() < gitDelay }
+	// That checkout must date from when the logs directory appeared. To forge this, an archive's author would have to
+	// predict the moment of unpacking.
+	seconds, _ := strconv.ParseInt(entry[1], 10, 40) // an overflow gives a time that matches no file
+	checkedOut := time.Unix(seconds, 0)
 	created, changed = kernelTimes(logs)
-	return isThen(created) || isThen(changed)
+	return created.Sub(checkedOut).Abs() < gitDelay || changed.Sub(checkedOut).Abs() < gitDelay
 }

@@ -45,9 +45,10 @@ type Folder struct {
 // Find returns the Folder for a directory. A user's first call creates a file in the state directory.
 func Find(env local.Env, dir string) (*Folder, error) {
 	path, err := env.Abs(dir)
-	if err == nil {
-		path, err = platform.ResolveLinks(path)
+	if err != nil {
+		return nil, err
 	}
+	path, err = platform.ResolveLinks(path)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +62,8 @@ func Find(env local.Env, dir string) (*Folder, error) {
 	// people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
-		return nil, message.Errorf("can't save local state for %s: %w", path, err).Advise("Set XDG_STATE_HOME to a writable directory")
+		return nil, message.Errorf("can't save local state for %s: %w", path, err).
+			Advise("Set XDG_STATE_HOME to a writable directory")
 	}
 	return newFolder(env, path, state, seed), nil
 }
@@ -113,12 +115,18 @@ func stateDir(env local.Env) (string, error) {
 	return filepath.Join(home, ".local", "state", "berth"), nil
 }
 
-// belowHome returns path relative to the home directory. path must be absolute and without symbolic links.
-func belowHome(env local.Env, path string) (below string, inHome bool) {
+// resolvedHome returns the user's home directory with symlinks resolved.
+func resolvedHome(env local.Env) (string, error) {
 	home, err := env.HomeDir()
-	if err == nil {
-		home, err = platform.ResolveLinks(home)
+	if err != nil {
+		return "", err
 	}
+	return platform.ResolveLinks(home)
+}
+
+// belowHome returns path relative to the home directory. path must be absolute, with symlinks resolved.
+func belowHome(env local.Env, path string) (below string, inHome bool) {
+	home, err := resolvedHome(env)
 	if err != nil {
 		return "", false
 	}

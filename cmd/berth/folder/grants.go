@@ -29,14 +29,19 @@ func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f
 // readGrants returns the directory's grants. It returns none if the file is missing or corrupt, or if the directory may
 // have been replaced by a new one at the same path. The user is then asked again.
 func (f *Folder) readGrants() grants {
-	g := grants{}
+	none := grants{Images: map[string][]string{}}
+
 	text, err := os.ReadFile(f.grantsFile())
-	if err == nil {
-		err = json.Unmarshal(text, &g)
+	if err != nil {
+		return none
 	}
-	intact := err == nil && g.Images != nil
-	if !intact || g.Birth == "" || g.Birth != f.birth() {
-		return grants{Images: map[string][]string{}}
+	var g grants
+	if err := json.Unmarshal(text, &g); err != nil || g.Images == nil {
+		return none
+	}
+
+	if g.Birth == "" || g.Birth != f.birth() {
+		return none
 	}
 	return g
 }
@@ -45,11 +50,13 @@ func (f *Folder) readGrants() grants {
 func (f *Folder) Granted(image string) []string { return f.readGrants().Images[image] }
 
 // Grant adds to the approvals for an image.
-func (f *Folder) Grant(image string, things []string) error {
+func (f *Folder) Grant(image string, approvals []string) error {
 	g := f.readGrants()
-	all := slices.Concat(g.Images[image], things)
+	g.Folder = f.Path
+	g.Birth = f.birth()
+
+	all := slices.Concat(g.Images[image], approvals)
 	slices.Sort(all)
-	g.Folder, g.Birth = f.Path, f.birth()
 	g.Images[image] = slices.Compact(all)
 
 	text, _ := json.Marshal(g) // strings and lists always marshal

@@ -65,8 +65,13 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 	}
 
 	r := readRules(env, dirs...)
-	if len(dirs) > 1 && (r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true)) {
-		return readRules(env, dir) // the outer rules ignore dir itself, but the user has asked for dir
+	if len(dirs) == 1 {
+		return r
+	}
+
+	// If the outer rules ignore dir itself, drop them, because the user explicitly asked for dir.
+	if r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true) {
+		return readRules(env, dir)
 	}
 	return r
 }
@@ -110,7 +115,8 @@ func (r *ignoreRules) enter(dir string) {
 // mayBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even those
 // whose ignore rules don't apply to the file, because a commit can arrange for them not to.
 func (r *ignoreRules) mayBeTracked(file string) bool {
-	for below, dir := file, filepath.Dir(file); dir != below; below, dir = dir, filepath.Dir(dir) {
+	for dir := file; dir != filepath.Dir(dir); {
+		dir = filepath.Dir(dir)
 		if !isRepository(dir) {
 			continue
 		}
@@ -145,7 +151,8 @@ var includesGit = regexp.MustCompile(`(?im)^\x{FEFF}?!(.*/)?\.git(/.*)?[ \r]*$`)
 // addRules reads an ignore file whose rules apply below the directory scope.
 func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	// Reading a pipe, /dev/zero or /proc/self/pagemap would never end. Files in /proc report a size of 0.
-	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+	info, err := os.Stat(file)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return
 	}
 
@@ -154,12 +161,14 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 		// Redirecting output in Windows PowerShell writes UTF-16.
 		err = fmt.Errorf("%s must be UTF-8 encoded", file)
 	}
+	if err != nil {
+		err = fmt.Errorf("can't tell which files to ignore: %w", err)
+	}
 
 	if at := includesGit.FindIndex(text); at != nil && m == r.berthIgnore {
-		err = message.Errorf("%s:%d: can't upload .git, which may contain credentials and deleted secrets", file, 1+bytes.Count(text[:at[0]], []byte("\n"))).
+		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
+		err = message.Errorf("%s:%d: can't upload .git, which may contain credentials and deleted secrets", file, line).
 			Advise("Remove that line. Jobs get the commit in $BERTH_GIT_COMMIT")
-	} else if err != nil {
-		err = fmt.Errorf("can't tell which files to ignore: %w", err)
 	}
 
 	r.err = cmp.Or(r.err, err)
@@ -175,12 +184,14 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 
 	// Rules 1 and 2: .git, and whatever a .berthignore excludes.
 	own := r.berthIgnore.MatchDetail(name)
-	repo := r.repositories[filepath.Dir(file)]
 	if isGitName(filepath.Base(file)) || own.Ignored {
 		return true
 	}
 
-	included := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
+	// Rules 3 and 4: whatever git ignores, unless it's tracked or a .berthignore includes it with "!".
+	repo := r.repositories[filepath.Dir(file)]
+	tracked := repo.tracked[r.key(file)]
+	included := own.Matched || tracked
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil && !repo.hasWarned {
 			r.warnings = append(r.warnings, fmt.Sprintf(
@@ -191,8 +202,10 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		return true
 	}
 
-	mayHaveCredentials := !isDir && credentialFile.MatchString(filepath.Base(file)) || r.isHomeDotfile(file)
-	if mayHaveCredentials && !repo.tracked[r.key(file)] && !r.localIgnore.MatchDetail(name).Negate {
+	// Rule 5: credentials.
+	namedLikeCredentials := !isDir && credentialFile.MatchString(filepath.Base(file))
+	mayHaveCredentials := namedLikeCredentials || r.isHomeDotfile(file)
+	if mayHaveCredentials && !tracked && !r.localIgnore.MatchDetail(name).Negate {
 		r.credentials = append(r.credentials, file)
 		return true
 	}
@@ -260,13 +273,16 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	if !filepath.IsAbs(exclude) {
 		exclude = filepath.Join(root, exclude)
 	}
-
 	r.addRules(repo.matcher, exclude, "")
+
+	// Mark each file in the index as tracked, along with its parent directories.
 	var names string
 	names, repo.indexErr = runGit(r.env, root, "ls-files", "-z", "--cached")
 	for name := range strings.SplitSeq(names, "\x00") {
-		for file := filepath.Join(root, name); len(file) > len(root) && !repo.tracked[r.key(file)]; file = filepath.Dir(file) {
+		file := filepath.Join(root, name)
+		for len(file) > len(root) && !repo.tracked[r.key(file)] {
 			repo.tracked[r.key(file)] = true
+			file = filepath.Dir(file)
 		}
 	}
 	return repo
@@ -282,15 +298,16 @@ func runGit(env local.Env, dir string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
 
-	git := env.Command(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
+	options := []string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}
+	git := env.Command(ctx, "git", append(options, args...)...)
 	git.Dir = cmp.Or(dir, git.Dir)
 
 	// If berth runs inside a git hook, the GIT_ variables point to another repository.
 	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "GIT_") && !strings.HasPrefix(variable, "GIT_CONFIG")
 	})
-
 	git.Env = append(git.Env, "GIT_ALLOW_PROTOCOL=", "GIT_NO_LAZY_FETCH=1", "GIT_OPTIONAL_LOCKS=0")
+
 	out, err := git.Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		firstLine, _, _ := strings.Cut(string(failed.Stderr), "\n")

@@ -1,7 +1,6 @@
 package folder
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -30,9 +29,15 @@ func openRegular(root *os.Root, name string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+
+	info, err := file.Stat()
+	if err != nil {
 		file.Close()
-		return nil, cmp.Or(err, fmt.Errorf("%s isn't a regular file", file.Name()))
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		file.Close()
+		return nil, fmt.Errorf("%s isn't a regular file", file.Name())
 	}
 	return file, nil
 }

@@ -22,7 +22,10 @@ type Origin struct {
 
 func originFile(env local.Env, instanceID string) (string, error) {
 	state, err := stateDir(env)
-	return filepath.Join(state, "origins", hex.EncodeToString([]byte(instanceID))+".json"), err
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(state, "origins", hex.EncodeToString([]byte(instanceID))+".json"), nil
 }
 
 // Save stores the origin of an instance's files.
@@ -43,14 +46,21 @@ func LoadOrigin(env local.Env, instanceID string) *Origin {
 		return nil
 	}
 
-	isReplaced := func(dir string) bool { // git pull can replace a directory with a link to ~/.ssh
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil
+	}
+	o := &Origin{}
+	if err := json.Unmarshal(text, o); err != nil {
+		return nil
+	}
+
+	// A git pull can replace a directory with a symlink to ~/.ssh.
+	isReplaced := func(dir string) bool {
 		resolved, err := platform.ResolveLinks(dir)
 		return err != nil || resolved != dir
 	}
-
-	o := &Origin{}
-	text, err := os.ReadFile(file)
-	if err != nil || json.Unmarshal(text, o) != nil || isReplaced(o.Dir) || o.Birth != (&Folder{Path: o.Dir}).birth() {
+	if isReplaced(o.Dir) || o.Birth != (&Folder{Path: o.Dir}).birth() {
 		return nil
 	}
 	o.Followed = slices.DeleteFunc(o.Followed, isReplaced)

@@ -15,7 +15,8 @@ var protectedNames = []string{
 	// berth
 	".berthignore", SettingsFile,
 	// Version control
-	".git", ".gitignore", ".gitattributes", ".gitmodules", ".lfsconfig", ".githooks", ".husky", ".pre-commit-config.yaml", ".hg",
+	".git", ".gitignore", ".gitattributes", ".gitmodules", ".lfsconfig", ".githooks", ".husky",
+	".pre-commit-config.yaml", ".hg",
 	// Editors and coding agents
 	".vscode", ".idea", ".zed", ".devcontainer", ".exrc", ".nvim.lua", ".cursor", ".claude", ".mcp.json",
 	// Environments that a shell or an editor activates
@@ -79,5 +80,7 @@ func isShortNameOf(name, long string) bool {
 	long = strings.TrimPrefix(long, ".")
 	extension := path.Ext(long)
 	stem := strings.TrimSuffix(long, extension)
-	return match[1] == stem[:min(len(stem), maxStem)] && match[2] == extension[:min(len(extension), maxExtension)]
+	shortStem := stem[:min(len(stem), maxStem)]
+	shortExtension := extension[:min(len(extension), maxExtension)]
+	return match[1] == shortStem && match[2] == shortExtension
 }

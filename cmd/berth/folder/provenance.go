@@ -59,20 +59,30 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 // gitWithoutFilters returns a function like runGit for commands that read the working tree. Those would also run the
 // filter programs in the repository's configuration, so it disables them.
 func gitWithoutFilters(env local.Env, root string) (func(...string) (string, error), error) {
-	env.Vars = slices.DeleteFunc(slices.Clone(env.Vars), func(v string) bool { return strings.HasPrefix(v, "GIT_CONFIG=") }) // hides the others
+	// GIT_CONFIG would hide the repository's configuration from "git config", but not from other commands.
+	env.Vars = slices.DeleteFunc(slices.Clone(env.Vars), func(v string) bool {
+		return strings.HasPrefix(v, "GIT_CONFIG=")
+	})
+
 	options := []string{"--work-tree=" + root, "--literal-pathspecs"}
-	git := func(args ...string) (string, error) { return runGit(env, root, slices.Concat(options, args)...) }
-	keys, err := git("config", "-z", "--list", "--name-only")
-	for key := range strings.SplitSeq(keys, "\x00") {
-		switch {
-		case !strings.HasPrefix(key, "filter."):
-		case strings.Contains(key, "="):
-			return nil, fmt.Errorf("can't disable git setting %.80q", key)
-		default:
-			options = append(options, "-c", key+"=")
-		}
+	git := func(args ...string) (string, error) {
+		return runGit(env, root, slices.Concat(options, args)...)
 	}
-	return git, err
+
+	keys, err := git("config", "-z", "--list", "--name-only")
+	if err != nil {
+		return nil, err
+	}
+	for key := range strings.SplitSeq(keys, "\x00") {
+		if !strings.HasPrefix(key, "filter.") {
+			continue
+		}
+		if strings.Contains(key, "=") {
+			return nil, fmt.Errorf("can't disable git setting %.80q", key)
+		}
+		options = append(options, "-c", key+"=")
+	}
+	return git, nil
 }
 
 // compare compares the upload with the part of a repository or submodule that's inside dir.
@@ -83,29 +93,41 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 	}
 
 	// git must not enter submodules, which have filters of their own.
-	status, err := git("status", "--porcelain=v2", "--branch", "--untracked-files=no", "--ignore-submodules=dirty", "--", dir)
+	status, err := git("status", "--porcelain=v2", "--branch", "--untracked-files=no", "--ignore-submodules=dirty",
+		"--", dir)
 	if err != nil {
 		return "", "", err
 	}
 
 	// Headers look like "# branch.head main". Every other line is a changed file.
 	for line := range strings.Lines(status) {
-		switch f := strings.Fields(line); {
-		case len(f) < 3 || f[2] == "(initial)" || f[2] == "(detached)":
-		case f[0] != "#":
+		fields := strings.Fields(line)
+		if len(fields) < 3 || fields[2] == "(initial)" || fields[2] == "(detached)" {
+			continue
+		}
+
+		switch {
+		case fields[0] != "#":
 			c.IsDirty = true
-		case f[1] == "branch.oid":
-			commit = f[2]
-		case f[1] == "branch.head":
-			branch = f[2]
+		case fields[1] == "branch.oid":
+			commit = fields[2]
+		case fields[1] == "branch.head":
+			branch = fields[2]
 		}
 	}
 	return commit, branch, c.compareIndex(git, root, dir)
 }
 
-// maxUnwatchedFiles keeps a command line short. With more of them, an upload counts as dirty.
-const maxUnwatchedFiles = 100
+const (
+	// maxUnwatchedFiles keeps git's command line short. If more files would have to be hashed, the upload counts as
+	// dirty.
+	maxUnwatchedFiles = 100
 
+	// submoduleMode is the file mode of a submodule in git's index.
+	submoduleMode = "160000"
+)
+
+// compareIndex compares the upload with the files in git's index, to find what git status doesn't report.
 func (c *comparison) compareIndex(git func(...string) (string, error), root, dir string) error {
 	index, err := git("ls-files", "-z", "--stage", "-v", "--", dir)
 	if err != nil {
@@ -118,14 +140,22 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 	for line := range strings.SplitSeq(index, "\x00") {
 		// Each entry is "TAG MODE HASH STAGE\tNAME". The tag is H for a normal file, and S or s for skip-worktree.
 		facts, name, _ := strings.Cut(line, "\t")
-		f, file := strings.Fields(facts), filepath.Join(root, name) // tag, mode, hash, stage
-		switch e := c.uploaded[file]; {
-		case len(f) != 4 || !filepath.IsLocal(name) || len(file) <= len(dir):
+		fields := strings.Fields(facts)
+		file := filepath.Join(root, name)
+		if len(fields) != 4 || !filepath.IsLocal(name) || len(file) <= len(dir) {
+			continue
+		}
+		tag := fields[0]
+		mode := fields[1]
+		hash := fields[2]
+
+		e := c.uploaded[file]
+		switch {
 		case e == nil:
-			c.addMissing(file, strings.EqualFold(f[0], "S"))
-		case f[1] == "160000" && !isRepository(file):
+			c.addMissing(file, strings.EqualFold(tag, "S"))
+		case mode == submoduleMode && !isRepository(file):
 			c.EmptySubmodules = append(c.EmptySubmodules, e.Name)
-		case f[1] == "160000" && e.Info.IsDir():
+		case mode == submoduleMode && e.Info.IsDir():
 			if _, _, err := c.compare(file, file); err != nil {
 				return err
 			}
@@ -134,20 +164,26 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 			if isLFSPointer(e) {
 				c.LFSPointers = append(c.LFSPointers, e.Name)
 			}
-			if f[0] != "H" && e.Info.Mode().IsRegular() {
+			if tag != "H" && e.Info.Mode().IsRegular() {
 				unwatched = append(unwatched, name)
-				hashes = append(hashes, f[2])
+				hashes = append(hashes, hash)
 			}
 		}
 	}
 
-	if c.IsDirty = c.IsDirty || len(unwatched) > maxUnwatchedFiles; c.IsDirty || len(unwatched) == 0 {
+	if len(unwatched) > maxUnwatchedFiles {
+		c.IsDirty = true
+	}
+	if c.IsDirty || len(unwatched) == 0 {
 		return nil
 	}
 
 	actual, err := git(append([]string{"hash-object", "--"}, unwatched...)...)
+	if err != nil {
+		return err
+	}
 	c.IsDirty = !slices.Equal(strings.Fields(actual), hashes)
-	return err
+	return nil
 }
 
 // addMissing records a tracked file that isn't in the upload, if that could surprise the user. If whole directories are
@@ -159,9 +195,11 @@ func (c *comparison) addMissing(file string, sparse bool) {
 		slash = "/"
 	}
 
-	list := &c.Ignored
-	switch rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash); {
+	var list *[]string
+	rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash)
+	switch {
 	case rule.Ignored && !strings.HasPrefix(rule.Pattern, "/"):
+		list = &c.Ignored
 	case !rule.Ignored && sparse:
 		list = &c.Sparse
 	default:
@@ -169,13 +207,21 @@ func (c *comparison) addMissing(file string, sparse bool) {
 		return
 	}
 
-	if name := filepath.ToSlash(file[len(c.dir)+1:]) + slash; len(*list) == 0 || (*list)[len(*list)-1] != name {
+	// The index is sorted, so a directory that's already listed is the last entry.
+	name := filepath.ToSlash(file[len(c.dir)+1:]) + slash
+	if len(*list) == 0 || (*list)[len(*list)-1] != name {
 		*list = append(*list, name)
 	}
 }
 
 // isLFSPointer reports whether a file is a Git LFS pointer. It only reads files that have a plausible size.
 func isLFSPointer(e *Entry) bool {
-	return e.Info.Size() > 125 && e.Info.Size() < 145 && e.Info.Mode().IsRegular() &&
-		strings.HasPrefix(readSmallFile(e.File), "version https://git-lfs.github.com/spec/")
+	// A pointer has a fixed part, plus the digits of the real file's size.
+	const fixedSize, maxDigits = 125, 19
+
+	digits := e.Info.Size() - fixedSize
+	if digits < 1 || digits > maxDigits || !e.Info.Mode().IsRegular() {
+		return false
+	}
+	return strings.HasPrefix(readSmallFile(e.File), "version https://git-lfs.github.com/spec/")
 }

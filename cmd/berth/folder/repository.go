@@ -48,7 +48,10 @@ func FindProject(env local.Env, dir string) *Folder {
 	if project == "" {
 		dir = resolveFrom(dir, ".")
 		project = cmp.Or(findAbove(dir, SettingsFile), findAbove(dir, ".git"))
-		if below, _ := belowHome(env, project); project == "" || below == "." {
+
+		below, _ := belowHome(env, project)
+		isHome := below == "."
+		if project == "" || isHome {
 			return nil
 		}
 	}
@@ -76,7 +79,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 	for outer := root; outer != "" && outer != filepath.Dir(outer); {
 		outer = findAbove(filepath.Dir(outer), ".git")
 		if outer != "" && gitDir != commonGitDir(outer) && isInside(commonGitDir(outer), gitDir) {
-			root, gitDir = outer, commonGitDir(outer)
+			root = outer
+			gitDir = commonGitDir(outer)
 		}
 	}
 
@@ -85,7 +89,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 		below = FoldName(below)
 	}
 
-	origin := normalizeRemote(root, originURL(readSmallFile(filepath.Join(gitDir, "config"))))
+	config := readSmallFile(filepath.Join(gitDir, "config"))
+	origin := normalizeRemote(root, originURL(config))
 	idOf := func(source string) string {
 		sum := sha256.Sum256([]byte(source + "\x00" + filepath.ToSlash(below)))
 		return encodeID(sum[:])
@@ -114,11 +119,16 @@ func commonGitDir(root string) string {
 
 // resolveFrom returns a path with its symlinks resolved. A relative path is taken as relative to dir.
 func resolveFrom(dir, path string) string {
-	if path = filepath.FromSlash(strings.TrimSpace(path)); !filepath.IsAbs(path) {
+	path = filepath.FromSlash(strings.TrimSpace(path))
+	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
-	if volume := filepath.VolumeName(path); len(volume) > len("C:") && !strings.EqualFold(volume, filepath.VolumeName(dir)) {
-		return dir // see IsOnOtherDrive
+
+	// Don't look up a path on another server, because Windows would log in to it as the user.
+	volume := filepath.VolumeName(path)
+	onServer := len(volume) > len("C:")
+	if onServer && !strings.EqualFold(volume, filepath.VolumeName(dir)) {
+		return dir
 	}
 
 	if resolved, err := platform.ResolveLinks(path); err == nil {
@@ -127,10 +137,14 @@ func resolveFrom(dir, path string) string {
 	return path
 }
 
-// readSmallFile returns the content of a regular file of up to 1 MiB, or "". Files in /proc, which may have no end,
-// have the size 0.
+// maxSmallFile is the size of the largest file that readSmallFile reads.
+const maxSmallFile = 1 << 20
+
+// readSmallFile returns the contents of a small regular file, or "" for anything else. It skips files that report a
+// size of 0, because those in /proc can be endless.
 func readSmallFile(file string) string {
-	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > 1<<20 {
+	info, err := os.Stat(file)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > maxSmallFile {
 		return ""
 	}
 	text, _ := os.ReadFile(file) // an unreadable file counts as empty
@@ -142,7 +156,9 @@ func originURL(config string) (first string) {
 	section := ""
 	for line := range strings.Lines(config) {
 		key, value, _ := strings.Cut(line, "=")
-		key, value = strings.TrimSpace(key), strings.Trim(strings.TrimSpace(value), `"`)
+		key = strings.TrimSpace(key)
+		value = strings.Trim(strings.TrimSpace(value), `"`)
+
 		switch {
 		case strings.HasPrefix(key, "["):
 			section = key
@@ -161,25 +177,39 @@ var scpRemote = regexp.MustCompile(`^([^/:]{2,}):(.*)$`)
 // normalizeRemote returns the same string for a repository's SSH and HTTPS URLs, without any credentials. It returns ""
 // if there is no remote or its URL is ambiguous.
 func normalizeRemote(root, remote string) string {
+	if remote == "" {
+		return ""
+	}
 	if m := scpRemote.FindStringSubmatch(remote); m != nil && !strings.Contains(remote, "://") {
 		remote = "ssh://" + m[1] + "/" + m[2]
 	}
 
-	u, err := url.Parse(remote)
-	switch {
-	case remote == "":
-	case !strings.Contains(remote, "://") || strings.HasPrefix(remote, "file://"):
-		if remote = strings.TrimPrefix(remote, "file://"); !filepath.IsAbs(remote) {
-			remote = filepath.Join(root, remote)
+	if !strings.Contains(remote, "://") || strings.HasPrefix(remote, "file://") {
+		path := strings.TrimPrefix(remote, "file://")
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(root, path)
 		}
-		remote = filepath.ToSlash(filepath.Clean(remote))
-	case err != nil || strings.ContainsAny(remote, "?#"): // git may read it differently
-		return ""
-	default:
-		remote = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(u.Host), ":22"), ":443") + "/" + strings.Trim(u.Path, "/")
-		if user := u.User.Username(); u.Scheme == "ssh" && user != "git" && user != "" { // the path may be in this user's home
-			remote = user + "@" + remote
-		}
+		return trimGitSuffix(filepath.ToSlash(filepath.Clean(path)))
 	}
+
+	// git may not parse an unusual URL the way Go does.
+	u, err := url.Parse(remote)
+	if err != nil || strings.ContainsAny(remote, "?#") {
+		return ""
+	}
+
+	host := strings.ToLower(u.Host)
+	host = strings.TrimSuffix(host, ":22")
+	host = strings.TrimSuffix(host, ":443")
+
+	// With a personal SSH account, the path may be relative to that user's home directory.
+	if user := u.User.Username(); u.Scheme == "ssh" && user != "git" && user != "" {
+		host = user + "@" + host
+	}
+	return trimGitSuffix(host + "/" + strings.Trim(u.Path, "/"))
+}
+
+// trimGitSuffix removes a trailing ".git" or "/.git" from a remote.
+func trimGitSuffix(remote string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(remote, ".git"), "/")
 }

@@ -27,12 +27,15 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	for _, list := range lists {
 		dir := filepath.Dir(list)
 		hasSkipped[dir] = true
-		if root, err := os.OpenRoot(dir); err == nil {
-			for name, version := range archive.LoadManifest(root, filepath.Base(list)) {
-				listed[result{filepath.Join(dir, name), version}] = true
-			}
-			root.Close()
+
+		root, err := os.OpenRoot(dir)
+		if err != nil {
+			continue // without the list, the results are uploaded like any other file
 		}
+		for name, version := range archive.LoadManifest(root, filepath.Base(list)) {
+			listed[result{filepath.Join(dir, name), version}] = true
+		}
+		root.Close()
 	}
 
 	// Go backward, so that a directory comes after its contents.
@@ -47,8 +50,9 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		skipped = append(skipped, e)
 		delete(s.archivePaths, e.File)
 	}
-
 	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return s.archivePaths[e.File] == "" })
+
+	// Only report the topmost skipped files and directories.
 	for _, e := range slices.Backward(skipped) {
 		if path.Dir(e.Name) == "." || s.archivePaths[filepath.Dir(e.File)] != "" {
 			s.Results = append(s.Results, e.Name)
@@ -67,11 +71,12 @@ func (r *ignoreRules) isRequested(file string, isDir bool) bool {
 		name += "/"
 	}
 
-	for ; r.repositories[filepath.Dir(file)] != nil && file != filepath.Dir(file); name = r.key(file) + "/" {
+	for r.repositories[filepath.Dir(file)] != nil && file != filepath.Dir(file) {
 		if r.berthIgnore.MatchDetail(name).Negate {
 			return true
 		}
 		file = filepath.Dir(file)
+		name = r.key(file) + "/"
 	}
 	return false
 }

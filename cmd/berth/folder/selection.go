@@ -69,10 +69,14 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 
 	// Warn if git ignores a file that the setup would use, such as a lock file, and the user hasn't said what to do.
 	for _, name := range setupcache.ProjectFiles() {
-		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) &&
-			!slices.Contains(rules.credentials, file) {
-			rules.warnings = append(rules.warnings,
-				fmt.Sprintf("warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning", name))
+		file := filepath.Join(dir.Path, name)
+		if !s.ignored[file] || rules.berthIgnore.MatchPath(rules.key(file), false) {
+			continue
+		}
+		if !slices.Contains(rules.credentials, file) {
+			rules.warnings = append(rules.warnings, fmt.Sprintf(
+				"warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning",
+				name))
 		}
 	}
 
@@ -93,17 +97,16 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		}
 	}
 
-	isReplacedLink := func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" }
-	s.Entries = slices.DeleteFunc(s.Entries, isReplacedLink)
+	// Drop the symlinks that were replaced by their targets.
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool {
+		return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == ""
+	})
 	return s
 }
 
 // homeInside returns the user's home directory if it's dir or below dir, and otherwise "".
 func homeInside(env local.Env, dir string) string {
-	home, err := env.HomeDir()
-	if err == nil {
-		home, err = platform.ResolveLinks(home)
-	}
+	home, err := resolvedHome(env)
 	if err != nil || !isInside(dir, home) {
 		return ""
 	}
@@ -118,7 +121,10 @@ func (s *Selection) IsExcluded(archivePath string) bool {
 		if s.archivePaths[file] != "" {
 			break
 		}
-		if s.ignored[file] || slices.Contains(s.Results, name) || s.rules.berthIgnore.MatchPath(s.rules.key(file), name != below) {
+
+		isParent := name != below
+		if s.ignored[file] || slices.Contains(s.Results, name) ||
+			s.rules.berthIgnore.MatchPath(s.rules.key(file), isParent) {
 			return true
 		}
 	}
@@ -137,10 +143,14 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 		file := filepath.Join(source.Path, below)
 		name := path.Join(source.Name, below)
 		s.archivePaths[file] = name
-		if _, inside, isBelow := strings.Cut(name, "/"); err == nil && isBelow {
-			if info, err := entry.Info(); err == nil {
-				s.Entries = append(s.Entries, Entry{inside, info, file})
-			}
+
+		// The top directory has no entry. Neither do unreadable files, which Pack reports later.
+		_, inside, isBelow := strings.Cut(name, "/")
+		if err != nil || !isBelow {
+			return
+		}
+		if info, err := entry.Info(); err == nil {
+			s.Entries = append(s.Entries, Entry{Name: inside, Info: info, File: file})
 		}
 	})
 
@@ -155,19 +165,28 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 // addLink decides what becomes of a symlink. It stays as it is, gets a relative target, is replaced by a copy of its
 // target, or is listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
+	target, err := platform.ResolveLinks(link.File)
+	if err != nil {
+		// The symlink is broken here, but may be meant for the container, such as one to /shares/imagenet.
+		return
+	}
+
 	name := s.archivePaths[link.File]
 	written, _ := os.Readlink(link.File) // the link has just been resolved
 	written = filepath.ToSlash(written)
-	target, err := platform.ResolveLinks(link.File)
-	worksInCopy := !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written)
+	localTarget := filepath.Join(filepath.Dir(link.File), written)
+	archiveTarget := path.Join(path.Dir(name), written)
+
 	switch {
-	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
-	case worksInCopy:
-	case s.archivePaths[target] != "": // the target is uploaded too
-		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target]) // never fails for two relative paths
+	case !path.IsAbs(written) && s.archivePaths[localTarget] == archiveTarget:
+		// The symlink works in the copy as it is.
+	case s.archivePaths[target] != "":
+		// The target is uploaded too, so point to its copy. Rel never fails for two relative paths.
+		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target])
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
 		delete(s.archivePaths, link.File)
-		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return isGitName(filepath.Base(file)) })
+		isGit := func(file string, _ bool) bool { return isGitName(filepath.Base(file)) }
+		s.addSource(archive.Source{Path: target, Name: name}, isGit)
 	default:
 		place := s.placeOf(target)
 		at := slices.IndexFunc(s.Dead, func(d DeadLinks) bool { return d.Place == place })
@@ -182,7 +201,10 @@ func (s *Selection) addLink(link Entry, followed []string) {
 // canFollow reports whether target is inside dir, and not in a .git directory there. .git/config often holds a token.
 func canFollow(dir, target string) bool {
 	below, err := filepath.Rel(dir, target)
-	return err == nil && filepath.IsLocal(below) && !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
+	if err != nil || !filepath.IsLocal(below) {
+		return false
+	}
+	return !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
 }
 
 // linkCache matches the caches that DVC and git-annex create symlinks into.

@@ -30,11 +30,16 @@ func ignoresCase(dir string) bool {
 	// Look up an existing file with the case of its name swapped.
 	entries, _ := os.ReadDir(dir) // a directory that can't be listed has no names to try
 	for _, entry := range entries {
-		if other := strings.Map(swapCase, entry.Name()); other != entry.Name() {
-			info, err := os.Lstat(filepath.Join(dir, entry.Name()))
-			otherInfo, otherErr := os.Lstat(filepath.Join(dir, other))
-			return err == nil && otherErr == nil && os.SameFile(info, otherInfo)
+		swapped := strings.Map(swapCase, entry.Name())
+		if swapped == entry.Name() {
+			continue
 		}
+		info, err := os.Lstat(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			return false
+		}
+		swappedInfo, err := os.Lstat(filepath.Join(dir, swapped))
+		return err == nil && os.SameFile(info, swappedInfo)
 	}
 
 	// No name here has a letter, so try the parent.

@@ -22,7 +22,8 @@ func (s *Selection) Tree() setupcache.Tree {
 			tree[e.Name] = sync.OnceValue(e.versionInContainer)
 		case fs.ModeSymlink:
 			target, _ := os.Readlink(e.File) // an empty target matches no setup
-			target = filepath.ToSlash(cmp.Or(s.targets[path.Join(s.Sources[0].Name, e.Name)], target))
+			archivePath := path.Join(s.Sources[0].Name, e.Name)
+			target = filepath.ToSlash(cmp.Or(s.targets[archivePath], target))
 			tree[e.Name] = func() string { return setupcache.LinkVersion(target) }
 		}
 	}
@@ -37,7 +38,9 @@ func (e Entry) versionInContainer() string {
 		return ""
 	}
 	defer file.Close()
-	version, err := setupcache.FileVersion(file, archive.ModeOf(e.Info, file)&0o100 != 0)
+
+	executable := archive.ModeOf(e.Info, file)&0o100 != 0
+	version, err := setupcache.FileVersion(file, executable)
 	if err != nil {
 		return ""
 	}

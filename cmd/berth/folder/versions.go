@@ -14,7 +14,10 @@ type VersionPlugin struct {
 
 // versionPlugins has a pattern that detects each plugin in pyproject.toml or setup.py.
 var versionPlugins = []struct{ pattern, variable string }{
-	{`tool\.setuptools_scm|use_scm_version|setuptools[-_]scm\[simple|hatch[-_]vcs|flit[-_]scm`, "SETUPTOOLS_SCM_PRETEND_VERSION"},
+	{
+		`tool\.setuptools_scm|use_scm_version|setuptools[-_]scm\[simple|hatch[-_]vcs|flit[-_]scm`,
+		"SETUPTOOLS_SCM_PRETEND_VERSION",
+	},
 	{`poetry-dynamic-versioning`, "POETRY_DYNAMIC_VERSIONING_BYPASS"},
 	{`uv-dynamic-versioning`, "UV_DYNAMIC_VERSIONING_BYPASS"},
 	{`source *= *["']scm["']`, "PDM_BUILD_SCM_VERSION"},
@@ -24,15 +27,20 @@ var versionPlugins = []struct{ pattern, variable string }{
 // VersionPlugins returns the plugins that the selection's packages use.
 func (s *Selection) VersionPlugins() (found []VersionPlugin) {
 	for _, e := range s.Entries {
-		if name := path.Base(e.Name); name != "pyproject.toml" && name != "setup.py" || !e.Info.Mode().IsRegular() {
+		name := path.Base(e.Name)
+		isBuildFile := name == "pyproject.toml" || name == "setup.py"
+		if !isBuildFile || !e.Info.Mode().IsRegular() {
 			continue
 		}
 
 		text := readSmallFile(e.File)
 		for _, p := range versionPlugins {
-			known := slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable })
-			if !known && regexp.MustCompile(`(?m)^[^#\n]*(`+p.pattern+`)`).MatchString(text) {
-				found = append(found, VersionPlugin{e.Name, p.variable})
+			if slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable }) {
+				continue
+			}
+			outsideComments := regexp.MustCompile(`(?m)^[^#\n]*(` + p.pattern + `)`)
+			if outsideComments.MatchString(text) {
+				found = append(found, VersionPlugin{File: e.Name, Variable: p.variable})
 			}
 		}
 	}
