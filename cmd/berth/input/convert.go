@@ -23,8 +23,8 @@ var (
 	variableList = reflect.TypeFor[[]process.EnvVar]()
 )
 
-// convert turns a YAML node into a value whose JSON encoding can be decoded into the type t. field is the path of the
-// node for errors, such as resources.gpu_count.
+// convert turns a YAML node into a value whose JSON encoding can be decoded into type t. field is the node's path for
+// error messages, such as resources.gpu_count.
 func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, error) {
 	n, err := d.resolve(n, field)
 	if err != nil {
@@ -38,8 +38,9 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 		t = t.Elem()
 	}
 
+	// A model.Optional is converted like the value inside it.
 	if t.Kind() == reflect.Struct && reflect.PointerTo(t).Implements(decoderType) {
-		if value, ok := t.FieldByName("Value"); ok { // t is a model.Optional: convert its inner value
+		if value, ok := t.FieldByName("Value"); ok {
 			return d.convert(n, value.Type, field)
 		}
 	}
@@ -76,7 +77,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	}
 }
 
-// resolve follows an alias. It counts all nodes, because an alias can contain itself.
+// resolve follows an alias. It also limits the total number of nodes, because an alias can contain itself.
 func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 	d.nodes++
 	if d.nodes > maxNodes {
@@ -88,8 +89,8 @@ func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 	return n, nil
 }
 
-// object converts a YAML mapping. For a struct, fields has the allowed keys with their types. For a map, fields is nil:
-// all keys are allowed, and the parameter value is the type of all their values.
+// object converts a YAML mapping. For a struct, fields holds the allowed keys and their types. For a map, fields is
+// nil, any key is allowed, and value is the type of all values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", kindText(n))
@@ -127,8 +128,8 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	return result, nil
 }
 
-// merge adds the mapping of a key << to an object. The key << must come before the object's own keys, which
-// override the keys of the mapping.
+// merge adds the mapping that a merge key (<<) refers to to result. The merge key must come before the object's own
+// keys, which override the merged ones.
 func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) error {
 	n, err := d.resolve(n, field)
 	if err != nil {
@@ -172,7 +173,7 @@ func (d *Document) list(n *yaml.Node, item reflect.Type, field string) (any, err
 	return items, nil
 }
 
-// variables converts a mapping of environment variables, as Compose files have, to a list.
+// variables converts a Compose-style mapping of environment variables to a list, in the order they're written.
 func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 	values, err := d.object(n, field, nil, reflect.TypeFor[string]())
 	if err != nil {
@@ -190,7 +191,8 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 	return items, nil
 }
 
-// keysOf returns the keys of a mapping that object has accepted, in their order. The merged keys take the place of <<.
+// keysOf returns the keys of a mapping in order, with merged keys in place of <<. The mapping must have been validated
+// by object.
 func keysOf(n *yaml.Node) (keys []string) {
 	for pair := range slices.Chunk(cmp.Or(n.Alias, n).Content, 2) {
 		if pair[0].Tag == "!!merge" {
@@ -202,7 +204,7 @@ func keysOf(n *yaml.Node) (keys []string) {
 	return keys
 }
 
-// text returns a scalar as it is written: 3.10 stays 3.10, and yes stays yes.
+// text returns a scalar exactly as it's written: 3.10 stays 3.10, and yes stays yes.
 func (d *Document) text(n *yaml.Node, field string) (any, error) {
 	if n.Kind != yaml.ScalarNode {
 		return nil, d.errorf(n, field, "expected a string, got %s", kindText(n))
@@ -231,7 +233,7 @@ func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, erro
 	return nil, d.errorf(n, field, "expected an integer, got %s", kindText(n))
 }
 
-// kindText names a value for errors.
+// kindText describes a value for error messages.
 func kindText(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -242,7 +244,7 @@ func kindText(n *yaml.Node) string {
 	return strconv.Quote(n.Value)
 }
 
-// jsonFields returns the types of a struct's fields by their JSON keys, including fields of embedded structs.
+// jsonFields returns the types of a struct's fields keyed by JSON name, including the fields of embedded structs.
 func jsonFields(t reflect.Type) map[string]reflect.Type {
 	fields := map[string]reflect.Type{}
 	for f := range t.Fields() {

@@ -19,18 +19,18 @@ import (
 	"berth/internal/message"
 )
 
-// Document is a file that was read.
+// Document is a parsed YAML or JSON file.
 type Document struct {
 	name  string
 	root  *yaml.Node
-	nodes int // number of converted nodes
+	nodes int // how many nodes have been converted so far
 }
 
 // maxNodes limits the size of a document whose aliases contain other aliases.
 const maxNodes = 100_000
 
-// Read reads one document into v by the JSON keys of v. name is the name of the file for errors.
-// Fields that the document doesn't have keep their values.
+// Read decodes a document into v, matching keys to v's JSON names. name identifies the file in error messages. Fields
+// that the document doesn't set keep their values.
 func Read(name string, text []byte, v any) (*Document, error) {
 	d := &Document{name: name}
 	if err := d.parse(text); err != nil {
@@ -52,6 +52,7 @@ func Read(name string, text []byte, v any) (*Document, error) {
 	return d, nil
 }
 
+// parse sets d.root to the only YAML document in text.
 func (d *Document) parse(text []byte) error {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	var document yaml.Node
@@ -75,8 +76,8 @@ func (d *Document) parse(text []byte) error {
 
 var syntaxMessage = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)`)
 
-// syntaxError names the line of a text that isn't YAML. Tabs are the most frequent mistake and have their
-// own message, because the message of the library is hard to understand.
+// syntaxError turns the YAML library's error into one that names the file and line. Tabs are the most common mistake,
+// and get their own message because the library's is hard to understand.
 func (d *Document) syntaxError(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
 		if indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; strings.Contains(indent, "\t") {
@@ -89,7 +90,8 @@ func (d *Document) syntaxError(text []byte, err error) error {
 		return fmt.Errorf("%s: invalid YAML: %w", d.name, err)
 	}
 
-	line := cmp.Or(m[1], "1") // the library doesn't name the first line, or that of an unknown alias
+	// The library omits the line number for the first line, and for an unknown alias.
+	line := cmp.Or(m[1], "1")
 	if alias := unknownAlias.FindStringSubmatch(m[2]); alias != nil {
 		before, _, _ := strings.Cut(string(text), "*"+alias[1])
 		line = strconv.Itoa(strings.Count(before, "\n") + 1)
@@ -110,9 +112,8 @@ func (d *Document) errorf(n *yaml.Node, field, format string, args ...any) error
 	return errors.New(place + fmt.Sprintf(format, args...))
 }
 
-// Place returns where the document has a field, such as "line 7 of job.yaml", or "" if the document doesn't
-// have the field. Fields have the names that the API uses in errors, such as env.PATH for the variable PATH
-// in the list env.
+// Place returns where the document sets a field, such as "line 7 of job.yaml", or "" if it doesn't. Fields are named as
+// in the API's errors, so env.PATH is the variable PATH in the list env.
 func (d *Document) Place(field string) string {
 	if d == nil {
 		return ""
@@ -135,7 +136,7 @@ func (d *Document) Place(field string) string {
 	return fmt.Sprintf("line %d of %s", line, d.name)
 }
 
-// child returns the value of a key, or the item of a list that has this name.
+// child returns the value of a key in a mapping, or the item with that name in a list. It returns nil if there is none.
 func child(n *yaml.Node, name string) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias

@@ -18,32 +18,39 @@ import (
 	"berth/model/process"
 )
 
-// EnvFile is the content of a file with environment variables.
+// EnvFile holds the contents of a file of environment variables.
 type EnvFile struct {
 	Variables []EnvLine
-	OfHost    []string // names of the variables of this machine whose values the file uses
-	Warnings  []string // about values that are lost or changed; without any part of a value, which may be a password
+
+	// OfHost names this machine's environment variables whose values the file uses.
+	OfHost []string
+
+	// Warnings describes values that were dropped or changed. They never quote a value, which could be a password.
+	Warnings []string
 }
 
-// EnvLine is a variable with its place for messages, such as .env:3.
+// EnvLine is a variable and its location for messages, such as .env:3.
 type EnvLine struct {
 	process.EnvVar
 	Place string
 }
 
-// Limits of a file with variables, which may come from a stranger's repository.
+// An env file may come from a stranger's repository, so its size is limited.
 const (
-	maxEnvFile    = 1 << 20 // bytes of the file, and bytes that all references to variables insert together
+	// maxEnvFile limits the bytes in the file, and also the total bytes that its variable references insert.
+	maxEnvFile = 1 << 20
+
 	maxValueLines = 1000
-	// maxUnsetNames limits how many names of a statement lookUp reports as unset; further names count as set and empty.
-	// The parser itself replaces an unset name by an earlier variable of the same statement, and lookUp can't count
-	// these bytes against maxEnvFile. Without this limit, the values of one line could grow exponentially.
+
+	// maxUnsetNames limits how many names lookUp reports as unset in one statement. Any more count as set but empty.
+	// When a name is unset, the parser falls back on an earlier variable in the same statement, and lookUp can't count
+	// those bytes against maxEnvFile. Without this limit, a single line could expand exponentially.
 	maxUnsetNames = 12
 )
 
-// ReadEnvFile reads a file as Docker Compose reads .env, with the parser of Compose: quotes, escapes, comments, the word
-// export, and values of several lines. ${NAME}, and a line with only a name, take the value of this machine, or else
-// the value of an earlier line.
+// ReadEnvFile reads a .env file with Docker Compose's parser, which supports quotes, escapes, comments, "export" and
+// multiline values. ${NAME}, or a line with only a name, takes its value from this machine's environment, or else from
+// an earlier line.
 func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 	content, err := io.ReadAll(io.LimitReader(file, maxEnvFile+1))
 	switch {
@@ -69,19 +76,19 @@ func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 	return &p.EnvFile, nil
 }
 
-// envParser gives the parser of Compose one statement at a time, because this parser returns neither the order nor the
-// lines of the variables.
+// envParser feeds Compose's parser one statement at a time, because that parser reports neither the order of the
+// variables nor their line numbers.
 type envParser struct {
 	env local.Env
 	EnvFile
-	earlier  map[string]string
-	inserted int      // bytes of the values that lookUp has returned
-	unset    []string // names in the present statement that lookUp hasn't found
+	earlier  map[string]string // the variables that the file has set so far
+	inserted int               // total bytes that lookUp has returned
+	unset    []string          // names in the current statement that lookUp didn't find
 }
 
 var lineNumber = regexp.MustCompile(`^line \d+: `)
 
-// readStatement reads the first statement of lines, and returns the number of its lines.
+// readStatement parses the first statement in lines, and returns how many lines it spans.
 func (p *envParser) readStatement(place string, lines []string) (count int, err error) {
 	text := ""
 	for i, line := range lines {
@@ -90,8 +97,10 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		values, err := dotenv.UnmarshalWithLookup(text, p.lookUp)
 		switch {
 		case err != nil && strings.Contains(err.Error(), "unterminated quoted value"):
+			// The value continues on the next line.
 			continue
-		case err != nil && strings.Contains(err.Error(), "Invalid template"): // the error has the value
+		case err != nil && strings.Contains(err.Error(), "Invalid template"):
+			// The parser's error would quote the value.
 			return 0, errors.New("invalid ${...} reference in value. " + dollarAdvice)
 		case err != nil:
 			return 0, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
@@ -103,7 +112,6 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 			p.earlier[name] = values[name]
 			p.Variables = append(p.Variables, EnvLine{process.EnvVar{Name: name, Value: values[name]}, place})
 		}
-
 		p.addWarnings(place, text, values)
 		return i + 1, nil
 	}
@@ -115,7 +123,7 @@ const dollarAdvice = "To keep a literal $, put the value in single quotes"
 // withDefault matches the references that expect a variable to be unset, such as ${NAME:-default}.
 var withDefault = regexp.MustCompile(`\$\{(\w+):?[-+]`)
 
-// addWarnings says what the parser has left out of the statement text, whose result is values.
+// addWarnings warns about anything that the parser dropped when it turned a statement's text into values.
 func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	hasDefault := map[string]bool{}
 	for _, match := range withDefault.FindAllStringSubmatch(text, -1) {
@@ -139,7 +147,7 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	}
 }
 
-// lookUp returns the value of a variable that the file refers to.
+// lookUp returns the value of a variable that the file refers to. This machine's environment takes precedence.
 func (p *envParser) lookUp(name string) (value string, isSet bool) {
 	value, isSet = p.env.Lookup(name)
 	if !isSet {

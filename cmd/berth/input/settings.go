@@ -11,16 +11,16 @@ import (
 	"berth/internal/message"
 )
 
-// Setting is a key of a file with settings, such as "gpus: 1".
+// Setting is one key and its value in a settings file, such as "gpus: 1".
 type Setting struct {
 	Name  string
-	Place string // for errors, such as berth.yaml:3
+	Place string // the location for error messages, such as berth.yaml:3
 
 	in    *Document
 	value *yaml.Node
 }
 
-// ReadSettings reads the keys of a YAML file.
+// ReadSettings returns the top-level settings in a YAML file.
 func ReadSettings(name string, text []byte) ([]Setting, error) {
 	d := &Document{name: name}
 	if err := d.parse(text); err != nil {
@@ -29,13 +29,14 @@ func ReadSettings(name string, text []byte) ([]Setting, error) {
 	return Setting{in: d, value: d.root}.Settings()
 }
 
-// IsObject reports whether the value has keys.
+// IsObject reports whether the value is a mapping.
 func (s Setting) IsObject() bool { return s.value.Kind == yaml.MappingNode }
 
 // IsList reports whether the value is a list.
 func (s Setting) IsList() bool { return s.value.Kind == yaml.SequenceNode }
 
-// Settings returns the keys of an object. The keys that "<<: *other" brings come first, unless the object has them too.
+// Settings returns the settings in a mapping. Those merged in with "<<: *other" come first, unless the mapping
+// overrides them.
 func (s Setting) Settings() ([]Setting, error) {
 	if s.in.nodes += len(s.value.Content); s.in.nodes > maxNodes {
 		return nil, s.in.errorf(s.value, s.Name, "file is too large or has circular aliases")
@@ -92,20 +93,21 @@ func (s Setting) Text() (string, error) {
 	return s.value.Value, nil
 }
 
-// Entries returns the keys of an object, the items of a list, or else s itself. Items have the name of their list.
+// Entries returns the settings in a mapping, the items in a list, or else s itself. Items take their list's name.
 func (s Setting) Entries() (entries []Setting, err error) {
 	if s.IsObject() {
 		return s.Settings()
 	} else if !s.IsList() {
 		return []Setting{s}, nil
 	}
+
 	for _, item := range s.value.Content {
 		entries = append(entries, Setting{s.Name, fmt.Sprintf("%s:%d", s.in.name, item.Line), s.in, resolveAlias(item)})
 	}
 	return entries, nil
 }
 
-// Values returns a single value, the items of a list, or NAME=VALUE for each key of an object, as written in the file.
+// Values returns a single value, the items in a list, or NAME=VALUE for each key of a mapping, as written in the file.
 func (s Setting) Values() (texts []string, err error) {
 	entries, err := s.Entries()
 	for _, e := range entries {
@@ -121,7 +123,7 @@ func (s Setting) Values() (texts []string, err error) {
 	return texts, err
 }
 
-// Items returns the items of a list as written in the file. An item that is a list or an object becomes JSON.
+// Items returns the items in a list as written in the file. An item that's a list or a mapping is returned as JSON.
 func (s Setting) Items() (texts []string, err error) {
 	entries, err := s.Entries()
 	for _, e := range entries {
@@ -136,7 +138,7 @@ func (s Setting) Items() (texts []string, err error) {
 	return texts, err
 }
 
-// jsonText returns a value as JSON without blanks. Numbers stay as they are written.
+// jsonText returns a value as compact JSON. Numbers stay as they're written.
 func jsonText(n *yaml.Node) string {
 	var items []string
 	for i, item := range n.Content {
