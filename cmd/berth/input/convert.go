@@ -1,7 +1,6 @@
 package input
 
 import (
-	"cmp"
 	"encoding"
 	"encoding/json"
 	"maps"
@@ -53,7 +52,8 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 		}
 		return value, nil
 	case reflect.PointerTo(t).Implements(textType):
-		if err := reflect.New(t).Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(n.Value)); err != nil {
+		target := reflect.New(t).Interface().(encoding.TextUnmarshaler)
+		if err := target.UnmarshalText([]byte(n.Value)); err != nil {
 			return nil, d.errorf(n, field, "expected a timestamp like 2026-01-31T12:00:00Z, got %s", kindText(n))
 		}
 		return n.Value, nil
@@ -97,10 +97,9 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	}
 
 	result := map[string]any{}
-	seen := map[string]int{}
+	lineOf := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
-		t := value
 		if key.Tag == "!!merge" {
 			if err := d.merge(result, n.Content[i+1], field, fields, value); err != nil {
 				return nil, err
@@ -108,18 +107,21 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 			continue
 		}
 
+		t := value
 		if fields != nil {
-			if t = fields[key.Value]; t == nil {
+			t = fields[key.Value]
+			if t == nil {
 				return nil, d.unknownKey(key, field, fields)
 			}
 		}
 
-		if line := seen[key.Value]; line != 0 {
+		if line := lineOf[key.Value]; line != 0 {
 			return nil, d.errorf(key, field, "duplicate key %s (first set on line %d)", key.Value, line)
 		}
+		lineOf[key.Value] = key.Line
 
-		seen[key.Value] = key.Line
-		converted, err := d.convert(n.Content[i+1], t, strings.TrimPrefix(field+"."+key.Value, "."))
+		path := strings.TrimPrefix(field+"."+key.Value, ".")
+		converted, err := d.convert(n.Content[i+1], t, path)
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +132,9 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 
 // merge adds the mapping that a merge key (<<) refers to to result. The merge key must come before the object's own
 // keys, which override the merged ones.
-func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) error {
+func (d *Document) merge(
+	result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type,
+) error {
 	n, err := d.resolve(n, field)
 	if err != nil {
 		return err
@@ -181,11 +185,12 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 	}
 
 	items := []any{}
-	left := values.(map[string]any)
+	remaining := values.(map[string]any)
 	for _, name := range keysOf(n) {
-		if value, isNew := left[name]; isNew {
+		// A name appears twice if it overrides a merged one.
+		if value, ok := remaining[name]; ok {
 			items = append(items, map[string]any{"name": name, "value": value})
-			delete(left, name)
+			delete(remaining, name)
 		}
 	}
 	return items, nil
@@ -194,7 +199,7 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 // keysOf returns the keys of a mapping in order, with merged keys in place of <<. The mapping must have been validated
 // by object.
 func keysOf(n *yaml.Node) (keys []string) {
-	for pair := range slices.Chunk(cmp.Or(n.Alias, n).Content, 2) {
+	for pair := range slices.Chunk(resolveAlias(n).Content, 2) {
 		if pair[0].Tag == "!!merge" {
 			keys = append(keys, keysOf(pair[1])...)
 		} else {
@@ -226,7 +231,8 @@ func (d *Document) boolean(n *yaml.Node, field string) (any, error) {
 
 func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, error) {
 	if n.Kind == yaml.ScalarNode {
-		if value, err := strconv.ParseInt(strings.ReplaceAll(n.Value, "_", ""), 10, t.Bits()); err == nil {
+		digits := strings.ReplaceAll(n.Value, "_", "")
+		if value, err := strconv.ParseInt(digits, 10, t.Bits()); err == nil {
 			return value, nil
 		}
 	}
@@ -248,7 +254,8 @@ func kindText(n *yaml.Node) string {
 func jsonFields(t reflect.Type) map[string]reflect.Type {
 	fields := map[string]reflect.Type{}
 	for f := range t.Fields() {
-		switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
 		case f.Anonymous && name == "":
 			inner := jsonFields(f.Type)
 			maps.Copy(inner, fields) // outer fields hide inner fields

@@ -57,18 +57,21 @@ func (d *Document) parse(text []byte) error {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	var document yaml.Node
 	err := decoder.Decode(&document)
-	if errors.Is(err, io.EOF) || err == nil && document.Content[0].Tag == "!!null" {
+	if errors.Is(err, io.EOF) || (err == nil && document.Content[0].Tag == "!!null") {
 		return fmt.Errorf("%s: file is empty", d.name)
 	}
 	if err != nil {
 		return d.syntaxError(text, err)
 	}
-
 	d.root = document.Content[0]
-	switch err := decoder.Decode(&document); {
-	case err == nil:
-		return fmt.Errorf("%s: only one YAML document per file is supported (remove the --- on line %d)", d.name, document.Line)
-	case !errors.Is(err, io.EOF):
+
+	// Nothing may follow the first document.
+	err = decoder.Decode(&document)
+	if err == nil {
+		return fmt.Errorf("%s: only one YAML document per file is supported (remove the --- on line %d)",
+			d.name, document.Line)
+	}
+	if !errors.Is(err, io.EOF) {
 		return d.syntaxError(text, err)
 	}
 	return nil
@@ -80,7 +83,9 @@ var syntaxMessage = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)`)
 // and get their own message because the library's is hard to understand.
 func (d *Document) syntaxError(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
-		if indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; strings.Contains(indent, "\t") {
+		content := strings.TrimLeft(line, " \t")
+		indent := strings.TrimSuffix(line, content)
+		if strings.Contains(indent, "\t") {
 			return fmt.Errorf("%s:%d: YAML must be indented with spaces, not tabs", d.name, i+1)
 		}
 	}
@@ -138,10 +143,7 @@ func (d *Document) Place(field string) string {
 
 // child returns the value of a key in a mapping, or the item with that name in a list. It returns nil if there is none.
 func child(n *yaml.Node, name string) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
-
+	n = resolveAlias(n)
 	if n.Kind == yaml.MappingNode {
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if n.Content[i].Value == name {

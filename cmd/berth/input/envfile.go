@@ -62,12 +62,18 @@ func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 		return nil, fmt.Errorf("%s must be UTF-8 encoded", name)
 	}
 
-	logrus.SetOutput(io.Discard) // the parser logs unset variables without their places; the result has the places
-	lines := strings.Split(strings.ReplaceAll(strings.TrimPrefix(string(content), "\uFEFF"), "\r\n", "\n"), "\n")
+	// The parser logs unset variables without saying where they are. The result's warnings do.
+	logrus.SetOutput(io.Discard)
+
+	text := strings.TrimPrefix(string(content), "\uFEFF") // a byte order mark
+	text = strings.ReplaceAll(text, "\r\n", "\n")
+	lines := strings.Split(text, "\n")
+
 	p := &envParser{env: env, earlier: map[string]string{}}
 	for at := 0; at < len(lines); {
 		place := fmt.Sprintf("%s:%d", name, at+1)
-		count, err := p.readStatement(place, lines[at:min(len(lines), at+maxValueLines)])
+		end := min(len(lines), at+maxValueLines)
+		count, err := p.readStatement(place, lines[at:end])
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", place, err)
 		}

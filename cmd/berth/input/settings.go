@@ -38,7 +38,8 @@ func (s Setting) IsList() bool { return s.value.Kind == yaml.SequenceNode }
 // Settings returns the settings in a mapping. Those merged in with "<<: *other" come first, unless the mapping
 // overrides them.
 func (s Setting) Settings() ([]Setting, error) {
-	if s.in.nodes += len(s.value.Content); s.in.nodes > maxNodes {
+	s.in.nodes += len(s.value.Content)
+	if s.in.nodes > maxNodes {
 		return nil, s.in.errorf(s.value, s.Name, "file is too large or has circular aliases")
 	}
 	if !s.IsObject() {
@@ -47,22 +48,37 @@ func (s Setting) Settings() ([]Setting, error) {
 
 	var own, merged []Setting
 	for pair := range slices.Chunk(s.value.Content, 2) {
-		key := Setting{pair[0].Value, fmt.Sprintf("%s:%d", s.in.name, pair[0].Line), s.in, resolveAlias(pair[1])}
-		var err error
-		switch {
-		case pair[0].Tag == "!!merge":
-			merged, err = key.Settings()
-		case slices.ContainsFunc(own, key.hasSameName):
-			err = s.in.errorf(pair[0], key.Name, "duplicate key (remove or rename one)")
-		default:
-			own = append(own, key)
+		key := pair[0]
+		setting := s.nested(key.Value, key.Line, pair[1])
+
+		if key.Tag == "!!merge" {
+			var err error
+			merged, err = setting.Settings()
+			if err != nil {
+				return nil, err
+			}
+			continue
 		}
 
-		if err != nil {
-			return nil, err
+		if slices.ContainsFunc(own, setting.hasSameName) {
+			return nil, s.in.errorf(key, setting.Name, "duplicate key (remove or rename one)")
 		}
+		own = append(own, setting)
 	}
-	return append(slices.DeleteFunc(merged, func(key Setting) bool { return slices.ContainsFunc(own, key.hasSameName) }), own...), nil
+
+	isOverridden := func(m Setting) bool { return slices.ContainsFunc(own, m.hasSameName) }
+	merged = slices.DeleteFunc(merged, isOverridden)
+	return append(merged, own...), nil
+}
+
+// nested returns a setting inside s.
+func (s Setting) nested(name string, line int, value *yaml.Node) Setting {
+	return Setting{
+		Name:  name,
+		Place: fmt.Sprintf("%s:%d", s.in.name, line),
+		in:    s.in,
+		value: resolveAlias(value),
+	}
 }
 
 func (s Setting) hasSameName(other Setting) bool { return s.Name == other.Name }
@@ -86,9 +102,11 @@ func (s Setting) Errorf(format string, args ...any) *message.Error {
 func (s Setting) Text() (string, error) {
 	switch {
 	case s.IsNull():
-		return "", s.Errorf("missing value").Advise(`Set a value or remove the entry. If you mean the text %q, quote it`, s.value.Value)
+		return "", s.Errorf("missing value").
+			Advise(`Set a value or remove the entry. If you mean the text %q, quote it`, s.value.Value)
 	case s.value.Kind != yaml.ScalarNode:
-		return "", s.Errorf("expected a string or a number").Advise(`Quote strings that contain braces, brackets or ": "`)
+		return "", s.Errorf("expected a string or a number").
+			Advise(`Quote strings that contain braces, brackets or ": "`)
 	}
 	return s.value.Value, nil
 }
@@ -97,12 +115,13 @@ func (s Setting) Text() (string, error) {
 func (s Setting) Entries() (entries []Setting, err error) {
 	if s.IsObject() {
 		return s.Settings()
-	} else if !s.IsList() {
+	}
+	if !s.IsList() {
 		return []Setting{s}, nil
 	}
 
 	for _, item := range s.value.Content {
-		entries = append(entries, Setting{s.Name, fmt.Sprintf("%s:%d", s.in.name, item.Line), s.in, resolveAlias(item)})
+		entries = append(entries, s.nested(s.Name, item.Line, item))
 	}
 	return entries, nil
 }
@@ -110,6 +129,10 @@ func (s Setting) Entries() (entries []Setting, err error) {
 // Values returns a single value, the items in a list, or NAME=VALUE for each key of a mapping, as written in the file.
 func (s Setting) Values() (texts []string, err error) {
 	entries, err := s.Entries()
+	if err != nil {
+		return nil, err
+	}
+
 	for _, e := range entries {
 		text, err := e.Text()
 		if err != nil {
@@ -120,32 +143,41 @@ func (s Setting) Values() (texts []string, err error) {
 		}
 		texts = append(texts, text)
 	}
-	return texts, err
+	return texts, nil
 }
 
 // Items returns the items in a list as written in the file. An item that's a list or a mapping is returned as JSON.
 func (s Setting) Items() (texts []string, err error) {
 	entries, err := s.Entries()
+	if err != nil {
+		return nil, err
+	}
+
 	for _, e := range entries {
-		text, err := e.Text()
 		if e.IsList() || e.IsObject() {
-			text = jsonText(e.value)
-		} else if err != nil {
+			texts = append(texts, jsonText(e.value))
+			continue
+		}
+
+		text, err := e.Text()
+		if err != nil {
 			return nil, err
 		}
 		texts = append(texts, text)
 	}
-	return texts, err
+	return texts, nil
 }
 
 // jsonText returns a value as compact JSON. Numbers stay as they're written.
 func jsonText(n *yaml.Node) string {
 	var items []string
-	for i, item := range n.Content {
-		if n.Kind == yaml.SequenceNode {
+	if n.Kind == yaml.SequenceNode {
+		for _, item := range n.Content {
 			items = append(items, jsonText(item))
-		} else if i%2 == 1 {
-			items = append(items, strconv.Quote(n.Content[i-1].Value)+":"+jsonText(item))
+		}
+	} else {
+		for pair := range slices.Chunk(n.Content, 2) {
+			items = append(items, strconv.Quote(pair[0].Value)+":"+jsonText(pair[1]))
 		}
 	}
 
