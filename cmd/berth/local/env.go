@@ -41,8 +41,8 @@ func (e Env) Get(name string) string {
 	return value
 }
 
-// IsNotebookCell reports whether a Jupyter kernel started the command. It may then have a terminal, but nobody can type in
-// it, and the notebook doesn't erase lines.
+// IsNotebookCell reports whether a Jupyter kernel started the command. If so, the command may have a terminal, but
+// nobody can type in it, and the notebook doesn't erase lines.
 func (e Env) IsNotebookCell() bool { return e.Get("JPY_PARENT_PID") != "" }
 
 // Path returns the name under which this process can open a file that may be relative to the working directory.
