@@ -28,7 +28,10 @@ func ProcessEnv() Env { return Env{Vars: os.Environ()} }
 func (e Env) Lookup(name string) (value string, isSet bool) {
 	for _, entry := range slices.Backward(e.Vars) {
 		key, value, ok := strings.Cut(entry, "=")
-		if ok && key != "" && (key == name || platform.IsWindows && strings.EqualFold(key, name)) {
+		if !ok || key == "" {
+			continue
+		}
+		if key == name || (platform.IsWindows && strings.EqualFold(key, name)) {
 			return value, true
 		}
 	}
@@ -90,6 +93,7 @@ func (e Env) dirIn(variable string, below ...string) (string, error) {
 // Command is like exec.CommandContext for a program that inherits e. It still searches the PATH of this process.
 func (e Env) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(ctx, program, args...)
-	c.Dir, c.Env = e.Dir, append([]string{}, e.Vars...) // a nil Env would inherit from this process
+	c.Dir = e.Dir
+	c.Env = append([]string{}, e.Vars...) // a nil Env would inherit from this process
 	return c
 }
