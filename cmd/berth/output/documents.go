@@ -15,8 +15,8 @@ import (
 	"berth/internal/words"
 )
 
-// NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json
-// leaves as they are. Other users have chosen the texts, and the reader may be a terminal.
+// NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json leaves alone. Other
+// users choose many of the strings, and the output may go to a terminal.
 func NewJSONEncoder(w io.Writer) *json.Encoder {
 	enc := json.NewEncoder(escapingWriter{w})
 	enc.SetEscapeHTML(false)
@@ -34,8 +34,8 @@ func (e escapingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// escapeControls replaces DEL and the control characters outside of ASCII by \uXXXX. These characters must appear only
-// in double-quoted strings, as in JSON. Four digits suffice: all of these characters are below U+10000.
+// escapeControls replaces DEL and non-ASCII control characters with \uXXXX. They must only appear inside double-quoted
+// strings, as they do in JSON. Four digits are enough, because they're all below U+10000.
 func escapeControls(document []byte) []byte {
 	var out []byte
 	for _, c := range string(document) {
@@ -48,14 +48,15 @@ func escapeControls(document []byte) []byte {
 	return out
 }
 
-// marshalYAML writes v as YAML with the keys, their order and the values of v's JSON.
+// marshalYAML returns v as YAML, with the same keys, order and values as its JSON encoding.
 func marshalYAML(v any) ([]byte, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
 	}
 
-	var doc yaml.Node // JSON is YAML in another style
+	// JSON is valid YAML, so parse it and change only its style.
+	var doc yaml.Node
 	if err := yaml.Unmarshal(escapeControls(text), &doc); err != nil {
 		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
@@ -72,8 +73,8 @@ func marshalYAML(v any) ([]byte, error) {
 	return escapeControls(b.Bytes()), err
 }
 
-// useBlockStyle removes the brackets and quotes of JSON. A text with control characters keeps its quotes:
-// escapeControls needs them, and some of these texts would change if they were written as a YAML block and read again.
+// useBlockStyle removes JSON's brackets and quotes. Strings with control characters keep their quotes, because
+// escapeControls needs them, and because some wouldn't survive a round trip as a YAML block.
 func useBlockStyle(n *yaml.Node) {
 	if !strings.ContainsFunc(n.Value, words.IsControl) {
 		n.Style = 0
@@ -89,8 +90,8 @@ type CSVWriter struct{ *csv.Writer }
 // NewCSVWriter returns a CSVWriter. To learn about write errors, call Flush and then Error.
 func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{csv.NewWriter(w)} }
 
-// Write writes a row. A cell such as =HYPERLINK(…) gets a leading apostrophe, so that a spreadsheet doesn't run the
-// cell as a formula. The cells aren't trusted: they contain names that other users have chosen.
+// Write writes a row. Cells can contain names that other users have chosen, so it escapes those that a spreadsheet
+// would run as a formula.
 func (w CSVWriter) Write(cells []string) {
 	_ = w.Writer.Write(Map(cells, func(cell string) string {
 		if _, err := strconv.ParseFloat(cell, 64); err != nil && cell != "" && strings.ContainsRune("=+-@\t\r", rune(cell[0])) {

@@ -5,24 +5,23 @@ import (
 	"strings"
 )
 
-// LineSplitter is a writer that divides output with timestamps into lines. A carriage return ends a line too: a progress
-// bar would otherwise stay invisible until its end, and then overwrite the part number, which
-// is printed before each line.
+// LineSplitter is a writer that splits timestamped output into lines. A carriage return also ends a line. Otherwise, a
+// progress bar would stay invisible until it finished, and then overwrite the rank or task number in front of it.
 type LineSplitter struct {
 	emit    func(Line) error
-	line    Line // the part number, and the time of the current line
+	line    Line // holds the part number and the current line's timestamp
 	pending []byte
 	state   lineState
 }
 
-// lineState says how much of the current line a LineSplitter has handled. Only a line feed begins a new line with a
-// timestamp. A carriage return or maxLineBytes ends a part of the line.
+// lineState tracks how much of the current line a LineSplitter has handled. Only a newline starts a new line with its
+// own timestamp. A carriage return, or reaching maxLineBytes, just ends a piece of the line.
 type lineState int
 
 const (
-	atLineStart    lineState = iota // the pending text begins with the timestamp
-	afterTimestamp                  // the timestamp was read, and no text was emitted
-	afterText                       // a part of the line was emitted
+	atLineStart    lineState = iota // the pending text starts with the timestamp
+	afterTimestamp                  // the timestamp has been read, but no text has been emitted
+	afterText                       // some of the line has been emitted
 )
 
 // NewLineSplitter returns a writer that calls emit for each line.
@@ -50,7 +49,7 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close emits a last line that has no end.
+// Close emits the last line if it doesn't end in a newline.
 func (s *LineSplitter) Close() error { return s.flush(false) }
 
 // flush emits the pending text. Empty text is emitted only if the whole line is empty.
@@ -75,5 +74,5 @@ func (s *LineSplitter) flush(endsLine bool) error {
 	return s.emit(s.line)
 }
 
-// maxLineBytes limits the memory for a line without an end. A longer line continues in the next Line.
+// maxLineBytes limits how much of an unfinished line is buffered. A longer line continues in the next Line.
 const maxLineBytes = 1 << 20

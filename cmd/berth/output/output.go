@@ -11,13 +11,20 @@ import (
 	"berth/internal/words"
 )
 
-// View describes how objects of one type are shown. JSON and YAML show the object itself.
+// View describes how to display objects of one type. It doesn't apply to JSON and YAML, which show the object itself.
 type View[T any] struct {
 	Columns []Column[T]
-	ID      func(*T) string // unique; nil: the name is unique
-	Name    func(*T) string // the name that other commands take, for -o name; nil: the first column
-	Detail  func(*T) []Section
-	Notes   func(*T) []string // lines that a list shows below its table; nil: none
+
+	// ID returns a unique identifier. It can be nil if names are unique.
+	ID func(*T) string
+
+	// Name returns the name that other commands accept, for -o name. If it's nil, the first column is used.
+	Name func(*T) string
+
+	Detail func(*T) []Section
+
+	// Notes, if not nil, returns lines to show below a list's table.
+	Notes func(*T) []string
 }
 
 // NameOf returns the name of an object.
@@ -28,7 +35,7 @@ func (v *View[T]) NameOf(item *T) string {
 	return v.Name(item)
 }
 
-// IDOf returns the id of an object.
+// IDOf returns the ID of an object.
 func (v *View[T]) IDOf(item *T) string {
 	if v.ID == nil {
 		return v.NameOf(item)
@@ -36,27 +43,27 @@ func (v *View[T]) IDOf(item *T) string {
 	return v.ID(item)
 }
 
-// Section is one part of the detail page of an object: a label with a text, or a label with rows of cells.
+// Section is one part of an object's detail page: a label followed by either text or rows of cells.
 type Section struct {
 	Label string
 	Text  string
 	Rows  [][]string
-	// IsVerbatim means that the section has data of users, such as the output of a program, and no suggested commands.
+	// IsVerbatim marks user data, such as a program's output, in which times and commands must not be rewritten.
 	IsVerbatim bool
 }
 
-// Printer writes the results of commands to Stdout in the format of the flag --output.
+// Printer writes command results to Stdout in the format selected by --output.
 type Printer struct {
 	Stdout    io.Writer
 	Format    string // table, wide, json, yaml or name
 	NoHeaders bool
 	Env       local.Env // for TERM and NO_COLOR
-	// CompleteCommands adds global flags, such as the workspace, to the commands that a text suggests; nil: no flags.
+	// CompleteCommands, if not nil, adds global flags such as the workspace to the commands that a message suggests.
 	CompleteCommands func(text string) string
 }
 
-// Sprintf formats a text for people, adds global flags to the commands that the text suggests, and converts times to the
-// zone of the user.
+// Sprintf formats a message for people. It converts times to the user's time zone, and adds global flags to suggested
+// commands.
 func (p *Printer) Sprintf(format string, args ...any) string {
 	text := InLocalTime(fmt.Sprintf(format, args...))
 	if p == nil || p.CompleteCommands == nil {
@@ -65,7 +72,7 @@ func (p *Printer) Sprintf(format string, args ...any) string {
 	return p.CompleteCommands(text)
 }
 
-// NewTable returns a table for several calls of PrintChanges.
+// NewTable returns a table to share between calls to PrintChanges.
 func (p *Printer) NewTable() *table {
 	return &table{w: p.Stdout, printer: p, header: !p.NoHeaders, colorize: stateColorizer(p.Env, p.Stdout)}
 }
@@ -76,7 +83,7 @@ func (p *Printer) IsMachineReadable() bool { return p.Format == "json" || p.Form
 // IsForPeople reports whether the format is a table, so that a command may add sentences to its result.
 func (p *Printer) IsForPeople() bool { return p.Format == "table" || p.Format == "wide" }
 
-// PrintList writes a list. JSON and YAML have one document for the whole list.
+// PrintList writes a list. In JSON and YAML, the whole list is one document.
 func PrintList[T any](p *Printer, view View[T], items []T) error {
 	if p.IsMachineReadable() {
 		if items == nil {
@@ -88,8 +95,7 @@ func PrintList[T any](p *Printer, view View[T], items []T) error {
 	return nil
 }
 
-// PrintChanges writes the objects that a watch has found. JSON has one line for each object, YAML
-// one document.
+// PrintChanges writes the objects that a watch has reported. Each is one line in JSON, or one document in YAML.
 func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 	switch p.Format {
 	case "json":
@@ -112,7 +118,7 @@ func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 	return nil
 }
 
-// printRows writes items. A stream gets more rows later, so its columns don't depend on the items.
+// printRows writes items as table rows or names. A stream gets more rows later, so it keeps its empty columns.
 func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bool) {
 	if p.Format == "name" {
 		for i := range items {
@@ -130,8 +136,8 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 	writeRows(t, columns, items)
 }
 
-// PrintObject writes one object. The table formats show the sections that detail returns. For the other formats, see
-// PrintResult.
+// PrintObject writes one object. The table formats show the sections that detail returns, and the other formats work as
+// in PrintResult.
 func PrintObject[T any](p *Printer, object *T, name string, detail func(*T) []Section) error {
 	if !p.IsForPeople() {
 		return p.PrintResult(object, name, "")
@@ -140,7 +146,8 @@ func PrintObject[T any](p *Printer, object *T, name string, detail func(*T) []Se
 	return nil
 }
 
-// PrintResult writes what a command has done: the sentence for people, the object as JSON or YAML, or the object's name.
+// PrintResult reports what a command has done. Depending on the output format, it writes a sentence for people, the
+// object as JSON or YAML, or just its name.
 func (p *Printer) PrintResult(object any, name, format string, args ...any) error {
 	switch {
 	case p.IsMachineReadable():
@@ -162,8 +169,9 @@ func (p *Printer) PrintLine(format string, args ...any) {
 	fmt.Fprintln(p.Stdout, words.Sanitize(text))
 }
 
-// WriteSections writes the page of an object.
+// WriteSections writes an object's detail page.
 func (p *Printer) WriteSections(sections []Section) {
+	// Align the text of all sections after the longest label.
 	var widths []int
 	for _, s := range sections {
 		if s.Text != "" {
@@ -187,6 +195,7 @@ func (p *Printer) WriteSections(sections []Section) {
 			fmt.Fprintf(p.Stdout, "%s:\n", s.Label)
 		}
 
+		// Rows are indented below their label, and aligned only with each other.
 		rows := Map(s.Rows, func(cells []string) []string {
 			cells = Map(cells, show)
 			cells[0] = "  " + cells[0]
@@ -206,6 +215,7 @@ func (p *Printer) WriteDocument(v any) error {
 		_, err = p.Stdout.Write(text)
 		return err
 	}
+
 	enc := NewJSONEncoder(p.Stdout)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)

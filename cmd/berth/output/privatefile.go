@@ -18,15 +18,15 @@ func WritePrivate(file string, text []byte) error {
 	return durablefile.Write(file, text)
 }
 
-// ReadOrCreate returns the content of a file. If the file is missing, ReadOrCreate creates it atomically with the
-// result of text, readable only by this user. If another process creates the file first, the content of that process
-// wins.
+// ReadOrCreate returns a file's contents. If the file is missing, it first creates it atomically from text, readable
+// only by this user. If another process creates the file at the same time, both get the same contents.
 func ReadOrCreate(file string, text func() string) (string, error) {
 	old, err := os.ReadFile(file)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return string(old), err
 	}
 
+	// Unlike a rename, a hard link fails if the file exists by then.
 	draft := file + "." + rand.Text()
 	defer func() { _ = os.Remove(draft) }()
 

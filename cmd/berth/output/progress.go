@@ -11,17 +11,17 @@ import (
 	"berth/internal/words"
 )
 
-// Progress shows how an operation advances: on a terminal in one line that is rewritten, elsewhere
-// with a new line for each change.
+// Progress shows an operation's progress. On a terminal, it rewrites a single line. Elsewhere, it prints a new line for
+// each change.
 type Progress struct {
 	w      io.Writer
-	IsLive bool   // w is a terminal
-	last   string // the line that is shown
-	reason string // of the last ShowState
-	advice string // the latest advice that was printed
+	IsLive bool   // whether w is a terminal
+	last   string // the line currently shown
+	reason string // the reason last passed to ShowState
+	advice string // the advice last printed
 }
 
-// clearLine is the ANSI code that moves the cursor to the start of the line, and erases the line.
+// clearLine is the ANSI sequence that erases the line and moves the cursor to its start.
 const clearLine = "\r\x1b[K"
 
 // NewProgress returns a progress display on w.
@@ -42,6 +42,7 @@ func (p *Progress) Show(line string) {
 		return
 	}
 
+	// A line that wrapped couldn't be erased.
 	if width, _ := TerminalSize(p.w); utf8.RuneCountInString(line) >= width {
 		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}
@@ -55,29 +56,31 @@ func (p *Progress) Clear() {
 	}
 }
 
-// ShowState is Show for a status text. reason is the code for the cause of the status. The first text with a new reason
-// isn't cut if it is too long for the terminal: the text is wrapped and stays on the screen, so that people can read
-// it.
+// ShowState is like Show, but for a status with a reason code. The first status with a new reason isn't truncated to
+// fit the terminal. Instead, it's wrapped and left on the screen, so that people can read all of it.
 func (p *Progress) ShowState(reason, text string) {
 	text = words.Sanitize(text)
 	isNew := reason != p.reason
 	p.reason = reason
+
 	width, _ := TerminalSize(p.w)
 	if !p.IsLive || !isNew || utf8.RuneCountInString(text) < width {
 		p.Show(text)
 		return
 	}
+
 	p.last = text
 	fmt.Fprintf(p.w, clearLine+"%s\n", strings.Join(wrap(text, width-1), "\n"))
 }
 
-// ShowWithAdvice is Show for a status that comes with advice. New advice is printed below its status, and both stay on
-// the screen.
+// ShowWithAdvice is like Show, but for a status that comes with advice. New advice is printed below its status, and
+// both stay on the screen.
 func (p *Progress) ShowWithAdvice(text, advice string) {
 	if advice == p.advice {
 		p.Show(text)
 		return
 	}
+
 	p.Clear()
 	p.last = words.Sanitize(text)
 	p.advice = advice
@@ -87,9 +90,8 @@ func (p *Progress) ShowWithAdvice(text, advice string) {
 // wordOrCommand matches a suggested berth command up to the next ; or ), or else one word.
 var wordOrCommand = regexp.MustCompile(`\(?(sudo )?berth [^;)]*[;)]?\S*|\S+`)
 
-// wrap divides a text between words into lines of at most width characters. Later lines are indented. A
-// longer word has a line of its own. A suggested command counts as one word, because a line break would end the command
-// when people paste the command.
+// wrap breaks text into lines of at most width characters, and indents all but the first. A longer word gets its own
+// line. A suggested command counts as one word, because a line break would cut it short when it's pasted.
 func wrap(text string, width int) []string {
 	var lines []string
 	line := ""
@@ -114,6 +116,5 @@ func Bar(percent int) string {
 	return "[" + strings.Repeat("#", full) + strings.Repeat("-", width-full) + "]"
 }
 
-// ProgressStep is the number of bytes of a transfer between two updates of the display, so that the display
-// doesn't slow the transfer down.
+// ProgressStep is how many bytes a transfer moves between display updates, so that the display doesn't slow it down.
 const ProgressStep = 4 << 20

@@ -9,43 +9,45 @@ import (
 	"sync"
 )
 
-// RankedLines writes the output of a gang or an array to W. Each line begins with its part number, such as [3] or [3-1].
+// RankedLines writes the output of a gang or an array to W. Each line starts with the number of its rank or task, such
+// as [3] or [3-1].
 type RankedLines struct {
 	W          io.Writer
 	Noun       string // "rank" or "task"
-	Width      int    // of the part numbers
+	Width      int    // in characters, for aligning the numbers
 	ShowsTimes bool
 
 	mu sync.Mutex
 }
 
-// Line is a line in the output of a rank or a task.
+// Line is one line of a rank's or task's output.
 type Line struct {
-	Part string
+	Part string // the rank or task number
 	Time string // such as 2026-01-31T12:00:00.000Z
-	Text string // without the end of the line
+	Text string // without the line ending
 }
 
-// Print writes a whole line. Several goroutines may call Print at once.
+// Print writes a whole line. It's safe for concurrent use.
 func (r *RankedLines) Print(l Line) error {
 	at := ""
 	if r.ShowsTimes {
 		at = l.Time + " "
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, err := fmt.Fprintf(r.W, "%s[%*s] %s\n", at, r.Width, l.Part, l.Text)
 	return err
 }
 
-// LineSource is the stored output of a part. Read writes the output, with the time and a blank before each line.
+// LineSource is the stored output of one rank or task. Read writes it with a timestamp and a space before each line.
 type LineSource struct {
 	Part string
 	Read func(context.Context, io.Writer) error
 }
 
-// Merge prints the lines of all sources in the order of their times. A source that fails doesn't stop the other sources.
-// If all sources fail, the result is only the first error.
+// Merge prints the lines of all sources in chronological order. A source that fails doesn't stop the others. If all of
+// them fail, Merge returns only the first error.
 func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var readers sync.WaitGroup
@@ -82,6 +84,7 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 // queuedLines is how many lines a source of Merge may read ahead.
 const queuedLines = 64
 
+// send reads the source's lines into queue.
 func (s LineSource) send(ctx context.Context, queue chan<- Line) error {
 	w := NewLineSplitter(s.Part, func(l Line) error {
 		select {
@@ -94,7 +97,7 @@ func (s LineSource) send(ctx context.Context, queue chan<- Line) error {
 	return cmp.Or(s.Read(ctx, w), w.Close())
 }
 
-// printInOrder prints the earliest of the next lines of all queues, until all queues are closed.
+// printInOrder repeatedly prints the earliest line at the head of any queue, until all queues are closed.
 func (r *RankedLines) printInOrder(queues []chan Line) error {
 	next := make([]Line, len(queues))
 	isOpen := make([]bool, len(queues))

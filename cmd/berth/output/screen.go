@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Screen shows a list on a terminal in place of the previous list.
+// Screen redraws a list on a terminal, replacing the previous one.
 type Screen struct {
 	p     *Printer
-	lines int // of the previous list
+	lines int // the height of the previous list
 }
 
 // NewScreen returns a Screen, or nil if the printer's output isn't a table on a terminal.
@@ -19,7 +19,7 @@ func NewScreen(p *Printer) *Screen {
 	return &Screen{p: p}
 }
 
-// ShowList is Show for a list.
+// ShowList is like Show, but for a list of objects.
 func ShowList[T any](s *Screen, view View[T], items []T) {
 	var text strings.Builder
 	t := s.p.NewTable()
@@ -28,9 +28,11 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 	s.Show(text.String())
 }
 
-// Show replaces the previous text. Lines that don't fit on the terminal are counted in the last line.
+// Show replaces the previous text. If the text doesn't fit on the terminal, the last line says how much is hidden.
 func (s *Screen) Show(text string) {
 	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
+
+	// Keep one row for the cursor, and show at least one line besides the count.
 	_, height := TerminalSize(s.p.Stdout)
 	if most := max(height, 3) - 1; len(lines) > most {
 		hidden := len(lines) - most + 1
@@ -46,7 +48,7 @@ func (s *Screen) Show(text string) {
 	fmt.Fprint(s.p.Stdout, before+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
 }
 
-// Codes of a terminal (ECMA-48 and DEC). Without line wrap, the terminal cuts lines that are too long.
+// These are terminal control sequences from ECMA-48 and DEC. With line wrap off, the terminal truncates long lines.
 const (
 	lineWrapOff  = "\x1b[?7l"
 	lineWrapOn   = "\x1b[?7h"

@@ -15,15 +15,15 @@ type Column[T any] struct {
 	Title string
 	Cell  func(*T) string
 	Wide  bool // shown only with -o wide
-	// IsRare means that, without -o wide, a list has the column only if a row has a value.
+	// IsRare hides the column unless a row has a value for it, or the format is -o wide.
 	IsRare bool
-	// HasAdvice means that the cells are messages of berth, which may suggest commands.
+	// HasAdvice marks cells that are berth's own messages, which may suggest commands.
 	HasAdvice bool
-	// IsVerbatim means that the cells are data of users, such as the names of files, in which times aren't converted.
+	// IsVerbatim marks user data, such as file names, in which times must not be converted.
 	IsVerbatim bool
 }
 
-// text returns the cell of a row as it is printed.
+// text returns a row's cell as it should be printed.
 func (c *Column[T]) text(p *Printer, row *T) string {
 	switch {
 	case c.IsVerbatim:
@@ -40,7 +40,7 @@ type table struct {
 	w        io.Writer
 	printer  *Printer
 	header   bool                // whether the header has yet to be written
-	colorize func(string) string // colours a cell; nil without colours
+	colorize func(string) string // colors a cell, or is nil if colors are off
 	widths   []int
 }
 
@@ -53,6 +53,7 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 	for i := range rows {
 		lines = append(lines, Map(columns, func(c Column[T]) string { return c.text(t.printer, &rows[i]) }))
 	}
+
 	t.widths = growWidths(t.widths, lines)
 	writeAligned(t.w, t.widths, lines, t.colorize)
 }
@@ -66,7 +67,7 @@ func Map[T, U any](all []T, f func(T) U) []U {
 	return out
 }
 
-// growWidths raises the widths, in characters, to the longest cells.
+// growWidths widens each column to fit its longest cell. Widths are in characters.
 func growWidths(widths []int, lines [][]string) []int {
 	for _, cells := range lines {
 		for i, cell := range cells {
@@ -79,7 +80,7 @@ func growWidths(widths []int, lines [][]string) []int {
 	return widths
 }
 
-// writeAligned writes lines of cells. Cells are coloured after padding, because colour codes have
+// writeAligned writes lines of cells in columns. It measures each cell before coloring it, because color codes take up
 // no width.
 func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string) string) {
 	var b strings.Builder
@@ -103,7 +104,7 @@ func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string
 // cellText returns a cell without control characters, or "-" for an empty cell.
 func cellText(cell string) string { return cmp.Or(words.Sanitize(cell), "-") }
 
-// YesOrNothing returns the table cell for a boolean: "yes" or "".
+// YesOrNothing returns the table cell for a boolean, which is "yes" or empty.
 func YesOrNothing(isSet bool) string {
 	if isSet {
 		return "yes"

@@ -20,17 +20,17 @@ func TerminalSize(streams ...any) (width, height int) {
 	return cmp.Or(width, 80), cmp.Or(height, 24)
 }
 
-// supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
+// supportsANSI reports whether the stream is a terminal that can show colors and move the cursor.
 func supportsANSI(env local.Env, stream any) bool {
 	return prompt.IsTerminal(stream) && env.Get("TERM") != "dumb" && !env.IsNotebookCell()
 }
 
-// hasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
+// hasColours reports whether the stream is a terminal and colors haven't been turned off (https://no-color.org).
 func hasColours(env local.Env, stream any) bool {
 	return env.Get("NO_COLOR") == "" && supportsANSI(env, stream)
 }
 
-// ANSI codes of colours.
+// These are ANSI color codes.
 const (
 	red         = "\x1b[31m"
 	green       = "\x1b[32m"
@@ -38,7 +38,7 @@ const (
 	resetColour = "\x1b[0m"
 )
 
-// stateColorizer returns a function that colours states such as RUNNING, or nil if the stream has no colours.
+// stateColorizer returns a function that colors states such as RUNNING, or nil if the stream doesn't show colors.
 func stateColorizer(env local.Env, stream io.Writer) func(string) string {
 	if !hasColours(env, stream) {
 		return nil

@@ -6,10 +6,11 @@ import (
 	"berth/internal/words"
 )
 
-// InLocalTime converts the times in a text to the time zone of the user. A Printer does this for all that isn't verbatim.
+// InLocalTime converts the times in text to the user's time zone. A Printer does this for everything that isn't marked
+// as verbatim.
 func InLocalTime(text string) string { return words.InZone(text, time.Local) }
 
-// Age returns the time since a moment, such as "5 min", or "" for the zero time.
+// Age returns the time elapsed since at, such as "5 min", or "" for the zero time.
 func Age(at time.Time) string {
 	if at.IsZero() {
 		return ""
@@ -17,7 +18,7 @@ func Age(at time.Time) string {
 	return words.RoughDuration(time.Since(at))
 }
 
-// Ago returns a past moment, such as "5 min ago", or "" for the zero time.
+// Ago formats a past time, such as "5 min ago". It returns "" for the zero time.
 func Ago(at time.Time) string {
 	if at.IsZero() {
 		return ""
@@ -25,7 +26,7 @@ func Ago(at time.Time) string {
 	return Age(at) + " ago"
 }
 
-// Remaining returns a future moment, such as "in 5 min". A moment that has passed is "now".
+// Remaining formats a future time, such as "in 5 min". It returns "now" if the time has passed.
 func Remaining(at time.Time) string {
 	if left := time.Until(at); left > 0 {
 		return "in " + words.RoughDuration(left)
@@ -33,7 +34,7 @@ func Remaining(at time.Time) string {
 	return "now"
 }
 
-// Relative returns a past or future moment as Ago or Remaining does, or "" for the zero time. Tables use it.
+// Relative formats a time for tables, with Ago or Remaining as appropriate. It returns "" for the zero time.
 func Relative(at time.Time) string {
 	if time.Until(at) > 0 {
 		return Remaining(at)
@@ -41,7 +42,7 @@ func Relative(at time.Time) string {
 	return Ago(at)
 }
 
-// Time returns a moment with its distance from now, or "" for the zero time.
+// Time formats an exact time, followed by its distance from now. It returns "" for the zero time.
 func Time(at time.Time) string {
 	if at.IsZero() {
 		return ""
@@ -49,7 +50,7 @@ func Time(at time.Time) string {
 	return words.ExactTime(at) + " (" + Relative(at) + ")"
 }
 
-// ExpectedTime is Time for a future moment that isn't known to the second.
+// ExpectedTime is like Time, but for a future time that isn't known to the second.
 func ExpectedTime(at time.Time) string { return words.Time(at) + " (" + Remaining(at) + ")" }
 
 // Ending says when a run or an instance ends, and why.
