@@ -60,17 +60,18 @@ func marshalYAML(v any) ([]byte, error) {
 	if err := yaml.Unmarshal(escapeControls(text), &doc); err != nil {
 		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
-
 	useBlockStyle(&doc)
+
 	var b bytes.Buffer
 	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
 	if err := enc.Encode(&doc); err != nil {
 		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
-
-	err = enc.Close()
-	return escapeControls(b.Bytes()), err
+	if err := enc.Close(); err != nil {
+		return nil, err
+	}
+	return escapeControls(b.Bytes()), nil
 }
 
 // useBlockStyle removes JSON's brackets and quotes. Strings with control characters keep their quotes, because
@@ -93,10 +94,16 @@ func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{csv.NewWriter(w)} }
 // Write writes a row. Cells can contain names that other users have chosen, so it escapes those that a spreadsheet
 // would run as a formula.
 func (w CSVWriter) Write(cells []string) {
-	_ = w.Writer.Write(Map(cells, func(cell string) string {
-		if _, err := strconv.ParseFloat(cell, 64); err != nil && cell != "" && strings.ContainsRune("=+-@\t\r", rune(cell[0])) {
-			return "'" + cell
-		}
+	_ = w.Writer.Write(Map(cells, escapeFormula)) // Error reports a failure
+}
+
+// escapeFormula adds a leading apostrophe to a cell such as =HYPERLINK(…), but not to a signed number.
+func escapeFormula(cell string) string {
+	if cell == "" || !strings.ContainsRune("=+-@\t\r", rune(cell[0])) {
 		return cell
-	})) // Error reports a failure
+	}
+	if _, err := strconv.ParseFloat(cell, 64); err == nil {
+		return cell
+	}
+	return "'" + cell
 }

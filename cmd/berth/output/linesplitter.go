@@ -61,7 +61,8 @@ func (s *LineSplitter) flush(endsLine bool) error {
 		s.state = afterTimestamp
 	}
 
-	shown := s.line.Text != "" || endsLine && s.state == afterTimestamp
+	blankLine := endsLine && s.state == afterTimestamp
+	shown := s.line.Text != "" || blankLine
 	if endsLine {
 		s.state = atLineStart
 	} else if shown {

@@ -130,7 +130,14 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 	columns := view.Columns
 	if p.Format != "wide" {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c Column[T]) bool {
-			return c.Wide || c.IsRare && !isStream && !slices.ContainsFunc(items, func(item T) bool { return c.Cell(&item) != "" })
+			if c.Wide {
+				return true
+			}
+			if !c.IsRare || isStream {
+				return false
+			}
+			hasValue := func(item T) bool { return c.Cell(&item) != "" }
+			return !slices.ContainsFunc(items, hasValue)
 		})
 	}
 	writeRows(t, columns, items)

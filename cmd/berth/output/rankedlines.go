@@ -94,7 +94,11 @@ func (s LineSource) send(ctx context.Context, queue chan<- Line) error {
 			return ctx.Err()
 		}
 	})
-	return cmp.Or(s.Read(ctx, w), w.Close())
+
+	// Flush a partial last line even if reading failed.
+	readErr := s.Read(ctx, w)
+	closeErr := w.Close()
+	return cmp.Or(readErr, closeErr)
 }
 
 // printInOrder repeatedly prints the earliest line at the head of any queue, until all queues are closed.

@@ -34,9 +34,11 @@ func (s *Screen) Show(text string) {
 
 	// Keep one row for the cursor, and show at least one line besides the count.
 	_, height := TerminalSize(s.p.Stdout)
-	if most := max(height, 3) - 1; len(lines) > most {
-		hidden := len(lines) - most + 1
-		lines = append(lines[:most-1], fmt.Sprintf("%d more (enlarge the window or use --once)", hidden))
+	maxLines := max(height, 3) - 1
+	if len(lines) > maxLines {
+		shown := maxLines - 1
+		hidden := len(lines) - shown
+		lines = append(lines[:shown], fmt.Sprintf("%d more (enlarge the window or use --once)", hidden))
 	}
 
 	before := clearToEnd

@@ -48,7 +48,8 @@ func stateColorizer(env local.Env, stream io.Writer) func(string) string {
 		switch cell {
 		case "RUNNING", "SUCCEEDED", "running", "ready", "free", "healthy", "ok":
 			return green + cell + resetColour
-		case "PENDING", "pending", "assigned", "pulling", "starting", "stopping", "releasing", "unavailable", "worn", "single GPU only", "warn":
+		case "PENDING", "pending", "assigned", "pulling", "starting", "stopping", "releasing",
+			"unavailable", "worn", "single GPU only", "warn":
 			return yellow + cell + resetColour
 		case "FAILED", "failed", "lost", "stuck", "unhealthy", "broken", "missing", "not ready", "unreachable", "fail":
 			return red + cell + resetColour
