@@ -10,7 +10,7 @@ import (
 // maxDays keeps a duration within the range of time.Duration.
 const maxDays = 36500
 
-// ParseDuration is time.ParseDuration with days ("7d", "2d12h") and without signs.
+// ParseDuration is like time.ParseDuration, but accepts days ("7d", "2d12h") and rejects signs.
 func ParseDuration(text string) (time.Duration, error) {
 	if err := RejectPlus(text); err != nil {
 		return 0, err
@@ -41,7 +41,7 @@ func RejectPlus(text string) error {
 	return nil
 }
 
-// parseSeconds reads a duration and returns it in seconds, rounded up.
+// parseSeconds parses a duration and returns it in seconds, rounded up.
 func parseSeconds(text string) (int64, error) {
 	span, err := ParseDuration(text)
 	return int64((span + time.Second - 1) / time.Second), err

@@ -15,19 +15,19 @@ import (
 	"berth/model/label"
 )
 
-// flagValue implements pflag.Value for all flags of this package.
+// flagValue implements pflag.Value for all of this package's flags.
 type flagValue struct {
 	set     func(text string) error
-	kind    string   // name of the value in the help, such as size
-	initial string   // default in the help
-	words   []string // allowed values; empty: any value that set accepts
+	kind    string   // what the help calls the value, such as "size"
+	initial string   // the default that the help shows
+	words   []string // the allowed values, if there is a fixed list
 }
 
 func (f flagValue) Set(text string) error { return f.set(text) }
 func (f flagValue) String() string        { return f.initial }
 func (f flagValue) Type() string          { return f.kind }
 
-// Words returns the values for the completion.
+// Words returns the values to offer for shell completion.
 func (f flagValue) Words() []string { return f.words }
 
 // pointerFlag returns a flag value that sets *target. Without the flag, *target stays nil, which means "not set": a
@@ -46,7 +46,7 @@ func pointerFlag[T any](target **T, kind string, parse func(string) (T, error), 
 	}
 }
 
-// ListFlag returns a flag value that adds items to a list with each use.
+// ListFlag returns a flag value that appends to a list each time the flag is given.
 func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
 	return flagValue{
 		kind: "strings",
@@ -58,18 +58,18 @@ func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
 	}
 }
 
-// DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. An absent flag leaves nil, as for the other
-// flag values here.
+// DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. As with the other pointer flags, the target
+// stays nil if the flag isn't given.
 func DurationFlag(span **time.Duration) pflag.Value {
 	return pointerFlag(span, "duration", ParseDuration)
 }
 
-// TextFlag returns a flag value for a text, which must be one of the words if there are any.
+// TextFlag returns a flag value for a string. If any words are given, the value must be one of them.
 func TextFlag[T ~string](text **T, words ...string) pflag.Value {
 	return pointerFlag(text, "string", func(text string) (T, error) { return parseWord[T](text, words) }, words...)
 }
 
-// SelectorFlag returns a flag value for a selector of nodes. Each use of the flag adds its terms.
+// SelectorFlag returns a flag value for a node selector. Repeating the flag adds more terms.
 func SelectorFlag(selector **string) pflag.Value {
 	return pointerFlag(selector, "selector", func(text string) (string, error) {
 		text = label.Join(model.TextOf(*selector), text)
@@ -78,7 +78,7 @@ func SelectorFlag(selector **string) pflag.Value {
 	})
 }
 
-// parseWord returns the word that a text means. The case of the letters makes no difference.
+// parseWord returns the word that matches text, ignoring case. If there are no words, any text is accepted.
 func parseWord[T ~string](text string, words []string) (T, error) {
 	i := slices.IndexFunc(words, func(word string) bool { return strings.EqualFold(word, text) })
 	switch {
@@ -90,7 +90,7 @@ func parseWord[T ~string](text string, words []string) (T, error) {
 	return "", fmt.Errorf("invalid value %q (expected one of: %s)", text, strings.Join(words, ", "))
 }
 
-// WordFlag is TextFlag for a text that isn't a pointer.
+// WordFlag is like TextFlag, but for a plain string with a default.
 func WordFlag[T ~string](word *T, words ...string) pflag.Value {
 	return flagValue{
 		kind:    "string",
@@ -106,13 +106,14 @@ func WordFlag[T ~string](word *T, words ...string) pflag.Value {
 // BoolFlag returns a flag value for true or false.
 func BoolFlag(value **bool) pflag.Value { return pointerFlag(value, "bool", strconv.ParseBool) }
 
-// unit parses and formats the numbers of one unit, such as MiB. The keys of units are the values of model.Option.Unit.
+// unit parses and formats numbers in one unit, such as MiB.
 type unit struct {
 	kind   string
 	parse  func(string) (int64, error)
 	format func(int64) string
 }
 
+// units is keyed by the values of model.Option.Unit.
 var units = map[string]unit{
 	"seconds": {"duration", parseSeconds, words.Seconds},
 	"MiB":     {"size", parseSize, words.FlagSize},
@@ -121,7 +122,7 @@ var units = map[string]unit{
 	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, words.Number},
 }
 
-// NumberFlag returns a flag value for a number with a unit of model.Option. Each of zeroWords stands for 0.
+// NumberFlag returns a flag value for a number in one of model.Option's units. Each of zeroWords is accepted as 0.
 func NumberFlag[T int | int64](number **T, unit string, zeroWords ...string) pflag.Value {
 	u := units[unit]
 	return pointerFlag(number, u.kind, func(text string) (T, error) {
@@ -133,10 +134,10 @@ func NumberFlag[T int | int64](number **T, unit string, zeroWords ...string) pfl
 	})
 }
 
-// FormatNumber returns a number with a unit of model.Option as people write it.
+// FormatNumber formats a number in one of model.Option's units the way people write it.
 func FormatNumber(n int64, unit string) string { return units[unit].format(n) }
 
-// LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
+// LimitFlag returns a flag value for a limit, or "none". If the flag isn't given, target stays unset.
 func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 	switch {
 	case l.IsMoney():
@@ -147,7 +148,7 @@ func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 	return limitFlag("number|none", parseCount, target)
 }
 
-// refuseZero is for limits where some people mean "nothing" by 0, and others "no limit".
+// refuseZero wraps a parser to reject 0, for limits where some people would mean "nothing" and others "no limit".
 func refuseZero(parse func(string) (int64, error)) func(string) (int64, error) {
 	return func(text string) (int64, error) {
 		n, err := parse(text)
@@ -169,7 +170,7 @@ func CountLimitFlag(number **int) pflag.Value {
 	})
 }
 
-// MoneyLimitFlag is LimitFlag for an amount in USD.
+// MoneyLimitFlag is like LimitFlag, but for an amount in USD.
 func MoneyLimitFlag(target *model.Optional[int64]) pflag.Value {
 	return limitFlag("usd|none", ParseUSD, target)
 }

@@ -11,8 +11,7 @@ import (
 	"berth/model"
 )
 
-// momentText matches a day, a time of day, or both, and an optional "utc", in lower case. The groups are 1: a word
-// such as "thu", 2: the date, 3: hours, 4: minutes, 5: seconds, 6: am or pm, 7: utc. The word is tried last (??).
+// momentText matches a lowercase day, time of day, or both.
 var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??(\d{4}-\d\d-\d\d)?[ t]?(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?( ?utc)?$`)
 
 // ParseMoment reads a time as people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00", or
@@ -54,6 +53,7 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 		return time.Time{}, invalid
 	}
 
+	// If the time has already passed on the first day, use the next one.
 	wall := days[0].Add(clock)
 	if len(days) > 1 && !inZone(wall, now.Location()).After(after) {
 		wall = days[1].Add(clock)
@@ -61,9 +61,9 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	return unambiguousInZone(wall, now.Location())
 }
 
-// parseClock returns the time since midnight. A number alone is refused, since the number may be a day or an hour.
+// parseClock returns the time since midnight. It rejects a bare number, which could be either a day or an hour.
 func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool) {
-	// Each text has only digits, or is empty for 0.
+	// Each string is either all digits, or empty for 0.
 	h, _ := strconv.Atoi(hour)
 	m, _ := strconv.Atoi(minute)
 	s, _ := strconv.Atoi(second)
@@ -83,8 +83,8 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 	return clock, inRange && !numberAlone
 }
 
-// findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is
-// represented by its midnight in UTC.
+// findDays returns the first day that a word and a date could mean, followed by the next such day if they recur. Each
+// day is represented by its midnight in UTC.
 func findDays(word, date string, now, after time.Time) []time.Time {
 	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
 	isNamed := func(day time.Time) bool {
@@ -104,6 +104,7 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 		return []time.Time{dayOf(after), dayOf(after).AddDate(0, 0, 1)}
 	}
 
+	// The word can only be a weekday.
 	for i := range 7 {
 		if day := dayOf(after).AddDate(0, 0, i); isNamed(day) {
 			return []time.Time{day, day.AddDate(0, 0, 7)}
@@ -112,14 +113,17 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 	return nil
 }
 
-// inZone returns a time at which the clocks of a zone show the date and the time of wall.
+// inZone returns a time at which the clocks in zone show wall's date and time.
 func inZone(wall time.Time, zone *time.Location) time.Time {
 	return time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 }
 
-// unambiguousInZone is inZone with an error for a time that the clocks skip or repeat when daylight saving time begins or ends.
+// unambiguousInZone is like inZone, but fails for a time that the clocks skip or repeat when daylight saving time
+// starts or ends.
 func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := inZone(wall, zone)
+
+	// Count the nearby times that show the same clock reading. Clocks change by up to two hours, in half-hour steps.
 	matches := 0
 	for shift := -2 * time.Hour; shift <= 2*time.Hour; shift += 30 * time.Minute {
 		if at.Add(shift).Format(time.DateTime) == wall.Format(time.DateTime) {
@@ -134,7 +138,7 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// FormatMoment repeats a time that a person has typed in a zone, and adds the time in UTC, for colleagues in other zones:
+// FormatMoment formats a time in the user's time zone, followed by UTC for colleagues in other zones, such as
 // "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
 	local := at.In(zone)

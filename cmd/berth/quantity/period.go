@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// ParsePeriod reads a time in the past, and returns its first and its last moment. "today", "yesterday", a weekday and a
-// date are a whole day in the zone of now. With a time of day they are a minute or a second. An age such as "3h" is a moment.
+// ParsePeriod parses a time in the past, and returns the first and last instant that it covers. "today", "yesterday", a
+// weekday or a date covers a whole day in now's time zone. With a time of day, it covers one minute or one second. An
+// age such as "3h" is a single instant.
 func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) {
 	if strings.HasPrefix(text, "+") {
 		return first, last, fmt.Errorf("%q is in the future (omit the + for a time in the past)", text)
@@ -20,6 +21,7 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 		text = now.AddDate(0, 0, -1).Format(time.DateOnly) + rest
 	}
 
+	// ParseMoment looks forward, so start it a day back for a time of day, or a week back for a weekday.
 	m := momentText.FindStringSubmatch(strings.ToLower(text))
 	after := now.AddDate(0, 0, -1)
 	if m != nil && m[1] != "" { // a weekday

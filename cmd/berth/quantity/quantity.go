@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// mibPer maps a unit to its size in MiB. GB and GiB are equal: in berth a gigabyte has 1024 MiB.
+// mibPer maps each unit to its size in MiB. berth treats GB and GiB alike, as 1024 MiB.
 var mibPer = map[string]int64{
 	"":    1,
 	"M":   1,
@@ -30,8 +30,7 @@ var mibPer = map[string]int64{
 	"TIB": 1 << 20,
 }
 
-// parseSize reads a size such as "512MiB", "16GB" or "1.5GiB". Only 0 needs no unit.
-// Fractions of a MiB are rounded up.
+// parseSize parses a size such as "512MiB", "16GB" or "1.5GiB", rounding up to a whole MiB. Only 0 may omit the unit.
 func parseSize(text string) (mib int64, err error) {
 	text = strings.TrimSpace(text)
 	unitAt := strings.IndexFunc(text, func(c rune) bool { return c != '.' && (c < '0' || c > '9') })
@@ -55,8 +54,7 @@ func parseSize(text string) (mib int64, err error) {
 	return int64(size), nil
 }
 
-// parseCores reads a number of cores such as "1.5", or thousandths of a core such as "500m", and
-// returns thousandths of a core.
+// parseCores parses a number of cores such as "1.5" or "500m", and returns it in millicores.
 func parseCores(text string) (milli int64, err error) {
 	text = strings.TrimSpace(text)
 	if thousandths, ok := strings.CutSuffix(text, "m"); ok {
@@ -84,7 +82,7 @@ func notCores(text string) error {
 	return fmt.Errorf("invalid CPU count %q (expected e.g. 2 or 1.5, with up to three decimal places)", text)
 }
 
-// parseGPUFraction reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
+// parseGPUFraction parses a fraction of one GPU such as "25%", and returns it in thousandths.
 func parseGPUFraction(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
 	if err != nil || !strings.HasSuffix(text, "%") || percent < 1 || percent > 100 {
@@ -101,7 +99,7 @@ func parseCount(text string) (int64, error) {
 	return n, nil
 }
 
-// ParseUSD reads an amount. The error doesn't name a field, so that the caller can name the flag.
+// ParseUSD parses a dollar amount into micro-USD. Its error doesn't name a field, so that the caller can name the flag.
 func ParseUSD(text string) (micro int64, err error) {
 	micro, err = model.ParseUSD("", text)
 	if e, ok := errors.AsType[*model.Error](err); ok {
