@@ -24,11 +24,19 @@ func ParseDuration(text string) (time.Duration, error) {
 		rest = "0s"
 	}
 
-	n, daysErr := strconv.Atoi(days)
+	invalid := fmt.Errorf("invalid duration %q (expected e.g. 90s, 8h or 7d)", text)
+	n, err := strconv.Atoi(days)
+	if err != nil || n < 0 || n > maxDays {
+		return 0, invalid
+	}
 	span, err := time.ParseDuration(rest)
+	if err != nil || span < 0 {
+		return 0, invalid
+	}
+
 	total := time.Duration(n)*24*time.Hour + span
-	if daysErr != nil || err != nil || n < 0 || n > maxDays || span < 0 || total < 0 {
-		return 0, fmt.Errorf("invalid duration %q (expected e.g. 90s, 8h or 7d)", text)
+	if total < 0 { // the sum overflowed
+		return 0, invalid
 	}
 	return total, nil
 }
@@ -44,5 +52,8 @@ func RejectPlus(text string) error {
 // parseSeconds parses a duration and returns it in seconds, rounded up.
 func parseSeconds(text string) (int64, error) {
 	span, err := ParseDuration(text)
-	return int64((span + time.Second - 1) / time.Second), err
+	if err != nil {
+		return 0, err
+	}
+	return int64((span + time.Second - 1) / time.Second), nil
 }

@@ -38,10 +38,11 @@ func pointerFlag[T any](target **T, kind string, parse func(string) (T, error), 
 		words: words,
 		set: func(text string) error {
 			value, err := parse(text)
-			if err == nil {
-				*target = &value
+			if err != nil {
+				return err
 			}
-			return err
+			*target = &value
+			return nil
 		},
 	}
 }
@@ -80,12 +81,13 @@ func SelectorFlag(selector **string) pflag.Value {
 
 // parseWord returns the word that matches text, ignoring case. If there are no words, any text is accepted.
 func parseWord[T ~string](text string, words []string) (T, error) {
-	i := slices.IndexFunc(words, func(word string) bool { return strings.EqualFold(word, text) })
-	switch {
-	case i >= 0:
-		return T(words[i]), nil
-	case len(words) == 0:
+	if len(words) == 0 {
 		return T(text), nil
+	}
+	for _, word := range words {
+		if strings.EqualFold(word, text) {
+			return T(word), nil
+		}
 	}
 	return "", fmt.Errorf("invalid value %q (expected one of: %s)", text, strings.Join(words, ", "))
 }
@@ -152,10 +154,13 @@ func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 func refuseZero(parse func(string) (int64, error)) func(string) (int64, error) {
 	return func(text string) (int64, error) {
 		n, err := parse(text)
-		if err == nil && n == 0 {
-			err = errors.New(`must be greater than 0 (use "none" for no limit)`)
+		if err != nil {
+			return 0, err
 		}
-		return n, err
+		if n == 0 {
+			return 0, errors.New(`must be greater than 0 (use "none" for no limit)`)
+		}
+		return n, nil
 	}
 }
 

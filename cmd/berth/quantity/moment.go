@@ -12,11 +12,25 @@ import (
 )
 
 // momentText matches a lowercase day, time of day, or both.
-var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??(\d{4}-\d\d-\d\d)?[ t]?(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?( ?utc)?$`)
+var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??` + // a word, tried last so that it can't swallow "utc"
+	`(\d{4}-\d\d-\d\d)?[ t]?` +
+	`(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?` +
+	`( ?utc)?$`)
 
-// ParseMoment reads a time as people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00", or
-// RFC 3339. A time without "UTC" or an offset is in the zone of now. A weekday or a time of day without a date means the
-// first such time after the time "after".
+// These are momentText's groups.
+const (
+	groupWord = iota + 1 // such as "thu" or "tomorrow"
+	groupDate
+	groupHour
+	groupMinute
+	groupSecond
+	groupAMPM
+	groupUTC
+)
+
+// ParseMoment parses a time the way people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00"
+// or RFC 3339. Without "UTC" or an offset, the time is in now's time zone. A weekday or time of day without a date
+// means its first occurrence that's later than after.
 func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	lower := strings.ToLower(strings.Join(strings.Fields(text), " "))
 	if lower == "now" {
@@ -37,28 +51,30 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 		return at, nil
 	}
 
-	invalid := fmt.Errorf(`invalid time %q (expected e.g. now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00")`, text)
+	invalid := fmt.Errorf(
+		`invalid time %q (expected e.g. now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00")`, text)
 	m := momentText.FindStringSubmatch(lower)
-	if m == nil || m[1]+m[2]+m[3] == "" {
+	if m == nil || (m[groupWord] == "" && m[groupDate] == "" && m[groupHour] == "") {
 		return time.Time{}, invalid
 	}
 
-	if m[7] != "" {
+	if m[groupUTC] != "" {
 		now = now.UTC()
 	}
+	zone := now.Location()
 
-	clock, ok := parseClock(m[3], m[4], m[5], m[6])
-	days := findDays(m[1], m[2], now, after.In(now.Location()))
+	clock, ok := parseClock(m[groupHour], m[groupMinute], m[groupSecond], m[groupAMPM])
+	days := findDays(m[groupWord], m[groupDate], now, after.In(zone))
 	if !ok || len(days) == 0 {
 		return time.Time{}, invalid
 	}
 
 	// If the time has already passed on the first day, use the next one.
 	wall := days[0].Add(clock)
-	if len(days) > 1 && !inZone(wall, now.Location()).After(after) {
+	if len(days) > 1 && !inZone(wall, zone).After(after) {
 		wall = days[1].Add(clock)
 	}
-	return unambiguousInZone(wall, now.Location())
+	return unambiguousInZone(wall, zone)
 }
 
 // parseClock returns the time since midnight. It rejects a bare number, which could be either a day or an hour.
@@ -91,7 +107,8 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 		return len(word) >= 3 && strings.HasPrefix(strings.ToLower(day.Weekday().String()), word)
 	}
 
-	switch day, err := time.Parse(time.DateOnly, date); {
+	day, err := time.Parse(time.DateOnly, date)
+	switch {
 	case err == nil && (word == "" || isNamed(day)):
 		return []time.Time{day}
 	case date != "":
@@ -132,7 +149,8 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	}
 
 	if matches != 1 {
-		return at, fmt.Errorf("%s is ambiguous or doesn't exist because of a daylight saving time change (add a UTC offset, e.g. %s)",
+		return at, fmt.Errorf(
+			"%s is ambiguous or doesn't exist because of a daylight saving time change (add a UTC offset, e.g. %s)",
 			wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
 	}
 	return at, nil
@@ -148,10 +166,11 @@ func FormatMoment(at time.Time, zone *time.Location) string {
 	}
 
 	text := local.Format("Mon 2006-01-02 " + clock + " MST")
-	switch _, offset := local.Zone(); {
-	case offset == 0:
+	if _, offset := local.Zone(); offset == 0 {
 		return text
-	case local.Day() != at.UTC().Day():
+	}
+
+	if local.Day() != at.UTC().Day() {
 		clock = "Mon " + clock
 	}
 	return text + " (" + at.UTC().Format(clock) + " UTC)"

@@ -24,19 +24,29 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 	// ParseMoment looks forward, so start it a day back for a time of day, or a week back for a weekday.
 	m := momentText.FindStringSubmatch(strings.ToLower(text))
 	after := now.AddDate(0, 0, -1)
-	if m != nil && m[1] != "" { // a weekday
+	if m != nil && m[groupWord] != "" {
 		after = now.AddDate(0, 0, -7)
 	}
 
 	first, err = ParseMoment(text, now, after)
-	end := first.Add(time.Second)
+	if err != nil && first.IsZero() {
+		return first, last, fmt.Errorf(
+			"invalid time %q (expected e.g. today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or 3h for three hours ago)",
+			text)
+	}
+	if err != nil {
+		return first, last, err
+	}
+
+	// The period is as long as the smallest unit that was given.
+	var end time.Time
 	switch {
-	case err != nil && first.IsZero():
-		err = fmt.Errorf("invalid time %q (expected e.g. today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or 3h for three hours ago)", text)
-	case m != nil && m[3] == "":
+	case m != nil && m[groupHour] == "":
 		end = first.AddDate(0, 0, 1)
 	case strings.Count(text, ":") < 2:
 		end = first.Add(time.Minute)
+	default:
+		end = first.Add(time.Second)
 	}
-	return first, end.Add(-time.Nanosecond), err
+	return first, end.Add(-time.Nanosecond), nil
 }

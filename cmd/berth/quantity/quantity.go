@@ -71,7 +71,8 @@ func parseCores(text string) (milli int64, err error) {
 		return 0, notCores(text)
 	}
 
-	thousandths, err := strconv.ParseUint((part + "000")[:3], 10, 16)
+	padded := part + "000"
+	thousandths, err := strconv.ParseUint(padded[:3], 10, 16)
 	if err != nil {
 		return 0, notCores(text)
 	}
