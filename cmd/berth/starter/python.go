@@ -15,6 +15,7 @@ func (p *project) pythonVersion() string {
 	if pin := regexp.MustCompile(`(?m)^(?:cpython[-@])?(3\.\d+(\.\d+)?)`).FindSubmatch(p.read(".python-version")); pin != nil {
 		return string(pin[1])
 	}
+
 	constraint := p.pythonConstraint()
 	if exact := regexp.MustCompile(`^=* *(3\.\d+\.\d+)$`).FindStringSubmatch(constraint); exact != nil {
 		return exact[1]
@@ -25,6 +26,7 @@ func (p *project) pythonVersion() string {
 	return "3." + strconv.Itoa(minorVersions[max(best, 0)])
 }
 
+// pythonConstraint returns the Python versions that the project requires, or "" if it doesn't say.
 func (p *project) pythonConstraint() string {
 	if p.Project != nil && p.Project.RequiresPython != "" {
 		return p.Project.RequiresPython
@@ -52,7 +54,6 @@ func allows(clauses string, minor int) bool {
 		case operator == "!=":
 			ok = minor != bound || patch != ".*"
 		}
-
 		if !ok {
 			return false
 		}

@@ -15,13 +15,14 @@ import (
 
 // File is a generated berth.yaml. The project may be an untrusted clone, so none of its text is copied into the file.
 type File struct {
-	Tool   string // the package manager; empty if no dependencies were found
+	Tool   string // the package manager, or empty if no dependencies were found
 	Image  string
 	Setup  []string
-	Task   string // empty if no script was found
+	Task   string // the name of the task that runs script, or empty if no script was found
 	script string
 }
 
+// pyproject holds the parts of pyproject.toml that affect the settings.
 type pyproject struct {
 	Project *struct {
 		Name           string
@@ -55,7 +56,7 @@ func (p *project) find(names ...string) string {
 	return ""
 }
 
-// read returns nil for a missing file.
+// read returns a file's contents, or nil if it's missing.
 func (p *project) read(name string) []byte {
 	text, _ := fs.ReadFile(p, p.find(name))
 	return text
@@ -93,6 +94,7 @@ func Detect(dir fs.FS) (*File, error) {
 	case lock != "" || p.Project != nil && (p.Tool.UV != nil || p.BuildSystem.Backend == "uv_build" || !p.isInstallable() && requirements == ""):
 		f.Tool = "uv"
 		f.Setup = []string{"pip install uv jupyterlab", "uv sync"}
+
 	default:
 		f.Setup = []string{"pip install jupyterlab"}
 		if requirements != "" {
