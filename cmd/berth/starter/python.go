@@ -2,7 +2,6 @@ package starter
 
 import (
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -10,20 +9,39 @@ import (
 // minorVersions lists the Python 3 versions in order of preference. The newest ones often lack wheels.
 var minorVersions = []int{12, 11, 13, 10, 14, 9, 8, 7, 6, 15}
 
+var (
+	// pinnedVersion matches the version in a .python-version file.
+	pinnedVersion = regexp.MustCompile(`(?m)^(?:cpython[-@])?(3\.\d+(\.\d+)?)`)
+
+	// exactVersion matches a constraint that allows only one release.
+	exactVersion = regexp.MustCompile(`^=* *(3\.\d+\.\d+)$`)
+
+	// pythonRequires matches the constraint in setup.py or setup.cfg.
+	pythonRequires = regexp.MustCompile(`python_requires *= *["']?([^"'\r\n]+)`)
+
+	// versionClause matches one clause of a constraint, and captures its operator, minor version and patch suffix.
+	versionClause = regexp.MustCompile(`([<>=!~^]*) *\b3\.(\d+)(\.[\d*]+)?`)
+)
+
 // pythonVersion returns the tag of the python image that suits the project.
 func (p *project) pythonVersion() string {
-	if pin := regexp.MustCompile(`(?m)^(?:cpython[-@])?(3\.\d+(\.\d+)?)`).FindSubmatch(p.read(".python-version")); pin != nil {
+	if pin := pinnedVersion.FindSubmatch(p.read(".python-version")); pin != nil {
 		return string(pin[1])
 	}
 
 	constraint := p.pythonConstraint()
-	if exact := regexp.MustCompile(`^=* *(3\.\d+\.\d+)$`).FindStringSubmatch(constraint); exact != nil {
+	if exact := exactVersion.FindStringSubmatch(constraint); exact != nil {
 		return exact[1]
 	}
-	best := slices.IndexFunc(minorVersions, func(minor int) bool {
-		return slices.ContainsFunc(strings.Split(constraint, "||"), func(clauses string) bool { return allows(clauses, minor) })
-	})
-	return "3." + strconv.Itoa(minorVersions[max(best, 0)])
+
+	for _, minor := range minorVersions {
+		for alternative := range strings.SplitSeq(constraint, "||") {
+			if allows(alternative, minor) {
+				return "3." + strconv.Itoa(minor)
+			}
+		}
+	}
+	return "3." + strconv.Itoa(minorVersions[0])
 }
 
 // pythonConstraint returns the Python versions that the project requires, or "" if it doesn't say.
@@ -35,7 +53,9 @@ func (p *project) pythonConstraint() string {
 		constraint, _ := p.Tool.Poetry.Dependencies["python"].(string)
 		return constraint
 	}
-	if m := regexp.MustCompile(`python_requires *= *["']?([^"'\r\n]+)`).FindSubmatch(append(p.read("setup.py"), p.read("setup.cfg")...)); m != nil {
+
+	setup := append(p.read("setup.py"), p.read("setup.cfg")...)
+	if m := pythonRequires.FindSubmatch(setup); m != nil {
 		return string(m[1])
 	}
 	return ""
@@ -43,15 +63,21 @@ func (p *project) pythonConstraint() string {
 
 // allows reports whether the latest release of Python 3.minor satisfies a constraint in PEP 440's or Poetry's syntax.
 func allows(clauses string, minor int) bool {
-	for _, m := range regexp.MustCompile(`([<>=!~^]*) *\b3\.(\d+)(\.[\d*]+)?`).FindAllStringSubmatch(clauses, -1) {
+	for _, m := range versionClause.FindAllStringSubmatch(clauses, -1) {
+		operator := m[1]
 		bound, _ := strconv.Atoi(m[2])
+		patch := m[3]
+
 		ok := minor == bound
-		switch operator, patch := m[1], m[3]; {
-		case operator == ">=", operator == ">", operator == "^", operator == "~=" && patch == "":
+		switch operator {
+		case ">=", ">", "^":
 			ok = minor >= bound
-		case operator == "<", operator == "<=":
+		case "~=":
+			// ~=3.10 allows later minor versions, but ~=3.10.2 doesn't.
+			ok = minor == bound || (patch == "" && minor > bound)
+		case "<", "<=":
 			ok = minor < bound
-		case operator == "!=":
+		case "!=":
 			ok = minor != bound || patch != ".*"
 		}
 		if !ok {

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"path"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -69,29 +69,39 @@ func Detect(dir fs.FS) (*File, error) {
 		return nil, fmt.Errorf("read pyproject.toml: %w", err)
 	}
 
-	f := &File{Image: "python:" + p.pythonVersion()}
+	// Other tools use names such as env.yml too, so only a broken environment.yml is an error.
 	conda := p.find("environment.yml", "environment.yaml", "conda.yml", "conda.yaml", "env.yml", "env.yaml")
-	requirements := p.find("requirements.txt", "requirements/requirements.txt", "requirements/base.txt", "requirements.in")
 	var environment struct{ Dependencies []any }
 	if err := yaml.Unmarshal(p.read(conda), &environment); err != nil && strings.HasPrefix(conda, "environment") {
 		return nil, fmt.Errorf("read %s: %w", conda, err)
 	}
 
+	requirements := p.find(
+		"requirements.txt", "requirements/requirements.txt", "requirements/base.txt", "requirements.in")
 	lock := p.find("uv.lock", "poetry.lock")
+
+	// A lock file settles which package manager to use.
+	f := &File{Image: "python:" + p.pythonVersion()}
 	switch {
 	case lock == "" && len(environment.Dependencies) > 0:
 		f.Tool = "conda"
 		f.Image = "condaforge/miniforge3"
-		f.Setup = slices.Concat([]string{"pip install jupyterlab", "conda env create -q -n project -f " + conda, "conda activate project",
-			"python -m pip install ipykernel"}, p.installEditable(conda, "python -m pip"))
-	case lock == "poetry.lock" || lock == "" && (p.Tool.Poetry != nil || strings.HasPrefix(p.BuildSystem.Backend, "poetry")):
+		f.Setup = []string{
+			"pip install jupyterlab",
+			"conda env create -q -n project -f " + conda,
+			"conda activate project",
+			"python -m pip install ipykernel",
+		}
+		f.Setup = append(f.Setup, p.installEditable(conda, "python -m pip")...)
+
+	case lock == "poetry.lock" || (lock == "" && p.usesPoetry()):
 		f.Tool = "Poetry"
 		f.Setup = []string{"pip install poetry jupyterlab", "poetry install"}
 		if !p.hasPackage() {
 			f.Setup[1] += " --no-root"
 		}
-	// pip can't install a project that's only scripts and a list of dependencies, which is what uv init creates.
-	case lock != "" || p.Project != nil && (p.Tool.UV != nil || p.BuildSystem.Backend == "uv_build" || !p.isInstallable() && requirements == ""):
+
+	case lock == "uv.lock" || p.needsUV(requirements):
 		f.Tool = "uv"
 		f.Setup = []string{"pip install uv jupyterlab", "uv sync"}
 
@@ -100,15 +110,35 @@ func Detect(dir fs.FS) (*File, error) {
 		if requirements != "" {
 			f.Setup[0] += " -r " + requirements
 		}
-		if f.Setup = append(f.Setup, p.installEditable(requirements, "pip")...); requirements != "" || p.isInstallable() {
+		f.Setup = append(f.Setup, p.installEditable(requirements, "pip")...)
+		if requirements != "" || p.isInstallable() {
 			f.Tool = "pip"
 		}
 	}
 
-	if f.script = p.find("train.py", "scripts/train.py", "src/train.py", "tools/train.py", "main.py"); f.script != "" {
-		f.Task = strings.TrimSuffix(f.script[strings.LastIndex(f.script, "/")+1:], ".py")
+	f.script = p.find("train.py", "scripts/train.py", "src/train.py", "tools/train.py", "main.py")
+	if f.script != "" {
+		f.Task = strings.TrimSuffix(path.Base(f.script), ".py")
 	}
 	return f, nil
+}
+
+func (p *project) usesPoetry() bool {
+	return p.Tool.Poetry != nil || strings.HasPrefix(p.BuildSystem.Backend, "poetry")
+}
+
+// needsUV reports whether a project without a lock file should be installed with uv. requirements is the name of its
+// requirements file, if it has one.
+func (p *project) needsUV(requirements string) bool {
+	if p.Project == nil {
+		return false
+	}
+	if p.Tool.UV != nil || p.BuildSystem.Backend == "uv_build" {
+		return true
+	}
+
+	// pip can't install a project that's only scripts and a list of dependencies, which is what uv init creates.
+	return !p.isInstallable() && requirements == ""
 }
 
 func (p *project) isInstallable() bool {
@@ -140,9 +170,12 @@ func (p *project) hasPackage() bool {
 	return false
 }
 
+// editableSelf matches a line in a dependency file that installs the project itself, such as "-e .".
+var editableSelf = regexp.MustCompile(`(?m)^[ "'-]*(-e|--editable) +\./?(\[|["'\s]|$)`)
+
 // installEditable returns the command that installs the project itself, unless its dependency file already does.
 func (p *project) installEditable(dependencies, pip string) []string {
-	if !p.isInstallable() || regexp.MustCompile(`(?m)^[ "'-]*(-e|--editable) +\./?(\[|["'\s]|$)`).Match(p.read(dependencies)) {
+	if !p.isInstallable() || editableSelf.Match(p.read(dependencies)) {
 		return nil
 	}
 	return []string{pip + " install -e ."}
@@ -152,7 +185,10 @@ func (p *project) installEditable(dependencies, pip string) []string {
 func (f *File) String() string {
 	image, _ := yaml.Marshal(f.Image) // strings always encode
 	text := "image: " + string(image) + "gpus: 1\n"
-	text += "\n# Runs once, and again when a file that it reads changes. Only notebooks need Jupyter.\nsetup:\n  - " + strings.Join(f.Setup, "\n  - ")
+	text += "\n# Runs once, and again when a file that it reads changes. Only notebooks need Jupyter.\nsetup:\n  - "
+	text += strings.Join(f.Setup, "\n  - ")
+
+	// If there is no script, show an example as a comment.
 	tasks := fmt.Sprintf("\ntasks:\n  %s: python %s", cmp.Or(f.Task, "train"), cmp.Or(f.script, "train.py"))
 	if f.Task == "" {
 		tasks = strings.ReplaceAll(tasks, "\n", "\n# ")
