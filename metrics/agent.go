@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Agent has the counts of this node's agent since the daemon started.
+// Agent holds statistics about this node's agent. Counters start at zero when the daemon starts.
 type Agent struct {
 	// An adoption takes over an existing container. Reaped counts removed containers that had no assigned run.
 	Starts, Adoptions, Ends, Kills, Reaped uint64 // containers
@@ -36,11 +36,13 @@ var (
 
 func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {
 	a := m.Agent()
+
 	agentContainers.send(ch, float64(a.Starts), "started")
 	agentContainers.send(ch, float64(a.Adoptions), "adopted")
 	agentContainers.send(ch, float64(a.Ends), "ended")
 	agentContainers.send(ch, float64(a.Kills), "killed")
 	agentContainers.send(ch, float64(a.Reaped), "reaped")
+
 	agentStartRequests.send(ch, float64(a.GoAheads))
 	agentReports.send(ch, float64(a.Reports), "recorded")
 	agentReports.send(ch, float64(a.ReportFailures), "failed")

@@ -19,7 +19,7 @@ type apiCounters struct {
 	internalErrors    atomic.Uint64
 }
 
-// requestBuckets are seconds. Reads take about 1 ms and writes a few ms; a request that
+// requestBuckets are in seconds. Reads take about 1 ms and writes a few ms. A request that
 // waits for a leader or for an image takes much longer.
 var requestBuckets = []float64{.001, .005, .02, .1, .5, 2, 10, 60}
 
@@ -48,20 +48,20 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	}
 }
 
-// proxyRoutes are answered by containers, so their errors aren't berthd's. The alert BerthAPIErrors has the same list.
+// proxyRoutes are served by containers, so their errors aren't berthd's. The BerthAPIErrors alert uses the same list.
 var proxyRoutes = []string{"service", "web app"}
 
-// otherMethod stands for every method that isn't in methods.
+// otherMethod is the label value for any HTTP method that isn't listed in methods.
 const otherMethod = "other"
 
 var methods = []string{
-	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions,
-	otherMethod,
+	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut,
+	http.MethodPatch, http.MethodDelete, http.MethodOptions, otherMethod,
 }
 
-// Observe counts a request that begins. The caller calls done with the status of the
-// answer. route is the pattern that matched; empty: none. isStream is true for streams and
-// long polls, whose duration isn't measured.
+// Observe records the start of a request. Call done with the response status when the request
+// finishes. route is the pattern that matched, or empty if none did. isStream is true for
+// streams and long polls, whose duration isn't measured.
 func (m *Metrics) Observe(route, method string, isStream bool) (done func(status int)) {
 	began := time.Now()
 	if route == "" {
@@ -79,6 +79,7 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 	open.Inc()
 	return func(status int) {
 		open.Dec()
+
 		if status == 0 {
 			status = http.StatusOK // net/http sends 200 for a handler that sets no status
 		}

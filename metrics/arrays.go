@@ -14,7 +14,7 @@ var arrayTasksWaiting = gauge("array_tasks_waiting",
 		"Excludes tasks over the array's own concurrency limit. Leader only.")
 
 func sendArrays(ch chan<- prometheus.Metric, view state.View) {
-	// An array that waits for the cluster always has a pending run.
+	// An array that's waiting for capacity always has a pending run.
 	arrays := map[string]bool{}
 	for run := range view.PendingRuns() {
 		if run.Array != "" {
@@ -31,7 +31,7 @@ func sendArrays(ch chan<- prometheus.Metric, view state.View) {
 	arrayTasksWaiting.send(ch, float64(waiting))
 }
 
-// countTasksWithoutRun returns how many more tasks would be in the queue if there were no state.ArrayWindow.
+// countTasksWithoutRun returns how many more of the array's tasks would be queued if state.ArrayWindow didn't cap them.
 func countTasksWithoutRun(array *model.Array) int {
 	if array.StopReason != "" || array.WaitReason != "" {
 		return 0

@@ -30,6 +30,7 @@ func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 		view.CountBackup(&counts, v)
 	}
 	late := len(view.LateBackups(now))
+
 	volumesByBackup.send(ch, float64(counts.Current), "current")
 	volumesByBackup.send(ch, float64(counts.Changed), "changed")
 	volumesByBackup.send(ch, float64(counts.Missing), "missing")

@@ -10,7 +10,7 @@ import (
 	"berth/state/billing"
 )
 
-// Metrics show money in USD, as floats. All other packages count micro-USD in integers.
+// Metrics report money as floating-point USD. All other packages use integer micro-USD.
 var (
 	budgetLimit    = gauge("budget_limit_usd", "Budget limit in USD, if one is set. Leader only.", "workspace", "budget")
 	budgetSpent    = gauge("budget_spent_usd", "Amount of the budget spent, in USD. Leader only.", "workspace", "budget")
@@ -46,17 +46,19 @@ const microUSD = 1e6
 func usd(micro int64) float64 { return float64(micro) / microUSD }
 
 func sendBudgets(ch chan<- prometheus.Metric, view state.View, costs state.Costs, now time.Time) {
+	// Cluster-wide series have an empty workspace label.
 	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
 	for _, b := range costs.Gauges("") {
 		sendBudget(ch, "", &b)
 	}
+
 	for w := range view.Workspaces("") {
 		sendWorkspaceCosts(ch, w, costs, costRate(view, w.ID, now))
 	}
 }
 
-// costRate returns what the runs of a workspace cost now, in micro-USD an hour. Prometheus can't derive this rate from
-// the spent money: runs are charged once a minute, so a short window has sometimes no charge, and sometimes a whole one.
+// costRate returns the current cost of a workspace's runs in micro-USD per hour. Prometheus can't derive this rate from
+// the amount spent: runs are charged once a minute, so a short window contains either no charge or a full minute's.
 func costRate(view state.View, workspace string, now time.Time) (sum int64) {
 	for run := range view.ActiveRuns(workspace) {
 		_, rate := view.UnchargedCost(run.ID, now)
@@ -71,8 +73,8 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 	budgetReserved.send(ch, usd(b.Reserved), workspace, b.Budget)
 }
 
-// sendStoredCounters sends the counters of all workspaces. It sends none while the log is replayed, because Prometheus
-// would take an old, lower count for a reset.
+// sendStoredCounters sends the counters of all workspaces. It sends nothing while the log is being replayed, because
+// Prometheus would mistake an old, lower count for a counter reset.
 func (m *Metrics) sendStoredCounters(ch chan<- prometheus.Metric, view state.View, costs state.Costs) {
 	if !m.isReady() {
 		return
@@ -91,7 +93,7 @@ func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, cost
 	workspaceIdleGPUs.send(ch, float64(account.IdleGPUMS)/1000, w.ID)
 	workspaceIdleSpent.send(ch, usd(account.IdleSpent), w.ID)
 
-	// Nobody can ask for a start in a deleted workspace, so its zeros would only make the scrape larger.
+	// No run can be requested in a deleted workspace, so its zeros would only bloat the scrape.
 	deleted := !w.DeletedAt.IsZero()
 	denials := costs.Denials(w.ID, 0)
 	for _, code := range model.AdmissionCodes {

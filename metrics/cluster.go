@@ -28,6 +28,7 @@ var (
 			"or on a cordoned node. Leader only.", "type")
 	devicesHeld = gauge("devices_allocated",
 		"Number of devices allocated to runs, including GPU fractions. Leader only.", "type")
+
 	runsByPhase = gauge("runs",
 		"Number of runs by kind and phase, including finished runs that haven't been deleted. Leader only.", "kind", "phase")
 	runsPendingByReason = gauge("runs_pending_reason", "Number of pending runs by reason. Leader only.", "reason")
@@ -49,7 +50,7 @@ var phases = []model.Phase{
 
 var kinds = []model.RunKind{model.KindInteractive, model.KindJob, model.KindExternal}
 
-// collectCluster sends the metrics of the whole cluster, on the leader only: other servers may have an older state.
+// collectCluster sends the cluster-wide metrics. Only the leader sends them, because other servers may lag behind.
 func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	if !m.isLeader() {
 		return
@@ -62,6 +63,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	sendArrays(ch, view)
 	sendServices(ch, view)
 	sendBackups(ch, view, time.Now())
+
 	if view.Cluster() != nil {
 		costs := view.Costs(time.Now())
 		sendBudgets(ch, view, costs, time.Now())
@@ -71,7 +73,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	}
 }
 
-// sendNodes sends the metrics of all nodes. It returns, by node id, whether each node accepts new runs.
+// sendNodes sends the metrics of all nodes. It returns whether each node accepts new runs, keyed by node ID.
 func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 	accepting := map[string]bool{}
 	status := map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
@@ -98,7 +100,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 			nodeHardwarePending.send(ch, 1, n.ID)
 		}
 
-		// NodeStatus has a bit for each reason why a node takes no runs.
+		// NodeStatus sets one bit for each reason that a node can't accept runs.
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 
@@ -108,7 +110,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 	return accepting
 }
 
-// deviceTotals has the sums over all devices of one type.
+// deviceTotals holds the totals for all devices of one type.
 type deviceTotals struct {
 	byState                           map[gpu.State]int
 	unhealthy, unavailable, heldMilli int

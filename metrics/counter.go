@@ -8,11 +8,11 @@ import (
 )
 
 // Prometheus computes an increase from two samples, so it can't see the first value of a series. A counter must
-// therefore be exported as 0 before its first increment. Every counter and histogram with labels that this package
-// counts itself is created here, from the values that its labels can have.
+// therefore be exported as 0 before its first increment. The helpers in this file take care of that, given the possible
+// values of each label. This package uses them for every labeled counter and histogram that it updates itself.
 //
-// TestCountersStartAtZero checks all counters, and lists those that can't start at 0. docs/reference/metrics.md has the
-// queries for them.
+// TestCountersStartAtZero checks all counters and lists the ones that can't start at 0. docs/reference/metrics.md shows
+// how to query those.
 
 // label is a label name with all of its values.
 type label struct {
@@ -35,14 +35,14 @@ func openEnded(name string) label {
 	return label{name: name}
 }
 
-// newCounterVec registers a counter that is 0 for each combination of its labels' values.
+// newCounterVec registers a counter and initializes it to 0 for each combination of label values.
 func newCounterVec(registry prometheus.Registerer, opts prometheus.CounterOpts, labels ...label) *prometheus.CounterVec {
 	vec := promauto.With(registry).NewCounterVec(opts, labelNames(labels))
 	startAtZero(vec, labels...)
 	return vec
 }
 
-// newHistogramVec registers a histogram that is empty for each combination of its labels' values.
+// newHistogramVec registers a histogram and creates an empty series for each combination of label values.
 func newHistogramVec(registry prometheus.Registerer, opts prometheus.HistogramOpts, labels ...label) *prometheus.HistogramVec {
 	vec := promauto.With(registry).NewHistogramVec(opts, labelNames(labels))
 	for _, values := range combinations(labels) {

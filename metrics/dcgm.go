@@ -9,11 +9,11 @@ import (
 	"berth/gpu"
 )
 
-// DCGMNames selects the version of dcgm-exporter under whose metric names the GPU samples are also exported; empty:
-// only under the names of berth.
+// DCGMNames selects which dcgm-exporter version's metric names are exported for GPU samples, in addition to berth's
+// own names. If it's empty, only berth's names are exported.
 type DCGMNames string
 
-// The generations of names. dcgm-exporter 4.9 has new names with base units.
+// Supported naming schemes. dcgm-exporter 4.9 renamed its metrics and switched to base units.
 const (
 	DCGM48   DCGMNames = "4.8"
 	DCGM49   DCGMNames = "4.9"
@@ -23,21 +23,23 @@ const (
 // IsValid reports whether n is empty or one of the constants.
 func (n DCGMNames) IsValid() bool { return n == "" || n == DCGM48 || n == DCGM49 || n == DCGMBoth }
 
-// dcgmLabels are the labels of dcgm-exporter. Version 4.8.3 replaced Hostname by hostname, so the
-// dashboards for the old names use either.
+// These are dcgm-exporter's labels. Version 4.8.3 renamed Hostname to hostname, so dashboards
+// built on the old metric names may use either spelling.
 var (
 	dcgmLabels    = []string{"gpu", "UUID", "pci_bus_id", "device", "modelName", "hostname"}
 	dcgmOldLabels = slices.Concat(dcgmLabels, []string{"Hostname"})
 )
 
-// dcgmFamily shows a quantity under a name of dcgm-exporter. A sample divided by unit is the value.
+// dcgmFamily maps a GPU quantity to a dcgm-exporter metric.
 type dcgmFamily struct {
-	quantity gpu.Quantity // empty: the code of the latest error
-	unit     float64
-	family   family
+	// quantity is the sampled value to export. If it's empty, the latest Xid error code is exported instead.
+	quantity gpu.Quantity
+	// unit is what the sampled value is divided by to convert it to the metric's unit.
+	unit   float64
+	family family
 }
 
-// dcgmOldFamilies are those of dcgm-exporter 4.8 (etc/default-counters.csv there).
+// dcgmOldFamilies are the metrics of dcgm-exporter 4.8, as listed in its etc/default-counters.csv.
 var dcgmOldFamilies = []dcgmFamily{
 	{gpu.Temperature, 1, dcgmOld(prometheus.GaugeValue, "GPU_TEMP", "GPU temperature in °C.")},
 	{gpu.MemoryTemperature, 1, dcgmOld(prometheus.GaugeValue, "MEMORY_TEMP", "Memory temperature in °C.")},
@@ -63,7 +65,7 @@ var dcgmOldFamilies = []dcgmFamily{
 	{"", 1, dcgmOld(prometheus.GaugeValue, "XID_ERRORS", "Most recent Xid error code since berthd started, or 0 if none.")},
 }
 
-// dcgmNewFamilies are those of dcgm-exporter 4.9.
+// dcgmNewFamilies are the metrics of dcgm-exporter 4.9.
 var dcgmNewFamilies = []dcgmFamily{
 	{gpu.Temperature, 1, dcgmNew(prometheus.GaugeValue, "GPU_TEMP_CELSIUS", "GPU temperature.")},
 	{gpu.MemoryTemperature, 1, dcgmNew(prometheus.GaugeValue, "MEMORY_TEMP_CELSIUS", "Memory temperature.")},
@@ -93,8 +95,7 @@ func dcgmNew(kind prometheus.ValueType, name, help string) family {
 	return family{prometheus.NewDesc("DCGM_FI_DEV_"+name, help, dcgmLabels, nil), kind}
 }
 
-// collectDCGM sends samples in the form of dcgm-exporter, for hosts without
-// dcgm-exporter.
+// collectDCGM sends GPU samples in dcgm-exporter's format, for nodes that don't run dcgm-exporter.
 func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	if m.DCGM == "" {
 		return
@@ -104,7 +105,7 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		d := view.Device(r.UUID)
 		if d == nil || d.Parent != "" {
-			continue // dcgm-exporter has other labels for MIG slices
+			continue // dcgm-exporter uses different labels for MIG slices.
 		}
 
 		index := strconv.Itoa(d.Index)

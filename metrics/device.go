@@ -29,8 +29,8 @@ var (
 
 var deviceStates = []gpu.State{gpu.Free, gpu.Held, gpu.Releasing, gpu.Stuck, gpu.Unavailable}
 
-// sendNodeDevices sends what the state knows about the devices of a node. Only device_info has the label node; queries
-// join it by the label device. A node id on every series would be most of a scrape's bytes.
+// sendNodeDevices sends what the cluster state knows about a node's devices. Only device_info carries the node label,
+// and queries join on the device label to get it. A node ID on every series would make up most of a scrape's bytes.
 func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 	for d := range view.NodeDevices(n.ID) {
 		deviceInfo.send(ch, 1, n.ID, n.Name, d.UUID, strconv.Itoa(d.Index), d.Type, d.Model, d.PCIBusID, d.Parent)
@@ -56,7 +56,7 @@ func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node
 	}
 }
 
-// noticeReasons returns each reason once, because a scrape with two equal series fails.
+// noticeReasons returns the reasons for d's notices. It removes duplicates, because a duplicate series fails a scrape.
 func noticeReasons(d *gpu.Device) (reasons []string) {
 	for _, notice := range d.Notices {
 		reasons = append(reasons, reasonCode(notice.Reason))
@@ -86,7 +86,8 @@ func sendDeviceStatuses(ch chan<- prometheus.Metric, view state.View) {
 	}
 }
 
-// deviceStatus differs from the device's state, which stays free or held when the device or its node fails.
+// deviceStatus returns d's label in devices_by_status. It can differ from d.State, which stays free or held when the
+// device or its node fails.
 func deviceStatus(d *gpu.Device, node *model.Node) string {
 	switch {
 	case !node.Reachable || !isHealthy(d) || d.State == gpu.Stuck:
@@ -102,7 +103,7 @@ func deviceStatus(d *gpu.Device, node *model.Node) string {
 	}
 }
 
-// isDisabled reports whether something other than its health or its node keeps new runs off the device.
+// isDisabled reports whether new runs are kept off the device for a reason other than its health or its node.
 func isDisabled(d *gpu.Device) bool {
 	return d.Unusable != "" || d.Blocked != "" || d.Unaccepted || d.IsDrained()
 }

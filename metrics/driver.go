@@ -17,7 +17,7 @@ var (
 		"Total number of times berthd restarted the helper process that calls the GPU driver.")
 )
 
-// collectDriver reads the status of earlier calls and doesn't call the driver.
+// collectDriver reports how earlier driver calls went. It doesn't call the driver itself.
 func (m *Metrics) collectDriver(ch chan<- prometheus.Metric) {
 	s := m.GPU.Status()
 	driverLastSuccess.send(ch, unixSeconds(s.LastSuccess))
@@ -30,12 +30,12 @@ var (
 	deviceLastError      = gauge("device_last_xid", "Most recent Xid error code since berthd started. Absent if none.", "device")
 )
 
-// driverEvents counts the driver's events of this host's devices.
+// driverEvents counts the events that the GPU driver reports for this node's devices.
 type driverEvents struct {
 	events *prometheus.CounterVec
 
 	mu   sync.Mutex
-	last map[string]float64 // code of the latest error of each device
+	last map[string]float64 // latest error code, keyed by device UUID
 }
 
 func newDriverEvents(registry prometheus.Registerer) *driverEvents {
@@ -61,6 +61,7 @@ func (e *driverEvents) count(event gpu.Event) {
 	if !event.IsDuplicate {
 		e.events.WithLabelValues(event.UUID, reasonCode(string(event.Kind))).Add(float64(1 + event.Repeats))
 	}
+
 	if event.Kind == gpu.EventError {
 		e.mu.Lock()
 		defer e.mu.Unlock()
@@ -68,7 +69,7 @@ func (e *driverEvents) count(event gpu.Event) {
 	}
 }
 
-// lastError returns the code of a device's latest error; 0: none.
+// lastError returns the code of a device's latest error, or 0 if it has had none.
 func (e *driverEvents) lastError(device string) float64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -84,8 +85,8 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 }
 
 // ObserveDriver wraps a driver so that the metrics see all its devices, events and samples. The metrics can't subscribe
-// to events themselves, because the driver reports each event only once. Samples that another caller has fetched save
-// the metrics a call of the driver.
+// to events themselves, because the driver reports each event only once. Reusing samples that another caller has
+// fetched also saves a driver call.
 func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver { return observedDriver{d, m} }
 
 type observedDriver struct {

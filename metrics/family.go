@@ -25,8 +25,8 @@ func (f family) send(ch chan<- prometheus.Metric, value float64, labels ...strin
 	ch <- prometheus.MustNewConstMetric(f.desc, f.kind, value, labels...)
 }
 
-// collector computes the values of some families at each scrape. Describe sends nothing, which makes it an unchecked
-// collector: the registry accepts all its metrics.
+// collector adapts a function that computes metrics on each scrape to prometheus.Collector. Its Describe method sends
+// nothing, which makes it an unchecked collector: the registry accepts any metric from it.
 type collector func(chan<- prometheus.Metric)
 
 func (c collector) Describe(chan<- *prometheus.Desc) {}
@@ -40,7 +40,7 @@ func boolValue(b bool) float64 {
 	return 0
 }
 
-// unixSeconds returns the value of a timestamp metric; 0 for the zero time.
+// unixSeconds converts t to the value of a timestamp metric. It returns 0 for the zero time.
 func unixSeconds(t time.Time) float64 {
 	if t.IsZero() {
 		return 0

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Guard is the status of this host's guard: the process that ends runs at their deadlines, even without berthd.
+// Guard is the status of this node's guard, the process that stops runs at their deadlines even if berthd is down.
 type Guard struct {
 	Entries  int  // number of deadlines that the guard enforces
 	HasError bool // the guard has had an error since it started
 }
 
-// guardStatus is the answer of a guard, or the lack of an answer.
+// guardStatus is the result of polling the guard. Guard is only meaningful if the guard responded.
 type guardStatus struct {
 	Guard
 	isUp bool
@@ -24,18 +24,19 @@ var (
 	guardHasErrors = gauge("guard_has_errors", "Whether berth-guard has logged an error since it started.")
 )
 
-// readGuard returns no error: a guard that doesn't answer is a valid reading.
+// readGuard polls the guard. It never returns an error, because an unresponsive guard is a result worth exporting.
 func (m *Metrics) readGuard(ctx context.Context) (*guardStatus, error) {
 	g, err := m.Guard(ctx)
 	return &guardStatus{Guard: g, isUp: err == nil}, nil
 }
 
-// collectGuard sends nothing before the guard was asked for the first time.
+// collectGuard sends the guard's status. It sends nothing until the guard has been polled.
 func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
 	g := m.guard.get(maxSampleAge)
 	if g == nil {
 		return
 	}
+
 	guardUp.send(ch, boolValue(g.isUp))
 	if g.isUp {
 		guardDeadlines.send(ch, float64(g.Entries))

@@ -8,10 +8,11 @@ import (
 	"berth/state"
 )
 
-// History is the status of the deletion of old runs (docs/operators/history.md).
+// History is the status of the cleanup of old runs. See docs/operators/history.md.
 type History struct {
 	Retention time.Duration
-	Failed    bool // the last export of ended runs failed, so they stay in the state
+	// Failed is true if the last export of finished runs failed, in which case they stay in the state.
+	Failed bool
 }
 
 var (
@@ -25,8 +26,10 @@ var (
 func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {
 	historyRetention.send(ch, h.Retention.Seconds())
 	historyFailed.send(ch, boolValue(h.Failed))
+
+	// FoldableRuns yields the finished runs that are eligible for deletion, oldest first.
 	oldest := 0.0
-	for r := range view.FoldableRuns(time.Now()) { // the ended runs that may be deleted, the oldest first
+	for r := range view.FoldableRuns(time.Now()) {
 		oldest = unixSeconds(r.Times.Ended)
 		break
 	}

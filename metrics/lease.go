@@ -7,8 +7,8 @@ import (
 	"berth/state"
 )
 
-// A lease is the time that is paid for a run in advance. A hard lease ends its run unless the leader renews the lease. A
-// soft lease never ends its run.
+// A lease is run time that has been paid for in advance. A run with a hard lease is stopped unless the leader renews
+// the lease. A soft lease never stops its run.
 var (
 	runsLeased = gauge("runs_leased",
 		"Number of active runs that have a lease, by whether the lease is hard or soft. Leader only.", "hard")
@@ -23,17 +23,18 @@ func sendLeases(ch chan<- prometheus.Metric, costs state.Costs) {
 	leases := costs.LeaseGauges()
 	runsLeased.send(ch, float64(leases.Hard), "true")
 	runsLeased.send(ch, float64(leases.Soft), "false")
+
 	leasesOverdue.send(ch, float64(leases.Overdue))
 	if leases.Overdue > 0 {
 		leaseMinRemaining.send(ch, leases.OverdueLeft.Seconds())
 	}
+
 	for reason, n := range leases.Warnings {
 		runWarnings.send(ch, float64(n), reasonCode(reason))
 	}
 }
 
-// isLeaseEnd reports whether a run ended because its lease ended. If the node stopped the run before the deadline, the
-// reason is the code of the budget that couldn't pay for a renewal.
+// isLeaseEnd reports whether a run ended because its lease ran out.
 func isLeaseEnd(phase model.Phase, reason string) bool {
 	return reason == model.ReasonLeaseExpired || model.Code(reason).IsOfBudget() && phase == model.PhaseStopped
 }

@@ -20,37 +20,49 @@ import (
 	"berth/state"
 )
 
-// Config has the sources of the metrics. Scrapes call the functions from any goroutine, so they must not block.
-// GPU.Samples, Disks and Guard may block: only Run calls them. The guard is a separate process that ends runs at their
-// deadlines.
+// Config holds the sources of the metrics. Scrapes call its functions from any goroutine, so they must not block.
+// The exceptions are GPU.Samples, Disks and Guard, which only Run calls.
 type Config struct {
 	Version string
-	Node    string // id of this host's node
+	Node    string // this node's ID
 	View    func() state.View
-	// Ready is closed once View has all entries that were committed before this daemon
+
+	// Ready is closed once View reflects every entry that was committed before this daemon
 	// started. Earlier events aren't counted. ClusterHandler doesn't need it.
-	Ready      <-chan struct{}
-	Raft       func() Raft
-	Agent      func() Agent
-	GPU        gpu.Driver
-	RunSamples func() []model.RunSample // of this host
-	GPUSamples func() []gpu.Sample      // the agent's latest samples, which say since when a GPU has been idle
+	Ready <-chan struct{}
+
+	Raft  func() Raft
+	Agent func() Agent
+	GPU   gpu.Driver
+
+	// RunSamples returns the latest measurements of the runs on this node.
+	RunSamples func() []model.RunSample
+	// GPUSamples returns the agent's latest samples, which record when each GPU became idle.
+	GPUSamples func() []gpu.Sample
 	Disks      func(context.Context) ([]Disk, error)
-	Guard      func(context.Context) (Guard, error) // an error: the guard doesn't answer
-	History    func() History
-	Snapshots  func() Snapshots
-	Deliveries func() map[string]DeliveryCount // of notifications, by service; nil: none
-	Warnings   func() []model.StatusWarning    // of this host; nil: none
-	DCGM       DCGMNames                       // also export the GPU samples under the names of dcgm-exporter
-	Host       string                          // name of this host
+
+	// Guard polls the separate process that stops runs at their deadlines. An error means it isn't responding.
+	Guard     func(context.Context) (Guard, error)
+	History   func() History
+	Snapshots func() Snapshots
+
+	// Deliveries returns notification delivery counts, keyed by service. It may be nil.
+	Deliveries func() map[string]DeliveryCount
+	// Warnings returns the problems detected on this node. It may be nil.
+	Warnings func() []model.StatusWarning
+
+	// DCGM, if set, also exports GPU samples under dcgm-exporter's metric names.
+	DCGM DCGMNames
+	Host string // this node's name
 }
 
 const (
-	readInterval = 10 * time.Second // of Samples, Disks and Guard
+	readInterval = 10 * time.Second // how often Run polls GPU samples, disks and the guard
 	readTimeout  = 5 * time.Second
-	maxSampleAge = 3 * readInterval // an older reading isn't shown
-	// eventInterval is the time between two counts of new events. The state must not drop
-	// its oldest events within this time.
+	maxSampleAge = 3 * readInterval // older readings aren't exported
+
+	// eventInterval is how often new events are counted. It must be short enough that the
+	// state doesn't drop events before they've been counted.
 	eventInterval = time.Second
 
 	maxConcurrentScrapes = 8
@@ -71,7 +83,7 @@ type Metrics struct {
 	samples      counterSamples
 }
 
-// New registers all metrics. Samples of devices, disks and the guard need Run.
+// New registers all metrics. Device, disk and guard readings are only exported while Run is running.
 func New(c Config) *Metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -96,8 +108,8 @@ func New(c Config) *Metrics {
 	return m
 }
 
-// ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes. It uses c.View, c.Raft
-// and c.History.
+// ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes. It uses c.View,
+// c.Raft and c.History.
 func ClusterHandler(c Config) http.Handler {
 	m := &Metrics{Config: c}
 	registry := prometheus.NewRegistry()
@@ -117,8 +129,8 @@ var buildInfo = gauge("build_info", "berthd version and node name, with a consta
 // Handler serves /metrics.
 func (m *Metrics) Handler() http.Handler { return m.handler }
 
-// Run reads devices, disks and the guard, and counts events of runs, until ctx ends. A
-// scrape shows the latest samples and never waits for a driver or a disk.
+// Run polls devices, disks and the guard, and counts run events, until ctx is done. Scrapes
+// use the latest readings, so they never wait for a driver or a disk.
 func (m *Metrics) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.gpuSamples.refresh(ctx, readInterval, m.GPU.Samples) })
@@ -137,7 +149,7 @@ func (m *Metrics) Run(ctx context.Context) error {
 	return nil
 }
 
-// isLeader reports whether this server sends the metrics of the whole cluster.
+// isLeader reports whether this server is the Raft leader, which exports the cluster-wide metrics.
 func (m *Metrics) isLeader() bool { return m.Raft().Leader }
 
 // isReady reports whether the state has caught up with the log.
@@ -154,10 +166,11 @@ func (m *Metrics) isReady() bool {
 	}
 }
 
-// runEvery calls run at once and then at each interval until ctx ends.
+// runEvery calls run immediately and then once per interval until ctx is done.
 func runEvery(ctx context.Context, interval time.Duration, run func()) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
 		run()
 		select {

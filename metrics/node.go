@@ -7,10 +7,10 @@ import (
 	"berth/state"
 )
 
-// Disk is a disk with files of berth.
+// Disk describes a disk that berth stores files on.
 type Disk struct {
-	Name       string // "data" or "images", by what berth stores there
-	Size, Free int64  // bytes
+	Name       string // "data" or "images", depending on what berth stores there
+	Size, Free int64  // in bytes
 }
 
 var (
@@ -61,6 +61,7 @@ func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 	nodeDraining.send(ch, boolValue(n.Draining), n.ID)
 	nodeWeakIsolation.send(ch, boolValue(f.Weakness != ""), n.ID)
 	nodeLastReport.send(ch, unixSeconds(n.UpdatedAt), n.ID)
+
 	used := state.UsedCapacity(view, n)
 	nodeCPUAllocatable.send(ch, milliToCores(f.CPUMilli), n.ID)
 	nodeCPUAllocated.send(ch, milliToCores(used.CPUMilli), n.ID)

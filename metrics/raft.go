@@ -6,19 +6,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Raft is this server's view of the log. A worker sets only the first two fields.
+// Raft is this server's Raft status. On a worker, only IsWorker and ConnectedServers are set.
 type Raft struct {
 	IsWorker         bool
 	ConnectedServers int
 
 	Leader        bool // this server is the leader
-	HasLeader     bool // this server knows a leader
+	HasLeader     bool // this server knows who the leader is
 	Term          uint64
-	TermsLed      uint64 // by this server, since the daemon started
+	TermsLed      uint64 // terms this server has led since the daemon started
 	CommitIndex   uint64
 	AppliedIndex  uint64
 	SnapshotIndex uint64
-	SinceLeader   time.Duration // since the last message from a leader; 0 on the leader
+	SinceLeader   time.Duration // time since the last message from a leader, or 0 on the leader
 }
 
 var (

@@ -10,7 +10,7 @@ import (
 var (
 	runInfo = gauge("run_info", "Instance and workspace for an active run, with a constant value of 1.", "run", "instance_id", "workspace")
 
-	// runFamilies says which family shows a quantity of a run.
+	// runFamilies maps each quantity measured for a run to the metric that exports it.
 	runFamilies = map[gpu.Quantity]family{
 		model.RunCPU:            gauge("run_cpu_cores", "Number of CPUs the run is using.", "run"),
 		model.RunMemoryUsed:     gauge("run_memory_bytes", "Memory used by the run in bytes, excluding reclaimable page cache.", "run"),
@@ -19,7 +19,7 @@ var (
 	}
 )
 
-// collectRunLoad sends the measurements of this host's runs.
+// collectRunLoad sends the resource usage of the runs on this node.
 func (m *Metrics) collectRunLoad(ch chan<- prometheus.Metric) {
 	view := m.View()
 	for _, r := range m.RunSamples() {

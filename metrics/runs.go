@@ -16,30 +16,33 @@ import (
 	"berth/state"
 )
 
-// runCounters counts starts, ends and durations of runs by the state's events. All
-// servers read the events, but only the leader counts, so that sums over all servers are
-// right.
+// runCounters derives run starts, ends and durations from the state's events. Every server
+// reads the events, but only the leader counts them, so that summing across servers gives
+// the right total.
 type runCounters struct {
 	starts, ends, endsByPhase  *prometheus.CounterVec
 	restarts, evictions, wakes prometheus.Counter
 	pendingTime, startTime     prometheus.Histogram
 	deniedRenewals             *prometheus.CounterVec
 	expiredLeases, unpaidTime  prometheus.Counter
-	registry                   *prometheus.Registry // has the metrics above; collectRuns updates them, then collects them
+
+	// registry holds the metrics above, so that collectRuns can update them before collecting them.
+	registry *prometheus.Registry
 
 	mu        sync.Mutex
-	lastEvent string // id; empty: no event was read yet
+	lastEvent string // ID of the last event read, or empty before the first read
 }
 
 // startBuckets are in seconds. They range from a start with a local image to the pull of a large image.
 var startBuckets = []float64{.05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 1800}
 
-// waitBuckets are seconds in the phase pending.
+// waitBuckets are in seconds, and measure how long a run was pending.
 var waitBuckets = []float64{.01, .1, 1, 10, 60, 300, 900, 3600, 4 * 3600, 12 * 3600, 24 * 3600}
 
 func newRunCounters() *runCounters {
 	registry := prometheus.NewRegistry()
 	register := promauto.With(registry)
+
 	counterOpts := func(name, help string) prometheus.CounterOpts {
 		return prometheus.CounterOpts{Name: "berth_" + name, Help: help + ". Counted by the leader."}
 	}
@@ -50,6 +53,7 @@ func newRunCounters() *runCounters {
 			Buckets: buckets,
 		})
 	}
+
 	c := &runCounters{
 		starts: newCounterVec(registry, counterOpts("run_starts_total", "Total number of runs started"), oneOf("kind", kinds...)),
 		ends: newCounterVec(registry, counterOpts("run_completions_total", "Total number of finished runs by phase and reason"),
@@ -73,7 +77,7 @@ func newRunCounters() *runCounters {
 		registry: registry,
 	}
 
-	// Runs can end with any reason, but the alert BerthStartsFail needs only these.
+	// Runs can end for any reason, but the BerthStartsFail alert only needs these to start at zero.
 	startFailures := slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures)
 	startAtZero(c.ends, oneOf("phase", model.PhaseFailed), oneOf("reason", startFailures...))
 
@@ -109,7 +113,7 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 
 	events, err := view.Events(c.lastEvent)
 	if err != nil {
-		return // impossible: the state itself has made the id
+		return // Can't happen: lastEvent is always a well-formed ID.
 	}
 
 	for e := range events {
@@ -120,9 +124,10 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	}
 }
 
+// eventIndex returns the Raft log index in an event ID.
 func eventIndex(event string) uint64 {
 	head, _, _ := strings.Cut(event, ".")
-	index, _ := strconv.ParseUint(head, 10, 64) // ids of the state begin with an index
+	index, _ := strconv.ParseUint(head, 10, 64) // The state's event IDs always start with a number.
 	return index
 }
 
@@ -161,7 +166,7 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 	}
 }
 
-// observeDuration ignores a duration without a beginning or an end.
+// observeDuration records the time between from and to, unless either one is missing.
 func observeDuration(h prometheus.Histogram, from, to time.Time) {
 	if !from.IsZero() && !to.Before(from) {
 		h.Observe(to.Sub(from).Seconds())

@@ -8,7 +8,7 @@ import (
 	"berth/gpu"
 )
 
-// collectDevices sends the samples of this host's devices.
+// collectDevices sends the latest samples from this node's devices.
 func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		collectSample(ch, r)
@@ -29,7 +29,7 @@ func (m *Metrics) collectIdleDevices(ch chan<- prometheus.Metric) {
 	}
 }
 
-// The families with several series for each device.
+// These families have several series per device, distinguished by a second label.
 var (
 	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Used and free device memory in bytes.", "use")
 	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Device temperature in degrees Celsius, by sensor.", "sensor")
@@ -41,12 +41,13 @@ var (
 	deviceThrottled = deviceFamily(gauge, "throttled", "Whether clocks are throttled for the given reason.", "reason")
 )
 
+// deviceFamily returns a per-device family, whose first label is "device". kind is gauge or counter.
 func deviceFamily(kind func(name, help string, labels ...string) family, name, help string, labels ...string) family {
 	return kind("device_"+name, help, append([]string{"device"}, labels...)...)
 }
 
-// quantityFamilies says which family shows a quantity, and with which value of the
-// family's second label; empty: the family has only the label device.
+// quantityFamilies maps each sampled quantity to the family that exports it. label is the value of
+// the family's second label, or empty if it only has the device label.
 var quantityFamilies = []struct {
 	quantity gpu.Quantity
 	family   family
@@ -78,7 +79,7 @@ var quantityFamilies = []struct {
 	{gpu.RecoveryAction, deviceRecoveryAction, ""},
 }
 
-// throttleReasons has the names of the bits of gpu.ThrottleReasons.
+// throttleReasons names the bits in the gpu.ThrottleReasons mask.
 var throttleReasons = []struct {
 	bit    uint64
 	reason string

@@ -20,21 +20,24 @@ import (
 	"berth/internal/message"
 )
 
-// Server serves GET /metrics, and nothing else, to other hosts.
+// Server serves GET /metrics, and nothing else, to other machines.
 type Server struct {
 	ServerConfig
 	listener net.Listener
 }
 
-// ServerConfig has the settings of the server for a Prometheus on another host.
+// ServerConfig configures the server that a Prometheus on another machine scrapes.
 type ServerConfig struct {
-	Address     string                                               // with a port
-	BearerFile  string                                               // has the token that a scrape must send; empty: no token is needed
-	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error) // nil: plain HTTP
+	// Address is the host and port to listen on.
+	Address string
+	// BearerFile contains the token that scrapes must send. If it's empty, no token is required.
+	BearerFile string
+	// Certificate returns the TLS certificate. If it's nil, the server uses plain HTTP.
+	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	Log         *slog.Logger
 }
 
-// Limits of the server for scrapes, which other hosts can reach.
+// The server is reachable from other machines, so it limits the time and size of each request.
 const (
 	headerTimeout  = 5 * time.Second
 	requestTimeout = 10 * time.Second
@@ -44,7 +47,7 @@ const (
 	maxTokenBytes  = 4 << 10
 )
 
-// Listen opens the server's address.
+// Listen starts listening on c.Address. Call Serve to handle requests.
 func Listen(c ServerConfig) (*Server, error) {
 	l, err := net.Listen("tcp", c.Address)
 	if err != nil {
@@ -67,8 +70,7 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 // Close closes the listener. It is needed only if Serve is never called.
 func (s *Server) Close() error { return s.listener.Close() }
 
-// Serve answers scrapes with the handler until ctx ends. Scrapes in progress are cut off
-// then.
+// Serve passes scrapes to the handler until ctx is done, and then aborts any that are still in progress.
 func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 	server := &http.Server{
 		Handler:           s.authorize(scrape),
@@ -90,7 +92,7 @@ func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 	return nil
 }
 
-// authorize passes GET /metrics on to the handler if the request has the token.
+// authorize wraps scrape so that it only sees GET /metrics requests that carry the token, if one is required.
 func (s *Server) authorize(scrape http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet || r.URL.Path != "/metrics" {
@@ -111,6 +113,7 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 			}
 			connlimit.FromContext(r.Context()).SetClient("scrapes")
 		}
+
 		scrape.ServeHTTP(w, r)
 	})
 }
@@ -136,7 +139,7 @@ func ReadToken(path string) (string, error) {
 	return token, nil
 }
 
-// hasBearerToken reports whether the request has the token. It compares hashes in constant time, so the timing reveals
+// hasBearerToken reports whether r carries the token. It compares hashes in constant time, so the timing reveals
 // neither the token nor its length.
 func hasBearerToken(r *http.Request, token string) bool {
 	scheme, sent, _ := strings.Cut(r.Header.Get("Authorization"), " ")

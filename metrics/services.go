@@ -95,7 +95,7 @@ func newServiceCounters(registry prometheus.Registerer) *serviceCounters {
 	}
 }
 
-// ObserveServiceRequest counts a request to a service. held is 0 if it didn't have to wait.
+// ObserveServiceRequest counts a request to a service. held is how long it waited for the service, or 0 if it didn't.
 func (m *Metrics) ObserveServiceRequest(result string, held time.Duration) {
 	m.services.requests.WithLabelValues(result).Inc()
 	if held > 0 {

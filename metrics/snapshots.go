@@ -6,10 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Snapshots is the status of this server's scheduled snapshots (docs/operators/backup.md,
-// backup and recovery).
+// Snapshots is the status of this server's scheduled snapshots. See docs/operators/backup.md.
 type Snapshots struct {
-	Latest time.Time // zero: there is no snapshot
+	Latest time.Time // when the last snapshot was taken, or zero if there is none
 	Failed bool      // the last attempt failed
 }
 
@@ -23,6 +22,7 @@ func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {
 	if m.Raft().IsWorker {
 		return
 	}
+
 	s := m.Snapshots()
 	savedSnapshotTime.send(ch, unixSeconds(s.Latest.Truncate(time.Second)))
 	savedSnapshotFailed.send(ch, boolValue(s.Failed))

@@ -12,8 +12,8 @@ import (
 	"berth/model"
 )
 
-// Trends returns the problems that show only in the growth of this host's counters. So `berth status` shows the same
-// problems as berth's Prometheus alerts, even if no Prometheus runs.
+// Trends returns warnings for problems that are only visible in how fast this node's counters grow. This lets
+// `berth status` show the same problems as berth's Prometheus alerts, even without a Prometheus server.
 func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	warn := func(code string, text message.Text) {
 		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
@@ -62,24 +62,24 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	return warnings
 }
 
-// The limits are those of the alerts in packaging/prometheus/alerts.yml.
+// These thresholds match the alerts in packaging/prometheus/alerts.yml.
 const (
-	maxElections        = 5 // in an hour
-	maxDriverRestarts   = 3 // in an hour
-	minFailures         = 3 // of reports and of requests
+	maxElections        = 5 // per hour
+	maxDriverRestarts   = 3 // per hour
+	minFailures         = 3 // applies to both agent reports and API requests
 	maxDriverSilence    = 2 * time.Minute
 	maxReplaysPerMinute = 31
 	shortWindow         = 10 * time.Minute
 	reportWindow        = 2 * time.Minute
 )
 
-// counterSample has the counters whose growth is a problem, at one time.
+// counterSample is a point-in-time reading of the counters that Trends watches.
 type counterSample struct {
 	at                      time.Time
 	term, driverRestarts    uint64
 	reports, reportFailures uint64
 	internalErrors          uint64
-	pcieReplays             map[string]float64 // by UUID
+	pcieReplays             map[string]float64 // keyed by device UUID
 }
 
 func (m *Metrics) readCounters() counterSample {
@@ -102,7 +102,7 @@ func (m *Metrics) readCounters() counterSample {
 	return s
 }
 
-// counterSamples has the samples of the last hour, the oldest first.
+// counterSamples holds the samples from the last hour, oldest first.
 type counterSamples struct {
 	mu  sync.Mutex
 	all []counterSample
@@ -114,7 +114,7 @@ func (c *counterSamples) add(s counterSample) {
 	c.all = append(slices.DeleteFunc(c.all, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour }), s)
 }
 
-// oldest returns the oldest sample within a time before now, or now if there is no such sample.
+// oldest returns the oldest sample taken within the given duration before now, or now itself if there is none.
 func (c *counterSamples) oldest(now counterSample, within time.Duration) counterSample {
 	c.mu.Lock()
 	defer c.mu.Unlock()
