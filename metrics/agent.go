@@ -8,12 +8,18 @@ import (
 
 // Agent holds statistics about this node's agent. Counters start at zero when the daemon starts.
 type Agent struct {
-	// An adoption takes over an existing container. Reaped counts removed containers that had no assigned run.
-	Starts, Adoptions, Ends, Kills, Reaped uint64 // containers
-	GoAheads                               uint64 // permissions to start that the agent has asked the leader for
-	Reports, ReportFailures                uint64 // batches of reports to the cluster
-	Runs                                   int    // managed by the agent now
-	Orphans                                int    // containers that belong to no known run and are left running
+	Starts    uint64 // containers started
+	Adoptions uint64 // existing containers taken over
+	Ends      uint64 // containers that ended
+	Kills     uint64 // containers killed
+	Reaped    uint64 // containers removed because they had no assigned run
+
+	GoAheads       uint64 // requests to the leader for permission to start a run
+	Reports        uint64 // report batches that the cluster recorded
+	ReportFailures uint64 // report batches that failed
+
+	Runs    int // runs the agent is currently managing
+	Orphans int // containers that belong to no known run and are left running
 
 	Pulls    uint64        // completed pulls of images that runs were waiting for
 	PullTime time.Duration // total duration of those pulls

@@ -29,14 +29,12 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 		requests: newCounterVec(registry, prometheus.CounterOpts{
 			Name: "berth_api_requests_total",
 			Help: "Total number of API requests by route, method and status class.",
-		},
-			openEnded("route"), openEnded("method"), openEnded("code")),
+		}, openEnded("route"), openEnded("method"), openEnded("code")),
 		duration: newHistogramVec(registry, prometheus.HistogramOpts{
 			Name:    "berth_api_request_duration_seconds",
 			Help:    "API request latency, excluding streams and long polls.",
 			Buckets: requestBuckets,
-		},
-			oneOf("method", methods...)),
+		}, oneOf("method", methods...)),
 		inFlight: register.NewGauge(prometheus.GaugeOpts{
 			Name: "berth_api_requests_in_flight",
 			Help: "Number of API requests in flight, excluding streams and long polls.",
@@ -63,7 +61,7 @@ var methods = []string{
 // finishes. route is the pattern that matched, or empty if none did. isStream is true for
 // streams and long polls, whose duration isn't measured.
 func (m *Metrics) Observe(route, method string, isStream bool) (done func(status int)) {
-	began := time.Now()
+	start := time.Now()
 	if route == "" {
 		route = "unknown"
 	}
@@ -75,8 +73,8 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 	if isStream {
 		open = m.api.streams
 	}
-
 	open.Inc()
+
 	return func(status int) {
 		open.Dec()
 
@@ -87,9 +85,10 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 			m.api.internalErrors.Add(1)
 		}
 
-		m.api.requests.WithLabelValues(route, method, strconv.Itoa(status/100)+"xx").Inc()
+		statusClass := strconv.Itoa(status/100) + "xx"
+		m.api.requests.WithLabelValues(route, method, statusClass).Inc()
 		if !isStream {
-			m.api.duration.WithLabelValues(method).Observe(time.Since(began).Seconds())
+			m.api.duration.WithLabelValues(method).Observe(time.Since(start).Seconds())
 		}
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 var (
 	volumesByBackup = gauge("volumes_by_backup",
-		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.", "backup")
+		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.",
+		"backup")
 	backupsLate = gauge("backups_late",
 		"Number of backups that have failed, have no space, or are late by at least a day (max 1000). Always "+
 			"0 in a single-node cluster with no S3 bucket. Leader only.")

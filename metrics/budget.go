@@ -12,12 +12,15 @@ import (
 
 // Metrics report money as floating-point USD. All other packages use integer micro-USD.
 var (
-	budgetLimit    = gauge("budget_limit_usd", "Budget limit in USD, if one is set. Leader only.", "workspace", "budget")
-	budgetSpent    = gauge("budget_spent_usd", "Amount of the budget spent, in USD. Leader only.", "workspace", "budget")
+	budgetLimit = gauge("budget_limit_usd",
+		"Budget limit in USD, if one is set. Leader only.", "workspace", "budget")
+	budgetSpent = gauge("budget_spent_usd",
+		"Amount of the budget spent, in USD. Leader only.", "workspace", "budget")
 	budgetReserved = gauge("budget_reserved_usd",
 		"Amount of the budget reserved for active runs but not yet spent, in USD. Leader only.", "workspace", "budget")
 	budgetExhaustedUsers = gauge("budget_exhausted_users",
-		"Number of users who have exhausted their daily budget. Absent if the workspace has no per-user budget. Leader only.", "workspace")
+		"Number of users who have exhausted their daily budget. Absent if the workspace has no per-user budget. Leader only.",
+		"workspace")
 	workspaceSpent = counter("workspace_spent_usd_total",
 		"Total amount the workspace has spent in USD, updated every minute. Leader only.", "workspace")
 	workspaceCostRate = gauge("workspace_cost_rate_usd_per_hour",
@@ -33,7 +36,8 @@ var (
 	workspaceMonthlyRuns = gauge("workspace_monthly_runs",
 		"Number of runs counted toward the workspace's monthly run limit. Absent if zero. Leader only.", "workspace")
 	admissionDenials = counter("admission_denials_total",
-		"Total number of times a limit prevented or delayed the start of a run. The code label identifies the limit. Leader only.", "workspace", "code")
+		"Total number of times a limit prevented or delayed the start of a run. The code label identifies the limit. Leader only.",
+		"workspace", "code")
 	workspaceCreated = gauge("workspace_created_timestamp_seconds",
 		"Unix time when the workspace was created, which is when its counters were 0. Leader only.", "workspace")
 	killSwitch = gauge("kill_switch",
@@ -104,10 +108,10 @@ func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, cost
 }
 
 func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs, rate int64) {
-	a := costs.Account(w.ID)
-	if a.Spent != 0 || a.Reserved != 0 {
+	account := costs.Account(w.ID)
+	if account.Spent != 0 || account.Reserved != 0 {
 		workspaceCostRate.send(ch, usd(rate), w.ID)
-		workspaceReserved.send(ch, usd(a.Reserved), w.ID)
+		workspaceReserved.send(ch, usd(account.Reserved), w.ID)
 	}
 
 	if n := costs.MonthlyRuns(w.ID); n != 0 {

@@ -24,9 +24,12 @@ func (c *cachedSample[T]) refresh(ctx context.Context, interval time.Duration, r
 
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		if value, err := read(ctx); err == nil { // error ignored: the old value expires after maxSampleAge
-			c.set(value)
+
+		value, err := read(ctx)
+		if err != nil {
+			return // Keep the old value, which expires after maxSampleAge.
 		}
+		c.set(value)
 	})
 }
 

@@ -19,8 +19,11 @@ var (
 	nodeHardwarePending = gauge("node_hardware_pending_approval",
 		"1 if the worker has new or changed hardware that an admin must approve with 'berth admin node accept', "+
 			"otherwise absent. Leader only.", "node")
-	nodeNotReadyInfo   = gauge("node_not_ready_info", "Reason the node isn't ready. Absent for ready nodes. Leader only.", "node", "reason")
-	nodeReachable      = gauge("node_reachable", "Whether the leader is receiving heartbeats from the node. Leader only.", "node", "node_name")
+	nodeNotReadyInfo = gauge("node_not_ready_info",
+		"Reason the node isn't ready. Absent for ready nodes. Leader only.", "node", "reason")
+	nodeReachable = gauge("node_reachable",
+		"Whether the leader is receiving heartbeats from the node. Leader only.", "node", "node_name")
+
 	deviceCount        = gauge("devices", "Number of devices by type and state. Leader only.", "type", "state")
 	devicesUnhealthy   = gauge("devices_unhealthy", "Number of unhealthy or missing devices. Leader only.", "type")
 	devicesUnavailable = gauge("devices_unavailable",
@@ -30,14 +33,18 @@ var (
 		"Number of devices allocated to runs, including GPU fractions. Leader only.", "type")
 
 	runsByPhase = gauge("runs",
-		"Number of runs by kind and phase, including finished runs that haven't been deleted. Leader only.", "kind", "phase")
+		"Number of runs by kind and phase, including finished runs that haven't been deleted. Leader only.",
+		"kind", "phase")
 	runsPendingByReason = gauge("runs_pending_reason", "Number of pending runs by reason. Leader only.", "reason")
 	runsOldestPending   = gauge("runs_oldest_pending_timestamp_seconds",
 		"Unix time when the oldest pending run was created, or 0 if none. Leader only.")
-	workspaceInfo       = gauge("workspace_info", "Workspace slug, with a constant value of 1. Leader only.", "workspace", "slug")
+
+	workspaceInfo = gauge("workspace_info",
+		"Workspace slug, with a constant value of 1. Leader only.", "workspace", "slug")
 	workspaceActiveRuns = gauge("workspace_active_runs",
 		"Number of runs counted toward the workspace's concurrency limit. Leader only.", "workspace")
-	workspacePendingRuns       = gauge("workspace_pending_runs", "Number of pending runs in the workspace. Leader only.", "workspace")
+	workspacePendingRuns = gauge("workspace_pending_runs",
+		"Number of pending runs in the workspace. Leader only.", "workspace")
 	workspaceMaxConcurrentRuns = gauge("workspace_max_concurrent_runs",
 		"Maximum number of concurrent runs in the workspace. Leader only.", "workspace")
 )
@@ -57,7 +64,8 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	}
 
 	view := m.View()
-	sendDevices(ch, view, sendNodes(ch, view))
+	accepting := sendNodes(ch, view)
+	sendDevices(ch, view, accepting)
 	sendDeviceStatuses(ch, view)
 	sendRuns(ch, view)
 	sendArrays(ch, view)
@@ -104,8 +112,8 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 
-	for name, number := range status {
-		nodeCount.send(ch, float64(number), name)
+	for name, count := range status {
+		nodeCount.send(ch, float64(count), name)
 	}
 	return accepting
 }
@@ -119,76 +127,83 @@ type deviceTotals struct {
 func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[string]bool) {
 	totals := map[string]*deviceTotals{}
 	for d := range view.Devices() {
-		f := totals[d.Type]
-		if f == nil {
-			f = &deviceTotals{byState: map[gpu.State]int{}}
-			totals[d.Type] = f
+		total := totals[d.Type]
+		if total == nil {
+			total = &deviceTotals{byState: map[gpu.State]int{}}
+			totals[d.Type] = total
 		}
 
-		if n := view.Node(d.Node); d.State == gpu.Free && n != nil && n.NoRuns {
-			f.byState[gpu.Unavailable]++
+		node := view.Node(d.Node)
+		if d.State == gpu.Free && node != nil && node.NoRuns {
+			total.byState[gpu.Unavailable]++
 		} else {
-			f.byState[d.State]++
+			total.byState[d.State]++
 		}
 
-		f.heldMilli += d.HeldMilli()
+		total.heldMilli += d.HeldMilli()
 		if !isHealthy(d) {
-			f.unhealthy++
+			total.unhealthy++
 		}
 		if !isHealthy(d) || isDisabled(d) || !accepting[d.Node] {
-			f.unavailable++
+			total.unavailable++
 		}
 	}
 
-	for name, f := range totals {
+	for deviceType, total := range totals {
 		for _, s := range deviceStates {
-			deviceCount.send(ch, float64(f.byState[s]), name, string(s))
+			deviceCount.send(ch, float64(total.byState[s]), deviceType, string(s))
 		}
-		devicesUnhealthy.send(ch, float64(f.unhealthy), name)
-		devicesUnavailable.send(ch, float64(f.unavailable), name)
-		devicesHeld.send(ch, float64(f.heldMilli)/gpu.MilliPerDevice, name)
+		devicesUnhealthy.send(ch, float64(total.unhealthy), deviceType)
+		devicesUnavailable.send(ch, float64(total.unavailable), deviceType)
+		devicesHeld.send(ch, float64(total.heldMilli)/gpu.MilliPerDevice, deviceType)
 	}
 }
 
 func sendRuns(ch chan<- prometheus.Metric, view state.View) {
-	counts := map[[2]string]int{} // by kind and phase
+	// Count all runs by kind and phase.
+	type kindAndPhase struct{ kind, phase string }
+	counts := map[kindAndPhase]int{}
 	for w := range view.Workspaces("") {
 		for c := range view.RunCounts(w.ID) {
-			counts[[2]string{string(c.Kind), c.Status}] += c.Count
+			counts[kindAndPhase{string(c.Kind), c.Status}] += c.Count
 		}
 	}
 
-	for _, k := range kinds {
-		for _, p := range phases {
-			runsByPhase.send(ch, float64(counts[[2]string{string(k), string(p)}]), string(k), string(p))
+	for _, kind := range kinds {
+		for _, phase := range phases {
+			key := kindAndPhase{string(kind), string(phase)}
+			runsByPhase.send(ch, float64(counts[key]), key.kind, key.phase)
 		}
 	}
 
-	byReason := map[string]int{}
-	byWorkspace := map[string]int{}
+	// Summarize the queue.
+	pendingByReason := map[string]int{}
+	pendingByWorkspace := map[string]int{}
 	var oldest time.Time
-	for r := range view.PendingRuns() {
-		byReason[reasonCode(r.Reason)]++
-		byWorkspace[r.Workspace]++
-		if oldest.IsZero() || r.Times.Created.Before(oldest) {
-			oldest = r.Times.Created
+	for run := range view.PendingRuns() {
+		pendingByReason[reasonCode(run.Reason)]++
+		pendingByWorkspace[run.Workspace]++
+		if oldest.IsZero() || run.Times.Created.Before(oldest) {
+			oldest = run.Times.Created
 		}
 	}
 
-	for reason, n := range byReason {
+	for reason, n := range pendingByReason {
 		runsPendingByReason.send(ch, float64(n), reason)
 	}
-
 	runsOldestPending.send(ch, unixSeconds(oldest))
+
+	// Send each workspace's counts. A deleted workspace has them only while it still has active runs.
 	for w := range view.Workspaces("") {
 		workspaceInfo.send(ch, 1, w.ID, w.Slug)
-		n := state.CountRuns(view, state.RunScope{Workspace: w.ID}, state.RunsActive).Runs
-		if n == 0 && !w.DeletedAt.IsZero() {
+
+		active := state.CountRuns(view, state.RunScope{Workspace: w.ID}, state.RunsActive).Runs
+		if active == 0 && !w.DeletedAt.IsZero() {
 			continue
 		}
 
-		workspaceActiveRuns.send(ch, float64(n), w.ID)
-		workspacePendingRuns.send(ch, float64(byWorkspace[w.ID]), w.ID)
+		workspaceActiveRuns.send(ch, float64(active), w.ID)
+		workspacePendingRuns.send(ch, float64(pendingByWorkspace[w.ID]), w.ID)
 		if limit := w.Limits.MaxConcurrentRuns; limit != nil {
 			workspaceMaxConcurrentRuns.send(ch, float64(*limit), w.ID)
 		}

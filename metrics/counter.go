@@ -36,14 +36,18 @@ func openEnded(name string) label {
 }
 
 // newCounterVec registers a counter and initializes it to 0 for each combination of label values.
-func newCounterVec(registry prometheus.Registerer, opts prometheus.CounterOpts, labels ...label) *prometheus.CounterVec {
+func newCounterVec(
+	registry prometheus.Registerer, opts prometheus.CounterOpts, labels ...label,
+) *prometheus.CounterVec {
 	vec := promauto.With(registry).NewCounterVec(opts, labelNames(labels))
 	startAtZero(vec, labels...)
 	return vec
 }
 
 // newHistogramVec registers a histogram and creates an empty series for each combination of label values.
-func newHistogramVec(registry prometheus.Registerer, opts prometheus.HistogramOpts, labels ...label) *prometheus.HistogramVec {
+func newHistogramVec(
+	registry prometheus.Registerer, opts prometheus.HistogramOpts, labels ...label,
+) *prometheus.HistogramVec {
 	vec := promauto.With(registry).NewHistogramVec(opts, labelNames(labels))
 	for _, values := range combinations(labels) {
 		vec.WithLabelValues(values...)
@@ -73,7 +77,8 @@ func combinations(labels []label) [][]string {
 		var longer [][]string
 		for _, prefix := range all {
 			for _, value := range l.values {
-				longer = append(longer, append(slices.Clone(prefix), value))
+				combination := append(slices.Clone(prefix), value)
+				longer = append(longer, combination)
 			}
 		}
 		all = longer

@@ -21,7 +21,9 @@ const (
 )
 
 // IsValid reports whether n is empty or one of the constants.
-func (n DCGMNames) IsValid() bool { return n == "" || n == DCGM48 || n == DCGM49 || n == DCGMBoth }
+func (n DCGMNames) IsValid() bool {
+	return n == "" || n == DCGM48 || n == DCGM49 || n == DCGMBoth
+}
 
 // These are dcgm-exporter's labels. Version 4.8.3 renamed Hostname to hostname, so dashboards
 // built on the old metric names may use either spelling.
@@ -44,7 +46,8 @@ var dcgmOldFamilies = []dcgmFamily{
 	{gpu.Temperature, 1, dcgmOld(prometheus.GaugeValue, "GPU_TEMP", "GPU temperature in °C.")},
 	{gpu.MemoryTemperature, 1, dcgmOld(prometheus.GaugeValue, "MEMORY_TEMP", "Memory temperature in °C.")},
 	{gpu.Power, 1, dcgmOld(prometheus.GaugeValue, "POWER_USAGE", "Power draw in watts.")},
-	{gpu.Energy, 1e-3, dcgmOld(prometheus.CounterValue, "TOTAL_ENERGY_CONSUMPTION", "Total energy consumed since the driver was loaded, in mJ.")},
+	{gpu.Energy, 1e-3, dcgmOld(prometheus.CounterValue, "TOTAL_ENERGY_CONSUMPTION",
+		"Total energy consumed since the driver was loaded, in mJ.")},
 	{gpu.SMClock, 1e6, dcgmOld(prometheus.GaugeValue, "SM_CLOCK", "SM clock in MHz.")},
 	{gpu.MemoryClock, 1e6, dcgmOld(prometheus.GaugeValue, "MEM_CLOCK", "Memory clock in MHz.")},
 	{gpu.Utilization, .01, dcgmOld(prometheus.GaugeValue, "GPU_UTIL", "GPU utilization in percent.")},
@@ -54,15 +57,22 @@ var dcgmOldFamilies = []dcgmFamily{
 	{gpu.PCIeReplays, 1, dcgmOld(prometheus.CounterValue, "PCIE_REPLAY_COUNTER", "Total number of PCIe replays.")},
 	{gpu.RemapFailed, 1, dcgmOld(prometheus.GaugeValue, "ROW_REMAP_FAILURE", "Whether row remapping failed.")},
 	{gpu.RemapPending, 1, dcgmOld(prometheus.GaugeValue, "ROW_REMAP_PENDING", "Whether row remapping is pending.")},
-	{gpu.RemappedRowsUncorrected, 1, dcgmOld(prometheus.CounterValue, "UNCORRECTABLE_REMAPPED_ROWS", "Rows remapped after uncorrectable errors.")},
-	{gpu.RetiredPagesCorrected, 1, dcgmOld(prometheus.CounterValue, "RETIRED_SBE", "Pages retired after single-bit errors.")},
-	{gpu.RetiredPagesUncorrected, 1, dcgmOld(prometheus.CounterValue, "RETIRED_DBE", "Pages retired after double-bit errors.")},
-	{gpu.RetirementPending, 1, dcgmOld(prometheus.GaugeValue, "RETIRED_PENDING", "Whether page retirement is pending.")},
+	{gpu.RemappedRowsUncorrected, 1, dcgmOld(prometheus.CounterValue, "UNCORRECTABLE_REMAPPED_ROWS",
+		"Rows remapped after uncorrectable errors.")},
+	{gpu.RetiredPagesCorrected, 1, dcgmOld(prometheus.CounterValue, "RETIRED_SBE",
+		"Pages retired after single-bit errors.")},
+	{gpu.RetiredPagesUncorrected, 1, dcgmOld(prometheus.CounterValue, "RETIRED_DBE",
+		"Pages retired after double-bit errors.")},
+	{gpu.RetirementPending, 1, dcgmOld(prometheus.GaugeValue, "RETIRED_PENDING",
+		"Whether page retirement is pending.")},
 	{gpu.PCIeWidth, 1, dcgmOld(prometheus.GaugeValue, "PCIE_LINK_WIDTH", "Current PCIe link width.")},
-	{gpu.PCIeMaxWidth, 1, dcgmOld(prometheus.GaugeValue, "PCIE_MAX_LINK_WIDTH", "Maximum PCIe link width supported by the card and slot.")},
+	{gpu.PCIeMaxWidth, 1, dcgmOld(prometheus.GaugeValue, "PCIE_MAX_LINK_WIDTH",
+		"Maximum PCIe link width supported by the card and slot.")},
 	{gpu.ECCMode, 1, dcgmOld(prometheus.GaugeValue, "ECC_CURRENT", "Whether ECC is enabled.")},
-	{gpu.ThrottleReasons, 1, dcgmOld(prometheus.GaugeValue, "CLOCKS_EVENT_REASONS", "Bitmask of clock throttle reasons.")},
-	{"", 1, dcgmOld(prometheus.GaugeValue, "XID_ERRORS", "Most recent Xid error code since berthd started, or 0 if none.")},
+	{gpu.ThrottleReasons, 1, dcgmOld(prometheus.GaugeValue, "CLOCKS_EVENT_REASONS",
+		"Bitmask of clock throttle reasons.")},
+	{"", 1, dcgmOld(prometheus.GaugeValue, "XID_ERRORS",
+		"Most recent Xid error code since berthd started, or 0 if none.")},
 }
 
 // dcgmNewFamilies are the metrics of dcgm-exporter 4.9.
@@ -70,7 +80,8 @@ var dcgmNewFamilies = []dcgmFamily{
 	{gpu.Temperature, 1, dcgmNew(prometheus.GaugeValue, "GPU_TEMP_CELSIUS", "GPU temperature.")},
 	{gpu.MemoryTemperature, 1, dcgmNew(prometheus.GaugeValue, "MEMORY_TEMP_CELSIUS", "Memory temperature.")},
 	{gpu.Power, 1, dcgmNew(prometheus.GaugeValue, "BOARD_POWER_WATTS", "Power draw in watts.")},
-	{gpu.Energy, 1, dcgmNew(prometheus.CounterValue, "GPU_ENERGY_JOULES_TOTAL", "Total energy consumed since the driver was loaded.")},
+	{gpu.Energy, 1, dcgmNew(prometheus.CounterValue, "GPU_ENERGY_JOULES_TOTAL",
+		"Total energy consumed since the driver was loaded.")},
 	{gpu.SMClock, 1, dcgmNew(prometheus.GaugeValue, "SM_CLOCK_HERTZ", "SM clock in hertz.")},
 	{gpu.MemoryClock, 1, dcgmNew(prometheus.GaugeValue, "MEMORY_CLOCK_HERTZ", "Memory clock in hertz.")},
 	{gpu.Utilization, 1, dcgmNew(prometheus.GaugeValue, "GPU_UTIL_RATIO", "GPU utilization (0-1).")},
@@ -80,11 +91,16 @@ var dcgmNewFamilies = []dcgmFamily{
 	{gpu.MemoryTotal, 1, dcgmNew(prometheus.GaugeValue, "FB_CAPACITY_BYTES", "Total GPU memory in bytes.")},
 	{gpu.PCIeReplays, 1, dcgmNew(prometheus.CounterValue, "PCIE_REPLAY_TOTAL", "Total number of PCIe replays.")},
 	{gpu.RemapFailed, 1, dcgmNew(prometheus.GaugeValue, "ROW_REMAP_FAILED", "Whether row remapping failed.")},
-	{gpu.RemappedRowsUncorrected, 1, dcgmNew(prometheus.CounterValue, "ROW_REMAP_UNCORRECTABLE_TOTAL", "Rows remapped after uncorrectable errors.")},
-	{gpu.RetiredPagesCorrected, 1, dcgmNew(prometheus.CounterValue, "PAGE_RETIRED_SBE_TOTAL", "Pages retired after single-bit errors.")},
-	{gpu.RetiredPagesUncorrected, 1, dcgmNew(prometheus.CounterValue, "PAGE_RETIRED_DBE_TOTAL", "Pages retired after double-bit errors.")},
-	{gpu.RetirementPending, 1, dcgmNew(prometheus.GaugeValue, "PAGE_RETIRED_PENDING", "Whether page retirement is pending.")},
-	{"", 1, dcgmNew(prometheus.GaugeValue, "XID_ERROR", "Most recent Xid error code since berthd started, or 0 if none.")},
+	{gpu.RemappedRowsUncorrected, 1, dcgmNew(prometheus.CounterValue, "ROW_REMAP_UNCORRECTABLE_TOTAL",
+		"Rows remapped after uncorrectable errors.")},
+	{gpu.RetiredPagesCorrected, 1, dcgmNew(prometheus.CounterValue, "PAGE_RETIRED_SBE_TOTAL",
+		"Pages retired after single-bit errors.")},
+	{gpu.RetiredPagesUncorrected, 1, dcgmNew(prometheus.CounterValue, "PAGE_RETIRED_DBE_TOTAL",
+		"Pages retired after double-bit errors.")},
+	{gpu.RetirementPending, 1, dcgmNew(prometheus.GaugeValue, "PAGE_RETIRED_PENDING",
+		"Whether page retirement is pending.")},
+	{"", 1, dcgmNew(prometheus.GaugeValue, "XID_ERROR",
+		"Most recent Xid error code since berthd started, or 0 if none.")},
 }
 
 func dcgmOld(kind prometheus.ValueType, name, help string) family {
@@ -102,8 +118,8 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	}
 
 	view := m.View()
-	for _, r := range m.gpuSamples.get(maxSampleAge) {
-		d := view.Device(r.UUID)
+	for _, sample := range m.gpuSamples.get(maxSampleAge) {
+		d := view.Device(sample.UUID)
 		if d == nil || d.Parent != "" {
 			continue // dcgm-exporter uses different labels for MIG slices.
 		}
@@ -111,19 +127,20 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 		index := strconv.Itoa(d.Index)
 		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.Host}
 		if m.DCGM != DCGM49 {
-			m.sendDCGM(ch, dcgmOldFamilies, &r, slices.Concat(labels, []string{m.Host}))
+			oldLabels := slices.Concat(labels, []string{m.Host})
+			m.sendDCGM(ch, dcgmOldFamilies, &sample, oldLabels)
 		}
 		if m.DCGM != DCGM48 {
-			m.sendDCGM(ch, dcgmNewFamilies, &r, labels)
+			m.sendDCGM(ch, dcgmNewFamilies, &sample, labels)
 		}
 	}
 }
 
-func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, r *gpu.Sample, labels []string) {
+func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, sample *gpu.Sample, labels []string) {
 	for _, f := range families {
-		value, known := r.Values[f.quantity]
+		value, known := sample.Values[f.quantity]
 		if f.quantity == "" {
-			value = m.driverEvents.lastError(r.UUID)
+			value = m.driverEvents.lastError(sample.UUID)
 			known = true
 		}
 		if known {

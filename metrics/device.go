@@ -15,15 +15,18 @@ import (
 var (
 	deviceInfo = gauge("device_info", "The device's node, type, model and PCI address, with a constant value of 1.",
 		"node", "node_name", "device", "index", "type", "model", "pci_bus_id", "parent")
-	deviceState   = gauge("device_state", "Device state (1 for the current state, 0 for all others).", "device", "state")
+	deviceState = gauge("device_state",
+		"Device state (1 for the current state, 0 for all others).", "device", "state")
 	deviceHealthy = gauge("device_healthy",
 		"Whether the device is healthy, is visible to the driver and isn't causing runs to fail.", "device")
-	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Reason the device is unhealthy. Absent for healthy devices.", "device", "reason")
-	deviceNoticeInfo    = gauge("device_notice_info",
+	deviceUnhealthyInfo = gauge("device_unhealthy_info",
+		"Reason the device is unhealthy. Absent for healthy devices.", "device", "reason")
+	deviceNoticeInfo = gauge("device_notice_info",
 		"1 for each device warning that doesn't affect scheduling, such as a slow GPU.", "device", "reason")
 	deviceHeldRatio = gauge("device_allocated_ratio", "Fraction of the device allocated to runs (0-1).", "device")
-	deviceDrained   = gauge("device_drained_info", "1 if the device has been drained (taken out of service), otherwise absent.", "device")
-	deviceBlocked   = gauge("device_blocked",
+	deviceDrained   = gauge("device_drained_info",
+		"1 if the device has been drained (taken out of service), otherwise absent.", "device")
+	deviceBlocked = gauge("device_blocked",
 		"Whether the device is unschedulable because a quarantined container is using it.", "device")
 )
 

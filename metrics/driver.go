@@ -26,8 +26,10 @@ func (m *Metrics) collectDriver(ch chan<- prometheus.Metric) {
 }
 
 var (
-	deviceRecoveryAction = gauge("device_recovery_action", "Code of the recovery action that the GPU driver recommends, or 0 if none.", "device")
-	deviceLastError      = gauge("device_last_xid", "Most recent Xid error code since berthd started. Absent if none.", "device")
+	deviceRecoveryAction = gauge("device_recovery_action",
+		"Code of the recovery action that the GPU driver recommends, or 0 if none.", "device")
+	deviceLastError = gauge("device_last_xid",
+		"Most recent Xid error code since berthd started. Absent if none.", "device")
 )
 
 // driverEvents counts the events that the GPU driver reports for this node's devices.
@@ -59,7 +61,8 @@ func (e *driverEvents) count(event gpu.Event) {
 	e.addDevice(event.UUID)
 
 	if !event.IsDuplicate {
-		e.events.WithLabelValues(event.UUID, reasonCode(string(event.Kind))).Add(float64(1 + event.Repeats))
+		kind := reasonCode(string(event.Kind))
+		e.events.WithLabelValues(event.UUID, kind).Add(float64(1 + event.Repeats))
 	}
 
 	if event.Kind == gpu.EventError {
@@ -87,7 +90,9 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 // ObserveDriver wraps a driver so that the metrics see all its devices, events and samples. The metrics can't subscribe
 // to events themselves, because the driver reports each event only once. Reusing samples that another caller has
 // fetched also saves a driver call.
-func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver { return observedDriver{d, m} }
+func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver {
+	return observedDriver{d, m}
+}
 
 type observedDriver struct {
 	gpu.Driver

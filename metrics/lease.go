@@ -16,7 +16,8 @@ var (
 		"Number of hard leases that are overdue for renewal. Leader only.")
 	leaseMinRemaining = gauge("lease_min_remaining_seconds",
 		"Seconds until the first overdue lease expires. Absent if no leases are overdue. Leader only.")
-	runWarnings = gauge("run_warnings", "Number of active runs that will be stopped soon, by reason. Leader only.", "reason")
+	runWarnings = gauge("run_warnings",
+		"Number of active runs that will be stopped soon, by reason. Leader only.", "reason")
 )
 
 func sendLeases(ch chan<- prometheus.Metric, costs state.Costs) {
@@ -36,5 +37,10 @@ func sendLeases(ch chan<- prometheus.Metric, costs state.Costs) {
 
 // isLeaseEnd reports whether a run ended because its lease ran out.
 func isLeaseEnd(phase model.Phase, reason string) bool {
-	return reason == model.ReasonLeaseExpired || model.Code(reason).IsOfBudget() && phase == model.PhaseStopped
+	if reason == model.ReasonLeaseExpired {
+		return true
+	}
+
+	// If the node stopped the run before the deadline, the reason names the budget that couldn't pay for a renewal.
+	return model.Code(reason).IsOfBudget() && phase == model.PhaseStopped
 }

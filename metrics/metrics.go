@@ -86,7 +86,11 @@ type Metrics struct {
 // New registers all metrics. Device, disk and guard readings are only exported while Run is running.
 func New(c Config) *Metrics {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+
 	m := &Metrics{
 		Config:       c,
 		runs:         newRunCounters(),
@@ -95,12 +99,25 @@ func New(c Config) *Metrics {
 		driverEvents: newDriverEvents(registry),
 	}
 
-	for _, collect := range []collector{
-		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
-		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
-		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots, m.collectNotifications, m.collectWarnings,
+	scrapeCollectors := []collector{
+		m.collectBuildInfo,
+		m.collectRaft,
+		m.collectAgent,
+		m.collectGuard,
+		m.collectDriver,
+		m.driverEvents.collectErrors,
+		m.collectDevices,
+		m.collectDCGM,
+		m.collectRuns,
+		m.collectRunLoad,
+		m.collectNode,
+		m.collectCluster,
+		m.collectSnapshots,
+		m.collectNotifications,
+		m.collectWarnings,
 		m.collectIdleDevices,
-	} {
+	}
+	for _, collect := range scrapeCollectors {
 		registry.MustRegister(collect)
 	}
 
@@ -126,6 +143,10 @@ func serve(registry *prometheus.Registry) http.Handler {
 
 var buildInfo = gauge("build_info", "berthd version and node name, with a constant value of 1.", "version", "node_name")
 
+func (m *Metrics) collectBuildInfo(ch chan<- prometheus.Metric) {
+	buildInfo.send(ch, 1, m.Version, m.Host)
+}
+
 // Handler serves /metrics.
 func (m *Metrics) Handler() http.Handler { return m.handler }
 
@@ -136,7 +157,9 @@ func (m *Metrics) Run(ctx context.Context) error {
 	loops.Go(func() { m.gpuSamples.refresh(ctx, readInterval, m.GPU.Samples) })
 	loops.Go(func() { m.disks.refresh(ctx, readInterval, m.Disks) })
 	loops.Go(func() { m.guard.refresh(ctx, readInterval, m.readGuard) })
-	loops.Go(func() { runEvery(ctx, readInterval, func() { m.samples.add(m.readCounters()) }) })
+	loops.Go(func() {
+		runEvery(ctx, readInterval, func() { m.samples.add(m.readCounters()) })
+	})
 	loops.Go(func() {
 		select {
 		case <-m.Ready:

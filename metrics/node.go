@@ -19,22 +19,30 @@ var (
 	nodeCordoned      = gauge("node_cordoned", "Whether the node is cordoned.", "node")
 	nodeDraining      = gauge("node_draining", "Whether the node is draining.", "node")
 	nodeWeakIsolation = gauge("node_weak_isolation",
-		"Whether container isolation is weakened, e.g. by a vulnerable runtime. Run 'berth admin node get' for details.", "node")
+		"Whether container isolation is weakened, e.g. by a vulnerable runtime. Run 'berth admin node get' for details.",
+		"node")
 	nodeLastReport = gauge("node_last_report_timestamp_seconds",
 		"Unix time of the node's last status report. Nodes only report when something changes.", "node")
-	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Total number of CPUs that can be allocated to runs.", "node")
-	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Number of CPUs allocated to active runs.", "node")
-	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Total memory that can be allocated to runs, in bytes.", "node")
+
+	nodeCPUAllocatable = gauge("node_cpu_allocatable_cores",
+		"Total number of CPUs that can be allocated to runs.", "node")
+	nodeCPUAllocated      = gauge("node_cpu_allocated_cores", "Number of CPUs allocated to active runs.", "node")
+	nodeMemoryAllocatable = gauge("node_memory_allocatable_bytes",
+		"Total memory that can be allocated to runs, in bytes.", "node")
 	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory allocated to active runs, in bytes.", "node")
-	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Total disk space that can be allocated to runs, in bytes.", "node")
-	nodeStorageAllocated   = gauge("node_storage_allocated_bytes",
+	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes",
+		"Total disk space that can be allocated to runs, in bytes.", "node")
+	nodeStorageAllocated = gauge("node_storage_allocated_bytes",
 		"Disk space allocated to runs and detached volumes, in bytes.", "node")
-	volumeCount = gauge("volumes", "Number of volumes on the node by state (attached, detached or lost).", "node", "state")
-	volumeBytes = gauge("volumes_bytes", "Total provisioned size of the node's volumes in bytes, by state.", "node", "state")
-	imageCount  = gauge("images", "Number of unique images on the node.", "node")
-	imageBytes  = gauge("images_bytes", "Compressed size of all images on the node in bytes.", "node")
-	diskSize    = gauge("disk_size_bytes", "Size of the data or image disk in bytes.", "node", "disk")
-	diskFree    = gauge("disk_free_bytes", "Free space on the data or image disk in bytes.", "node", "disk")
+
+	volumeCount = gauge("volumes",
+		"Number of volumes on the node by state (attached, detached or lost).", "node", "state")
+	volumeBytes = gauge("volumes_bytes",
+		"Total provisioned size of the node's volumes in bytes, by state.", "node", "state")
+	imageCount = gauge("images", "Number of unique images on the node.", "node")
+	imageBytes = gauge("images_bytes", "Compressed size of all images on the node in bytes.", "node")
+	diskSize   = gauge("disk_size_bytes", "Size of the data or image disk in bytes.", "node", "disk")
+	diskFree   = gauge("disk_free_bytes", "Free space on the data or image disk in bytes.", "node", "disk")
 )
 
 func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
@@ -44,9 +52,11 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 	}
 
 	view := m.View()
-	isLeader := m.isLeader()
+	leader := m.isLeader()
 	for n := range view.Nodes() {
-		if n.ID == m.Node || isLeader && n.Role == model.NodeWorker { // a worker has no state, so the leader exports its metrics
+		// Workers have no copy of the state, so the leader exports these metrics for them.
+		onBehalfOfWorker := leader && n.Role == model.NodeWorker
+		if n.ID == m.Node || onBehalfOfWorker {
 			sendNode(ch, view, n)
 			sendVolumes(ch, view, n.ID)
 			sendNodeDevices(ch, view, n)
@@ -55,37 +65,41 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 }
 
 func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
-	f := &n.Facts
-	nodeInfo.send(ch, 1, n.ID, n.Name, f.Arch, f.Kernel, f.Runtime, f.GPUSource, f.DriverVersion, f.CUDAVersion)
+	facts := &n.Facts
+	nodeInfo.send(ch, 1,
+		n.ID, n.Name, facts.Arch, facts.Kernel, facts.Runtime, facts.GPUSource, facts.DriverVersion, facts.CUDAVersion)
 	nodeCordoned.send(ch, boolValue(n.Cordoned), n.ID)
 	nodeDraining.send(ch, boolValue(n.Draining), n.ID)
-	nodeWeakIsolation.send(ch, boolValue(f.Weakness != ""), n.ID)
+	nodeWeakIsolation.send(ch, boolValue(facts.Weakness != ""), n.ID)
 	nodeLastReport.send(ch, unixSeconds(n.UpdatedAt), n.ID)
 
 	used := state.UsedCapacity(view, n)
-	nodeCPUAllocatable.send(ch, milliToCores(f.CPUMilli), n.ID)
+	nodeCPUAllocatable.send(ch, milliToCores(facts.CPUMilli), n.ID)
 	nodeCPUAllocated.send(ch, milliToCores(used.CPUMilli), n.ID)
-	nodeMemoryAllocatable.send(ch, mibToBytes(f.MemoryMiB), n.ID)
+	nodeMemoryAllocatable.send(ch, mibToBytes(facts.MemoryMiB), n.ID)
 	nodeMemoryAllocated.send(ch, mibToBytes(used.MemoryMiB), n.ID)
-	nodeStorageAllocatable.send(ch, mibToBytes(f.StorageMiB), n.ID)
+	nodeStorageAllocatable.send(ch, mibToBytes(facts.StorageMiB), n.ID)
 	nodeStorageAllocated.send(ch, mibToBytes(used.StorageMiB), n.ID)
-	size := map[string]int64{} // several names may have one content
+
+	// Several names can refer to the same image, so count each digest once.
+	sizeByDigest := map[string]int64{}
 	for _, image := range n.Images {
-		size[image.Digest] = image.Size
+		sizeByDigest[image.Digest] = image.Size
 	}
 
-	var sum int64
-	for _, s := range size {
-		sum += s
+	var totalSize int64
+	for _, size := range sizeByDigest {
+		totalSize += size
 	}
 
-	imageCount.send(ch, float64(len(size)), n.ID)
-	imageBytes.send(ch, float64(sum), n.ID)
+	imageCount.send(ch, float64(len(sizeByDigest)), n.ID)
+	imageBytes.send(ch, float64(totalSize), n.ID)
 }
 
 func sendVolumes(ch chan<- prometheus.Metric, view state.View, node string) {
 	sums := state.StorageOn(view, node)
-	for name, sum := range map[string]state.VolumeSum{"attached": sums.Attached, "detached": sums.Detached, "lost": sums.Lost} {
+	byState := map[string]state.VolumeSum{"attached": sums.Attached, "detached": sums.Detached, "lost": sums.Lost}
+	for name, sum := range byState {
 		volumeCount.send(ch, float64(sum.Count), node, name)
 		volumeBytes.send(ch, mibToBytes(sum.SizeMiB), node, name)
 	}

@@ -6,7 +6,8 @@ import (
 
 var (
 	notificationAttempts = counter("notification_attempts_total",
-		"Total number of notification delivery attempts by this server, by result (delivered or failed).", "service", "result")
+		"Total number of notification delivery attempts by this server, by result (delivered or failed).",
+		"service", "result")
 	notificationsQueued = gauge("notifications_queued", "Number of notifications waiting to be delivered. Leader only.")
 	targetsFailing      = gauge("notification_targets_failing",
 		"Number of notification destinations where the last delivery failed. Leader only.")
@@ -28,9 +29,11 @@ func (m *Metrics) collectNotifications(ch chan<- prometheus.Metric) {
 	}
 
 	var queued, failing float64
-	for t := range m.View().Targets() {
-		queued += float64(t.Queued)
-		failing += boolValue(t.LastError != "")
+	for target := range m.View().Targets() {
+		queued += float64(target.Queued)
+		if target.LastError != "" {
+			failing++
+		}
 	}
 
 	notificationsQueued.send(ch, queued)

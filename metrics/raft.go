@@ -31,8 +31,9 @@ var (
 	raftCommitIndex   = gauge("raft_commit_index", "Highest committed Raft index known to this server.")
 	raftAppliedIndex  = gauge("raft_applied_index", "Highest applied Raft index.")
 	raftSnapshotIndex = gauge("raft_snapshot_index", "Raft index of the latest snapshot, or 0 if none.")
-	raftWithoutLeader = gauge("raft_without_leader_seconds", "Seconds since last contact with a leader (0 on the leader).")
-	stateIndex        = gauge("state_index", "Raft index of the last entry applied to this server's cluster state.")
+	raftWithoutLeader = gauge("raft_without_leader_seconds",
+		"Seconds since last contact with a leader (0 on the leader).")
+	stateIndex = gauge("state_index", "Raft index of the last entry applied to this server's cluster state.")
 )
 
 func (m *Metrics) collectRaft(ch chan<- prometheus.Metric) {

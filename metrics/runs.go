@@ -55,17 +55,22 @@ func newRunCounters() *runCounters {
 	}
 
 	c := &runCounters{
-		starts: newCounterVec(registry, counterOpts("run_starts_total", "Total number of runs started"), oneOf("kind", kinds...)),
-		ends: newCounterVec(registry, counterOpts("run_completions_total", "Total number of finished runs by phase and reason"),
+		starts: newCounterVec(registry, counterOpts("run_starts_total", "Total number of runs started"),
+			oneOf("kind", kinds...)),
+		ends: newCounterVec(registry,
+			counterOpts("run_completions_total", "Total number of finished runs by phase and reason"),
 			openEnded("phase"), openEnded("reason")),
 		endsByPhase: newCounterVec(registry, counterOpts("run_ends_total", "Total number of finished runs by phase"),
 			oneOf("phase", terminalPhases()...)),
-		restarts: register.NewCounter(counterOpts("run_restarts_total", "Total number of runs created by a restart policy")),
+		restarts: register.NewCounter(counterOpts("run_restarts_total",
+			"Total number of runs created by a restart policy")),
 		evictions: register.NewCounter(counterOpts("run_evictions_total",
 			"Total number of runs evicted because of a GPU failure")),
-		wakes:       register.NewCounter(counterOpts("service_wakes_total", "Total number of times a request woke a sleeping service")),
-		pendingTime: histogram("run_pending_seconds", "Time from when a run is created until it's scheduled", waitBuckets),
-		startTime:   histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
+		wakes: register.NewCounter(counterOpts("service_wakes_total",
+			"Total number of times a request woke a sleeping service")),
+		pendingTime: histogram("run_pending_seconds",
+			"Time from when a run is created until it's scheduled", waitBuckets),
+		startTime: histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
 		deniedRenewals: newCounterVec(registry,
 			counterOpts("lease_renewals_denied_total",
 				"Total number of lease renewals denied because a budget ran out. The code label identifies the budget"),
@@ -85,7 +90,13 @@ func newRunCounters() *runCounters {
 }
 
 func terminalPhases() []model.Phase {
-	return slices.DeleteFunc(slices.Clone(phases), func(p model.Phase) bool { return !p.IsTerminal() })
+	var terminal []model.Phase
+	for _, phase := range phases {
+		if phase.IsTerminal() {
+			terminal = append(terminal, phase)
+		}
+	}
+	return terminal
 }
 
 // collectRuns counts new events before it sends the counts.
@@ -104,9 +115,11 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	defer c.mu.Unlock()
 
 	view := m.View()
-	isLeader := m.isLeader()
-	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // after a restore, the state may be older than the event
-		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
+	leader := m.isLeader()
+
+	// Skip to the present on the first call, and after a restore that left the state older than the last event read.
+	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() {
+		// Event IDs have the form LOG_INDEX.NUMBER, so this one sorts after every event in the current state.
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)
 		return
 	}
@@ -118,7 +131,7 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 
 	for e := range events {
 		c.lastEvent = e.ID
-		if isLeader {
+		if leader {
 			c.countEvent(view, e)
 		}
 	}
@@ -146,8 +159,9 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 		return
 	}
 
-	switch phase := model.Phase(name); {
-	case name == "ends_soon" && model.Code(e.Reason).IsAdmission(): // a budget has caused the warning
+	phase := model.Phase(name) // Events for phase changes are named after the new phase.
+	switch {
+	case name == "ends_soon" && model.Code(e.Reason).IsAdmission(): // A budget caused the warning.
 		c.deniedRenewals.WithLabelValues(e.Reason).Inc()
 	case name == "stop_requested" && e.Reason == model.ReasonGPUFailed:
 		c.evictions.Inc()
@@ -162,7 +176,9 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 		c.ends.WithLabelValues(name, reasonCode(e.Reason)).Inc()
 		c.endsByPhase.WithLabelValues(name).Inc()
 		c.unpaidTime.Add(float64(run.UnpaidMS) / 1000)
-		c.expiredLeases.Add(boolValue(isLeaseEnd(phase, e.Reason)))
+		if isLeaseEnd(phase, e.Reason) {
+			c.expiredLeases.Inc()
+		}
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 
 // collectDevices sends the latest samples from this node's devices.
 func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
-	for _, r := range m.gpuSamples.get(maxSampleAge) {
-		collectSample(ch, r)
+	for _, sample := range m.gpuSamples.get(maxSampleAge) {
+		collectSample(ch, sample)
 	}
 }
 
@@ -32,9 +32,10 @@ func (m *Metrics) collectIdleDevices(ch chan<- prometheus.Metric) {
 // These families have several series per device, distinguished by a second label.
 var (
 	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Used and free device memory in bytes.", "use")
-	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Device temperature in degrees Celsius, by sensor.", "sensor")
-	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency in hertz.", "clock")
-	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total",
+	deviceTemperature = deviceFamily(gauge, "temperature_celsius",
+		"Device temperature in degrees Celsius, by sensor.", "sensor")
+	deviceClock     = deviceFamily(gauge, "clock_hertz", "Clock frequency in hertz.", "clock")
+	deviceECCErrors = deviceFamily(counter, "ecc_errors_total",
 		"Total number of ECC errors since the driver was loaded.", "kind")
 	devicePCIeTraffic = deviceFamily(gauge, "pcie_bytes_per_second",
 		"PCIe throughput in bytes per second. Direction is relative to the device.", "direction")
@@ -70,7 +71,8 @@ var quantityFamilies = []struct {
 	{gpu.ECCCorrected, deviceECCErrors, "corrected"},
 	{gpu.ECCUncorrected, deviceECCErrors, "uncorrected"},
 	{gpu.RemappedRows, deviceFamily(gauge, "remapped_rows", "Number of permanently remapped memory rows."), ""},
-	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be remapped at the next reset."), ""},
+	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending",
+		"Whether memory rows will be remapped at the next reset."), ""},
 	{gpu.RemapFailed, deviceFamily(gauge, "row_remap_failed", "Whether memory row remapping failed."), ""},
 	{gpu.PCIeReplays, deviceFamily(counter, "pcie_replays_total",
 		"Total number of PCIe replays since the driver was loaded."), ""},
@@ -91,25 +93,27 @@ var throttleReasons = []struct {
 	{gpu.ThrottledByPowerSupply, "power_brake"},
 }
 
-func collectSample(ch chan<- prometheus.Metric, r gpu.Sample) {
+func collectSample(ch chan<- prometheus.Metric, sample gpu.Sample) {
 	for _, q := range quantityFamilies {
-		value, ok := r.Values[q.quantity]
+		value, ok := sample.Values[q.quantity]
 		if !ok {
 			continue
 		}
-		labels := []string{r.UUID}
+
+		labels := []string{sample.UUID}
 		if q.label != "" {
 			labels = append(labels, q.label)
 		}
 		q.family.send(ch, value, labels...)
 	}
 
-	mask, ok := r.Values[gpu.ThrottleReasons]
+	mask, ok := sample.Values[gpu.ThrottleReasons]
 	if !ok {
 		return
 	}
 
 	for _, t := range throttleReasons {
-		deviceThrottled.send(ch, boolValue(uint64(mask)&t.bit != 0), r.UUID, t.reason)
+		throttled := uint64(mask)&t.bit != 0
+		deviceThrottled.send(ch, boolValue(throttled), sample.UUID, t.reason)
 	}
 }

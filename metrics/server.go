@@ -57,11 +57,17 @@ func Listen(c ServerConfig) (*Server, error) {
 	l = connlimit.New(0).Listen(l)
 	if c.Certificate != nil {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.Certificate})
-	} else if ap, err := netip.ParseAddrPort(c.Address); err == nil && !ap.Addr().IsLoopback() {
+	} else if isNetworkAddress(c.Address) {
 		c.Log.Warn("serving metrics on the network without TLS; set metrics.tls_cert and metrics.tls_key",
 			"address", c.Address, "token", c.BearerFile != "")
 	}
 	return &Server{c, l}, nil
+}
+
+// isNetworkAddress reports whether address is an IP address and port other than loopback.
+func isNetworkAddress(address string) bool {
+	addrPort, err := netip.ParseAddrPort(address)
+	return err == nil && !addrPort.Addr().IsLoopback()
 }
 
 // Addr returns the address that the server listens on.
@@ -81,9 +87,11 @@ func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
-
 	connlimit.Watch(server)
-	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
+
+	stop := context.AfterFunc(ctx, func() {
+		_ = server.Close() // We're shutting down, so there's nothing to do about an error.
+	})
 	defer stop()
 
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
@@ -101,12 +109,7 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 		}
 
 		if s.BearerFile != "" {
-			token, err := ReadToken(s.BearerFile)
-			if err != nil {
-				s.Log.Error("can't read metrics token; rejecting all scrapes", "file", s.BearerFile, "error", err)
-			}
-
-			if err != nil || !hasBearerToken(r, token) {
+			if !s.checkToken(r) {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="berth metrics"`)
 				http.Error(w, "bearer token required", http.StatusUnauthorized)
 				return
@@ -118,7 +121,18 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 	})
 }
 
-// ReadToken returns the token in a file. The server reads the file for each scrape, so that a new token works at once.
+// checkToken reports whether r carries the token in BearerFile. If the file can't be read, it logs the error and
+// rejects the request.
+func (s *Server) checkToken(r *http.Request) bool {
+	token, err := ReadToken(s.BearerFile)
+	if err != nil {
+		s.Log.Error("can't read metrics token; rejecting all scrapes", "file", s.BearerFile, "error", err)
+		return false
+	}
+	return hasBearerToken(r, token)
+}
+
+// ReadToken returns the token stored in a file. The server calls it on every scrape, so a new token works immediately.
 func ReadToken(path string) (string, error) {
 	f, err := os.Open(path) // #nosec G304 -- the operator names the file
 	if err != nil {
@@ -127,13 +141,15 @@ func ReadToken(path string) (string, error) {
 	defer f.Close()
 
 	raw, err := io.ReadAll(io.LimitReader(f, maxTokenBytes+1))
-	token := strings.TrimSpace(string(raw))
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case len(raw) > maxTokenBytes:
+	}
+	if len(raw) > maxTokenBytes {
 		return "", fmt.Errorf("%s is larger than %d bytes", path, maxTokenBytes)
-	case token == "":
+	}
+
+	token := strings.TrimSpace(string(raw))
+	if token == "" {
 		return "", message.Errorf("token file %s is empty", path).Advise("To generate a token: openssl rand -hex 32")
 	}
 	return token, nil

@@ -85,8 +85,7 @@ func newServiceCounters(registry prometheus.Registerer) *serviceCounters {
 		requests: newCounterVec(registry, prometheus.CounterOpts{
 			Name: "berth_service_requests_total",
 			Help: "Total number of requests to services by result: delivered, refused or canceled.",
-		},
-			oneOf("result", "delivered", "refused", "canceled")),
+		}, oneOf("result", "delivered", "refused", "canceled")),
 		holdTime: register.NewHistogram(prometheus.HistogramOpts{
 			Name:    "berth_service_request_hold_seconds",
 			Help:    "Time that requests were held, for those that had to wait for their service.",

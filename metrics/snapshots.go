@@ -15,7 +15,8 @@ type Snapshots struct {
 var (
 	savedSnapshotTime = gauge("saved_snapshot_timestamp_seconds",
 		"Unix time of this server's last scheduled snapshot of the cluster state, or 0 if none.")
-	savedSnapshotFailed = gauge("saved_snapshot_failed", "Whether the last scheduled snapshot of the cluster state failed.")
+	savedSnapshotFailed = gauge("saved_snapshot_failed",
+		"Whether the last scheduled snapshot of the cluster state failed.")
 )
 
 func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {
@@ -24,6 +25,7 @@ func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {
 	}
 
 	s := m.Snapshots()
-	savedSnapshotTime.send(ch, unixSeconds(s.Latest.Truncate(time.Second)))
+	latest := s.Latest.Truncate(time.Second)
+	savedSnapshotTime.send(ch, unixSeconds(latest))
 	savedSnapshotFailed.send(ch, boolValue(s.Failed))
 }

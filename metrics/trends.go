@@ -23,13 +23,16 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	hour := m.samples.oldest(now, time.Hour)
 	short := m.samples.oldest(now, shortWindow)
 	recent := m.samples.oldest(now, reportWindow)
-	if hour.term > 0 && now.term > hour.term+maxElections && m.isLeader() {
+
+	frequentElections := hour.term > 0 && now.term > hour.term+maxElections
+	if frequentElections && m.isLeader() {
 		warn("leader_changes_often",
 			message.New("%d leader elections in the last hour", now.term-hour.term).
 				Advise("Check the servers for slow disks, packet loss or CPU starvation"))
 	}
 
-	if now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports {
+	onlyFailedReports := now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports
+	if onlyFailedReports {
 		warn("reports_fail", message.New("can't report to the cluster, so finished runs may still show as running").
 			Advise("Check the node's berthd log (component agent)"))
 	}
@@ -47,14 +50,17 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 				Advise("Check dmesg and run sudo berth admin doctor on the node"))
 	}
 
-	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
+	lastSuccess := m.GPU.Status().LastSuccess
+	silence := now.at.Sub(lastSuccess)
+	if !lastSuccess.IsZero() && silence > maxDriverSilence {
 		warn("driver_silent",
-			message.New("GPU driver hasn't responded for %s", words.Duration(now.at.Sub(s.LastSuccess))).
+			message.New("GPU driver hasn't responded for %s", words.Duration(silence)).
 				Advise("Check dmesg on the node and reboot it if the driver doesn't recover"))
 	}
 
 	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
-		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
+		replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]
+		if replays > maxReplaysPerMinute*shortWindow.Minutes() {
 			warn("pcie_errors", message.New("%s had %.0f PCIe replays in the last 10m", uuid, replays).
 				Advise("Power off the node and reseat the card and its riser"))
 		}
@@ -94,9 +100,9 @@ func (m *Metrics) readCounters() counterSample {
 		pcieReplays:    map[string]float64{},
 	}
 
-	for _, r := range m.gpuSamples.get(maxSampleAge) {
-		if n, ok := r.Values[gpu.PCIeReplays]; ok {
-			s.pcieReplays[r.UUID] = n
+	for _, sample := range m.gpuSamples.get(maxSampleAge) {
+		if n, ok := sample.Values[gpu.PCIeReplays]; ok {
+			s.pcieReplays[sample.UUID] = n
 		}
 	}
 	return s
@@ -111,15 +117,20 @@ type counterSamples struct {
 func (c *counterSamples) add(s counterSample) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.all = append(slices.DeleteFunc(c.all, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour }), s)
+
+	c.all = slices.DeleteFunc(c.all, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour })
+	c.all = append(c.all, s)
 }
 
 // oldest returns the oldest sample taken within the given duration before now, or now itself if there is none.
 func (c *counterSamples) oldest(now counterSample, within time.Duration) counterSample {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := slices.IndexFunc(c.all, func(s counterSample) bool { return now.at.Sub(s.at) <= within }); i >= 0 {
-		return c.all[i]
+
+	for _, s := range c.all {
+		if now.at.Sub(s.at) <= within {
+			return s
+		}
 	}
 	return now
 }

@@ -14,11 +14,13 @@ func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {
 	if m.Warnings == nil {
 		return
 	}
-	isSent := map[[3]string]bool{} // a scrape with two equal series fails
+
+	sent := map[[3]string]bool{} // A duplicate series would fail the scrape.
 	for _, w := range m.Warnings() {
-		labels := [3]string{w.Code, reasonCode(strings.ReplaceAll(w.Reason, "-", "_")), string(w.Severity)}
-		if !isSent[labels] {
-			isSent[labels] = true
+		reason := reasonCode(strings.ReplaceAll(w.Reason, "-", "_"))
+		labels := [3]string{w.Code, reason, string(w.Severity)}
+		if !sent[labels] {
+			sent[labels] = true
 			hostWarning.send(ch, 1, labels[:]...)
 		}
 	}
