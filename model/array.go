@@ -9,30 +9,30 @@ import (
 	"strings"
 )
 
-// An array is a job that stands for many similar jobs, its tasks. The array is an Instance with the field JobArray,
-// and never has a run. A task is an Instance with the field Array, and is stored only while the task is in the queue
-// or on a node. Before and after that time, the task is one byte in Array.States.
+// An array is a job that expands into many similar jobs, called tasks. The array itself is an Instance with JobArray
+// set, and never has a run. A task is an Instance with Array set, and is stored only while it's queued or on a node.
+// Before and after that, a task is just one byte in Array.States.
 
-// Limits of arrays.
+// Limits on arrays.
 const (
 	MaxArraySize   = 10_000
 	MaxArrayIndex  = 4_000_000
 	MaxSweepNames  = 16
 	MaxSweepValue  = 4096
-	maxSweepSize   = 64 << 10 // of all values together
-	maxTaskName    = 63       // the name is the host name of the container
+	maxSweepSize   = 64 << 10 // total bytes of all sweep values
+	maxTaskName    = 63       // a task's name is also its container's hostname
 	indexParameter = "index"
 )
 
-// ArraySpec says which tasks an array has. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is a
-// task for each combination of the values and the indexes, and the tasks are numbered from 0. Without a sweep, the
-// number of a task is its index.
+// ArraySpec defines an array's tasks. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is one task
+// for each combination of values and indexes, and tasks are numbered from 0. Without a sweep, a task's number is its
+// index.
 type ArraySpec struct {
 	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"Slurm-style task indexes, e.g. 0-99, 1,3,7 or 0-20:5; append %10 to run at most 10 tasks at a time"`
 	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"sweep parameters, with one task per combination of values; visible only to the owner and workspace admins"`
 }
 
-// SweepParameter has the values that replace {Name} in the command and the environment of tasks.
+// SweepParameter lists the values that replace {Name} in each task's command and environment.
 type SweepParameter struct {
 	Name   string   `json:"name" cbor:"1,keyasint"`
 	Values []string `json:"values" cbor:"2,keyasint" doc:"parameter values; requests can use ranges, e.g. 1..5, 0..1:0.25 or 1e-5..1e-2:x10"`
@@ -41,36 +41,45 @@ type SweepParameter struct {
 // TaskState is the state of a task in Array.States.
 type TaskState = byte
 
-// The states of tasks. The values are stored.
+// Task states. These values are persisted.
 const (
-	TaskWaiting   TaskState = 'w' // isn't stored as an Instance yet
-	TaskStored    TaskState = 'q' // is stored as an Instance, and has a run that hasn't ended
+	TaskWaiting   TaskState = 'w' // not stored as an Instance yet
+	TaskStored    TaskState = 'q' // stored as an Instance, with a run that hasn't ended
 	TaskSucceeded TaskState = 's'
 	TaskFailed    TaskState = 'f'
 	TaskCancelled TaskState = 'c'
 )
 
-// Array has the tasks of an array and their progress.
+// Array tracks the tasks of an array job and their progress.
 type Array struct {
 	ArraySpec `cbor:"1,keyasint"`
-	States    []TaskState `json:"-" cbor:"2,keyasint"` // by position
-	User      string      `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new tasks
-	Counts    TaskCounts  `json:"counts" cbor:"4,keyasint"`
-	ExitCode  int         `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code among tasks that failed since the last start"`
-	// StopReason says why no further task starts; empty: the array goes on.
+	// States holds the state of each task, indexed by the task's position in the array.
+	States []TaskState `json:"-" cbor:"2,keyasint"`
+	// User is the user who last started the array. New tasks are charged to them.
+	User     string     `json:"-" cbor:"3,keyasint"`
+	Counts   TaskCounts `json:"counts" cbor:"4,keyasint"`
+	ExitCode int        `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code among tasks that failed since the last start"`
+
+	// StopReason says why no more tasks will start. It's empty while the array is allowed to continue.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
-	StoppedBy   string `json:"-" cbor:"645,keyasint,omitempty"` // with ReasonStopRequested
-	// Interruption is the reason why a task was canceled since the last start, other than by the owner; empty: none was.
+	// StoppedBy says who stopped the array, if StopReason is ReasonStopRequested.
+	StoppedBy string `json:"-" cbor:"645,keyasint,omitempty"`
+	// Interruption is the reason a task was canceled by something other than its owner since the array last started,
+	// or empty if none was.
 	Interruption string `json:"-" cbor:"924,keyasint,omitempty"`
-	// WaitReason says why no task is created or queued: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
-	// array waits for no other job.
+
+	// WaitReason says why no tasks are being created or queued: ReasonWaitingForDependency or ReasonDependencyFailed.
+	// It's empty if the array isn't waiting for another job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
 	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
-	// LongestMS and ShortestMS are the charged times of the tasks that have succeeded; 0: there is none.
+
+	// LongestMS and ShortestMS are the longest and shortest billed times among the tasks that succeeded, or 0 if none
+	// has.
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
-	// Price is filled by the API.
+
+	// Price is filled in by the API.
 	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"estimated cost; omitted in lists and when the tasks are free"`
 }
 
@@ -84,24 +93,26 @@ type TaskCounts struct {
 	Cancelled int `json:"cancelled" cbor:"6,keyasint,omitempty"`
 }
 
-// ArrayPrice is the price of the tasks of an array, on the most expensive hardware that fits.
+// ArrayPrice is the price of an array's tasks on the most expensive hardware that fits them.
 type ArrayPrice struct {
 	TaskRate  int64 `json:"job_rate_micro_usd_per_hour"`
 	HourOfAll int64 `json:"hour_of_all_micro_usd" doc:"cost if every task runs for an hour"`
 	MaxCost   int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if every task runs once for its max duration; omitted if no max duration is set"`
 }
 
-// ReasonTasksFailed is the reason of an array that has ended with failed tasks.
+// ReasonTasksFailed means that an array finished, but some of its tasks failed.
 const ReasonTasksFailed = "jobs_failed"
 
-// ReasonTaskRefused is the reason of an array that failed because its next task couldn't be created.
+// ReasonTaskRefused means that an array failed because its next task couldn't be created.
 const ReasonTaskRefused = "job_refused"
 
-// NewArray returns an array whose tasks all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
+// NewArray returns an array with all of its tasks waiting, or nil if s is nil. An invalid spec produces an array with
+// no tasks, which Instance.Validate rejects.
 func NewArray(s *ArraySpec) *Array {
 	if s == nil {
 		return nil
 	}
+
 	a := &Array{ArraySpec: *s}
 	if layout, err := s.Layout(); err == nil {
 		a.States = bytes.Repeat([]byte{TaskWaiting}, layout.Size)
@@ -110,14 +121,14 @@ func NewArray(s *ArraySpec) *Array {
 	return a
 }
 
-// Clone returns a copy that may be changed.
+// Clone returns a copy of the array that is safe to modify.
 func (a *Array) Clone() *Array {
 	n := *a
 	n.States = slices.Clone(a.States)
 	return &n
 }
 
-// MaxParallel returns the number after % in the indexes; 0: there is none, or the array is nil.
+// MaxParallel returns the concurrency limit that follows the % in Indexes. It returns 0 if there is none or a is nil.
 func (a *Array) MaxParallel() (n int) {
 	if a != nil {
 		_, limit, _ := strings.Cut(a.Indexes, "%")
@@ -126,7 +137,7 @@ func (a *Array) MaxParallel() (n int) {
 	return n
 }
 
-// WithMaxParallel returns a copy of the array with another number after % in the indexes; 0 removes the number.
+// WithMaxParallel returns a copy of the array with a new concurrency limit in Indexes. Passing 0 removes the limit.
 func (a *Array) WithMaxParallel(tasks int) *Array {
 	n := *a
 	if n.Indexes, _, _ = strings.Cut(a.Indexes, "%"); tasks != 0 {
@@ -151,7 +162,7 @@ func (a *Array) Count(running int) {
 // HasEnded reports whether all tasks have ended.
 func (a *Array) HasEnded() bool { return a.Counts.Waiting+a.Counts.Running == 0 }
 
-// WithStop returns a copy of the array that starts no further task. A nil or ended array is returned unchanged.
+// WithStop returns a copy of the array that starts no more tasks. A nil or finished array is returned unchanged.
 func (a *Array) WithStop(reason, message, by string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
@@ -165,7 +176,7 @@ func (a *Array) WithStop(reason, message, by string) *Array {
 	return &n
 }
 
-// String returns a text such as "5 of 100 succeeded, 2 failed, 10 running, 83 waiting".
+// String returns a summary such as "5 of 100 succeeded, 2 failed, 10 running, 83 pending".
 func (c TaskCounts) String() string {
 	text := fmt.Sprintf("%d of %d succeeded", c.Succeeded, c.Total)
 	for _, part := range []struct {
@@ -179,7 +190,7 @@ func (c TaskCounts) String() string {
 	return text
 }
 
-// ArrayStatus returns the status of an array, with the same words as for a single job.
+// ArrayStatus returns the status of an array, using the same statuses as a single job.
 func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	a := i.JobArray
 	message = a.Counts.String()
@@ -187,6 +198,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		message += "; " + a.StopMessage
 	}
 
+	// Handle arrays that still have running or waiting tasks.
 	switch {
 	case a.Counts.Running > 0 && i.Desired != DesiredRunning:
 		return StatusRunning, "stopping", message
@@ -210,7 +222,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)", message, i.Name)
 }
 
-// textSize returns the bytes that grow with the array; 0 for nil.
+// textSize returns the size in bytes of the array's variable-length fields, or 0 if a is nil.
 func (a *Array) textSize() int {
 	if a == nil {
 		return 0
@@ -231,6 +243,8 @@ func (i *Instance) validateArray() error {
 	if len(last) > maxTaskName {
 		return InvalidField("name", "task name %s would be too long (%d characters, max %d)", last, len(last), maxTaskName)
 	}
+
+	// The spec must stay valid when every parameter is replaced with its longest value.
 	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
 	for _, p := range i.JobArray.Sweep {
 		longest[p.Name] = slices.MaxFunc(p.Values, func(a, b string) int { return len(a) - len(b) })
@@ -240,6 +254,7 @@ func (i *Instance) validateArray() error {
 		return err
 	}
 
+	// Check the heredocs in any argument that a shell will interpret.
 	argv := slices.Concat(i.Spec.Entrypoint, i.Spec.Command)
 	for at, word := range argv {
 		if !isShellLineNext(argv[:at]) {

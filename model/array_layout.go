@@ -8,13 +8,14 @@ import (
 	"strings"
 )
 
-// ArrayLayout is a parsed ArraySpec. The position of a task counts from 0 in the order of the tasks' numbers.
-// The number is the end of the task's name. With the indexes 1,3,7, the task at position 2 has the number 7. With a
-// sweep (lists of values, with a task for each combination), number and position are equal. An array can have both:
-// it then has a task for each combination and each index.
+// ArrayLayout is a parsed ArraySpec.
+//
+// Each task has a number, which is the suffix of its name, and a position, which counts from 0 in order of number.
+// With the indexes 1,3,7, the task at position 2 has the number 7. With a sweep, number and position are the same. An
+// array with both indexes and a sweep has one task for each index and each combination of sweep values.
 type ArrayLayout struct {
 	Size      int
-	MaxActive int // tasks in the queue and on nodes together
+	MaxActive int // limit on tasks that are queued or on a node
 	indexes   []int
 	sweep     []SweepParameter
 }
@@ -28,7 +29,7 @@ func tooLargeError() error {
 	return InvalidField("job_array", "too many tasks (max %d)", MaxArraySize).Advise("Split the work into several arrays")
 }
 
-// Layout parses and checks the spec.
+// Layout parses and validates the spec.
 func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	const field = "job_array.indexes"
 	if err := cmp.Or(validateName(field, s.Indexes, MaxText), validateSweep(s.Sweep)); err != nil {
@@ -45,6 +46,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 		l.MaxActive = n
 	}
 
+	// Indexes are optional if there is a sweep.
 	if list != "" || len(s.Sweep) == 0 {
 		var err error
 		if l.indexes, err = parseIndexes(field, list); err != nil {
@@ -62,7 +64,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	return l, nil
 }
 
-// parseIndexes returns the sorted numbers of a list such as 1,3,10-20:5. A number that is named twice counts once.
+// parseIndexes expands a list such as 1,3,10-20:5 into sorted numbers, without duplicates.
 func parseIndexes(field, list string) (indexes []int, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		m := indexRange.FindStringSubmatch(item)
@@ -70,7 +72,8 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 			return nil, InvalidField(field, "invalid index %.40q: expected numbers or ranges, e.g. 0-99, 1,3,7 or 0-20:5", item)
 		}
 
-		first, _ := strconv.Atoi(m[1]) // the pattern allows only short numbers
+		// Atoi can't fail, because the pattern only matches short numbers.
+		first, _ := strconv.Atoi(m[1])
 		last, _ := strconv.Atoi(cmp.Or(m[2], m[1]))
 		step, _ := strconv.Atoi(cmp.Or(m[3], "1"))
 		switch {
@@ -128,7 +131,7 @@ func sweepSize(sweep []SweepParameter) (n int) {
 	return n
 }
 
-// Number returns the number in the name of the task at a position.
+// Number returns the number that ends the name of the task at the given position.
 func (l *ArrayLayout) Number(position int) int {
 	if len(l.sweep) > 0 {
 		return position
@@ -136,7 +139,7 @@ func (l *ArrayLayout) Number(position int) int {
 	return l.indexes[position]
 }
 
-// Position returns the position of a task, by its name or id.
+// Position returns the position of the task with the given name or ID.
 func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
 	_, number, ok := SplitTaskRef(ref)
 	if !ok || len(l.sweep) > 0 {
@@ -145,8 +148,8 @@ func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
 	return slices.BinarySearch(l.indexes, number)
 }
 
-// Values returns the values of the placeholders for the task at a position. The index changes fastest, then the last
-// parameter of the sweep.
+// Values returns the placeholder values for the task at the given position. From one task to the next, the index
+// varies fastest, followed by the sweep's last parameter.
 func (l *ArrayLayout) Values(position int) map[string]string {
 	values := map[string]string{indexParameter: strconv.Itoa(position)}
 	if n := len(l.indexes); n > 0 {
@@ -160,8 +163,8 @@ func (l *ArrayLayout) Values(position int) map[string]string {
 	return values
 }
 
-// Layout returns the layout of a stored array, which is valid.
+// Layout returns the layout of a stored array.
 func (a *Array) Layout() *ArrayLayout {
-	l, _ := a.ArraySpec.Layout()
+	l, _ := a.ArraySpec.Layout() // The spec was validated before it was stored.
 	return l
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// WithoutRanges returns the spec in which the values of the sweep that are ranges, such as 1..5, are replaced by their
-// numbers. s may be nil.
+// WithoutRanges returns a copy of the spec in which ranges among the sweep values, such as 1..5, are expanded into
+// individual numbers. s may be nil.
 func (s *ArraySpec) WithoutRanges() (*ArraySpec, error) {
 	if s == nil {
 		return nil, nil
@@ -31,7 +31,7 @@ func (s *ArraySpec) WithoutRanges() (*ArraySpec, error) {
 // numberRange matches FIRST..LAST and FIRST..LAST:STEP.
 var numberRange = regexp.MustCompile(`^(-?\.?\d[\d.eE+-]*?)\.\.([\d.eE+-]+)(?::(.*))?$`)
 
-// expandRanges replaces each range by its numbers, of which the last may be LAST.
+// expandRanges replaces each range in values with its numbers. Ranges include their upper bound.
 func expandRanges(values []string) (all []string, err error) {
 	for _, value := range values {
 		m := numberRange.FindStringSubmatch(value)
@@ -52,7 +52,8 @@ func expandRanges(values []string) (all []string, err error) {
 	return all, nil
 }
 
-// numbersOfRange computes with exact fractions, so that three steps of 0.1 give 0.3.
+// numbersOfRange expands the range FIRST..LAST:STEP, where a step such as x10 multiplies instead of adding. It uses
+// exact fractions, so that three steps of 0.1 give 0.3. ok is false if the range is invalid, empty or too long.
 func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
 	stepText, isFactor := strings.CutPrefix(stepText, "x")
 	n := decimal(firstText)
@@ -66,7 +67,7 @@ func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok 
 	}
 
 	width := 0
-	if len(firstText) > 1 && firstText[0] == '0' && !strings.ContainsAny(firstText, ".eE") { // as in 00..15
+	if len(firstText) > 1 && firstText[0] == '0' && !strings.ContainsAny(firstText, ".eE") {
 		width = len(firstText)
 	}
 
@@ -84,20 +85,21 @@ func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok 
 		}
 
 		if n.Cmp(before) <= 0 {
-			return nil, false
+			return nil, false // The range would never reach its end.
 		}
 	}
 	return numbers, len(numbers) > 0
 }
 
-// maxDecimals limits the digits after the point in the numbers of a range.
+// maxDecimals limits the number of decimal places in a range's values.
 const maxDecimals = 100
 
 var decimalForm = regexp.MustCompile(`^-?[\d.]{1,30}([eE][+-]?\d\d?)?$`)
 
-// decimal returns nil if a text is no number such as 0.5 or 1e-3.
+// decimal parses a number such as 0.5 or 1e-3. It returns nil if text isn't one.
 func decimal(text string) *big.Rat {
-	if !decimalForm.MatchString(text) || strings.HasPrefix(text, ".") { // as in 0...5
+	// Reject a leading dot, so that the typo 0...5 isn't read as a range from 0 to .5.
+	if !decimalForm.MatchString(text) || strings.HasPrefix(text, ".") {
 		return nil
 	}
 	n, _ := new(big.Rat).SetString(text)

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// A placeholder in a shell script is replaced by text that the shell reads back as exactly the value. What that takes
-// depends on where the placeholder is, which array_shell_parse.go finds out. Values never contain control characters.
+// A placeholder in a shell script is replaced with text that the shell reads back as exactly the value. The escaping
+// depends on where the placeholder is, which array_shell_parse.go works out. Values never contain control characters.
 
 // quoting is a set of rules by which a shell reads text.
 type quoting int
@@ -45,7 +45,7 @@ var (
 	heredocEscapes     = strings.NewReplacer(`\`, `\\`, `$`, `\$`, "`", "\\`")
 	backquoteEscapes   = strings.NewReplacer(`\`, `\\`, "`", "\\`")
 
-	// literalWord matches a word that needs no quotes. A comma does, because it would split a brace expansion.
+	// literalWord matches a word that needs no quotes. It excludes commas, which would split a brace expansion.
 	literalWord = regexp.MustCompile(`^[\pL\pN_.:/@%+=-]*$`)
 )
 
@@ -107,8 +107,9 @@ func (q quoting) escape(value string) string {
 	return "'" + singleQuoteEscapes.Replace(value) + "'"
 }
 
-// validateHeredocs refuses a value that would turn a line of a heredoc into its delimiter, which no escape prevents in
-// a quoted heredoc. It only checks lines with a single placeholder. sample has a value for each placeholder.
+// validateHeredocs rejects a sweep value that would turn a line of a heredoc into its delimiter, which no escaping can
+// prevent in a quoted heredoc. It only checks lines with a single placeholder. sample must contain a value for every
+// placeholder name.
 func validateHeredocs(script string, sweep []SweepParameter, sample map[string]string) error {
 	type assignment struct{ name, value string }
 	swept := map[assignment]bool{}
@@ -124,6 +125,7 @@ func validateHeredocs(script string, sweep []SweepParameter, sample map[string]s
 			continue
 		}
 
+		// Find the text before and after the placeholder on its line.
 		p := found[i]
 		before := script[strings.LastIndexByte(script[:p.start], '\n')+1 : p.start]
 		if context.stripsTabs {
@@ -131,6 +133,7 @@ func validateHeredocs(script string, sweep []SweepParameter, sample map[string]s
 		}
 		after, _, _ := strings.Cut(script[p.end:], "\n")
 
+		// Work out which value would complete the delimiter, and see if the sweep includes it.
 		value, hasPrefix := strings.CutPrefix(context.delimiter, before)
 		value, hasSuffix := strings.CutSuffix(value, after)
 		if hasPrefix && hasSuffix && swept[assignment{p.name, value}] {

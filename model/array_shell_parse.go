@@ -50,7 +50,7 @@ func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
 
 // contextFinder looks for markers in a script's syntax tree.
 type contextFinder struct {
-	contexts []shellContext // by marker number
+	contexts []shellContext // indexed by marker number
 	// escapedQuotes counts the \" seen so far in backquotes that are inside double quotes. Shells read those as real
 	// quotes, but the parser doesn't.
 	escapedQuotes      int
@@ -91,7 +91,7 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 		switch {
 		case n.Dollar:
 			c.quoting = dollarQuoted
-		case c.quoting != quotedDefault: // where apostrophes are ordinary characters
+		case c.quoting != quotedDefault: // In a quoted default, apostrophes are ordinary characters.
 			c.quoting = singleQuoted
 		}
 		f.record(n.Value, c)
@@ -104,7 +104,7 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 	case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.CStyleLoop:
 		c.quoting = arithmetic
 	case *syntax.ExtGlob:
-		return // the parser doesn't look for quotes in it
+		return // The parser doesn't look for quotes in extended globs.
 	case *syntax.CmdSubst:
 		if n.Backquotes {
 			f.visitBackquotes(n, c)
@@ -117,6 +117,7 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 		c.quoting = expansionQuoting(n, c.quoting)
 	}
 
+	// Visit the direct children only, since visit does its own recursion.
 	syntax.Walk(node, func(child syntax.Node) bool {
 		if child != node && child != nil {
 			f.visit(child, c)
@@ -228,7 +229,7 @@ func heredocDelimiter(parts []syntax.WordPart) (delimiter string, quoted bool) {
 	return text.String(), quoted
 }
 
-// quoteScanner follows only quotes and comments. It's the fallback for what the parser can't read, such as zsh syntax.
+// quoteScanner tracks only quotes and comments. It's the fallback for syntax the parser can't read, such as zsh's.
 type quoteScanner struct {
 	script string
 	at     int

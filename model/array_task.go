@@ -10,11 +10,11 @@ import (
 	"berth/model/process"
 )
 
-// An array is one job that stands for many similar jobs, its tasks: train has train_0, train_1 and so on. A task is
-// a copy of the array with its own values for the placeholders, such as {index}.
+// An array is one job that expands into many similar tasks: train has the tasks train_0, train_1 and so on. Each task
+// is a copy of the array with its own values for placeholders such as {index}.
 
-// TaskRef returns the name or the id of a task, from the name or the id of its array. No other instance has such a
-// name, because other names have no underscore.
+// TaskRef returns a task's name or ID, given its array's name or ID. The result can't collide with another instance,
+// because other names never contain an underscore.
 func TaskRef(array string, number int) string { return array + "_" + strconv.Itoa(number) }
 
 // SplitTaskRef is the inverse of TaskRef. It also accepts the name or ID of one of the task's ranks.
@@ -28,14 +28,14 @@ func SplitTaskRef(ref string) (array string, number int, ok bool) {
 // Hostname returns the hostname for an instance name. Task names have an underscore, which hostnames can't.
 func Hostname(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
-// ValuesOf returns the values of the placeholders for a task, by its name or id.
+// ValuesOf returns the placeholder values for the task with the given name or ID.
 func (a *Array) ValuesOf(ref string) map[string]string {
 	l := a.Layout()
 	position, _ := l.Position(ref)
 	return l.Values(position)
 }
 
-// Task returns the task of an array at a position, without a run. TaskSpec replaces the placeholders.
+// Task returns the array's task at the given position, without a run. Use TaskSpec to fill in its placeholders.
 func (i *Instance) Task(l *ArrayLayout, position int) *Instance {
 	number := l.Number(position)
 	m := i.newPart(TaskRef(i.ID, number), TaskRef(i.Name, number))
@@ -44,7 +44,8 @@ func (i *Instance) Task(l *ArrayLayout, position int) *Instance {
 	return m
 }
 
-// TaskSpec returns the spec of a task: the values replace the placeholders, and are in the environment.
+// TaskSpec returns the spec for one of the array's tasks. It substitutes values for the placeholders, and also exposes
+// them as environment variables.
 func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 	s := i.Spec
 	s.Entrypoint, s.Command = replaceInCommand(nil, s.Entrypoint, values), replaceInCommand(s.Entrypoint, s.Command, values)
@@ -75,19 +76,20 @@ func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 	return s
 }
 
-// The variables of Slurm that the tasks of an array get.
+// Slurm environment variables that are set for array tasks.
 const (
 	SlurmIndexVariable = "SLURM_ARRAY_TASK_ID"
 	SlurmSizeVariable  = "SLURM_ARRAY_TASK_COUNT"
 )
 
-// NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
-// name of the first job in place of %s.
+// NoContainerError returns an error explaining that an array or gang has no container of its own. The error suggests
+// running command, with %s replaced by the name of the first task or rank.
 func (i *Instance) NoContainerError(command string) error { return i.askForPart("container", command) }
 
 // NoVolumeError is like NoContainerError, for commands that need a single volume.
 func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
 
+// askForPart returns an error that asks the user to name a single task or rank.
 func (i *Instance) askForPart(what, command string) error {
 	kind := "a gang"
 	part := "task"
@@ -102,10 +104,11 @@ func (i *Instance) askForPart(what, command string) error {
 		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, strings.Replace(command, "%s", first, 1), i.Name)
 }
 
-// TaskTableName is the name of the file with TaskTable, beside the folders with the results of the tasks.
+// TaskTableName is the name of the file that holds TaskTable. It's stored next to the tasks' result directories.
 const TaskTableName = "jobs.csv"
 
-// TaskTable returns a row of titles, and a row with the status, the values and the metrics of each task from the API.
+// TaskTable returns a header row, followed by one row per task with its status, sweep values and metrics. The tasks
+// must come from the API, which fills in the fields used here.
 func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) {
 	metrics := jobmetrics.Names(reports)
 	summaries := jobmetrics.ByInstance(reports)

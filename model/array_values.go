@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// The command and the environment of an array have placeholders such as {lr}, which each task replaces by its values.
+// An array's command and environment can contain placeholders such as {lr}. Each task replaces them with its values.
 
 var bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_.-]*\}+`)
 
-// sweepPlaceholder is one occurrence of {name} in a text.
+// sweepPlaceholder is one occurrence of {name} in a string.
 type sweepPlaceholder struct {
 	name       string
 	start, end int // byte offsets, including the braces
 }
 
-// findPlaceholders returns each {name} that has a value. It skips the ${name} of shells and the {{name}} of template
-// languages.
+// findPlaceholders returns each {name} in text that has a value. It skips the shell's ${name} and the {{name}} of
+// template languages.
 func findPlaceholders(text string, values map[string]string) []sweepPlaceholder {
 	var found []sweepPlaceholder
 	for _, at := range bracedName.FindAllStringIndex(text, -1) {
@@ -43,7 +43,7 @@ func replaceEach(text string, found []sweepPlaceholder, replacement func(i int) 
 	return out.String()
 }
 
-// replacePlaceholders replaces the placeholders in a text that no shell reads.
+// replacePlaceholders replaces the placeholders in text without any escaping. Use it for text that no shell reads.
 func replacePlaceholders(text string, values map[string]string) string {
 	found := findPlaceholders(text, values)
 	return replaceEach(text, found, func(i int) string {
@@ -51,8 +51,9 @@ func replacePlaceholders(text string, values map[string]string) string {
 	})
 }
 
-// replaceInCommand replaces the placeholders in a command that follows an entrypoint. A value reaches the program unchanged,
-// also through a line for a shell. An argument that is only a placeholder is left out if its value is empty.
+// replaceInCommand replaces the placeholders in the command that follows entrypoint. Values reach the program
+// unchanged, even when they pass through a shell script. An argument that consists only of a placeholder is dropped if
+// its value is empty.
 func replaceInCommand(entrypoint, command []string, values map[string]string) (out []string) {
 	for at, word := range command {
 		replace := replacePlaceholders
@@ -66,14 +67,16 @@ func replaceInCommand(entrypoint, command []string, values map[string]string) (o
 	return out
 }
 
-// shellLineFlag matches the flags of a shell that a command line follows, such as -c and -lc.
+// shellLineFlag matches the shell flags that take a script as their argument, such as -c and -lc.
 var shellLineFlag = regexp.MustCompile(`^-[a-z]*c$`)
 
-// isShellLineNext reports whether a command ends with a shell and its options, of which the last takes a command line.
+// isShellLineNext reports whether the argument after words is a shell script, as it is after "bash -e -c".
 func isShellLineNext(words []string) bool {
 	if len(words) == 0 || !shellLineFlag.MatchString(words[len(words)-1]) {
 		return false
 	}
+
+	// The program is the last word that isn't an option.
 	for _, word := range slices.Backward(words) {
 		if !strings.HasPrefix(word, "-") && word != "pipefail" {
 			return slices.Contains([]string{"sh", "bash", "dash", "zsh"}, path.Base(word))
@@ -82,7 +85,7 @@ func isShellLineNext(words []string) bool {
 	return false
 }
 
-// SweepVariable returns the environment variable with the value of a sweep's parameter, such as BERTH_SWEEP_MODEL_LR.
+// SweepVariable returns the name of the environment variable for a sweep parameter, such as BERTH_SWEEP_MODEL_LR.
 func SweepVariable(name string) string {
 	return "BERTH_SWEEP_" + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(name))
 }

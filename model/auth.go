@@ -2,55 +2,60 @@ package model
 
 import "slices"
 
-// Owned is an object of a workspace that belongs to a user: an instance, a volume or an external run (a program outside
-// of the cluster that reports its costs).
+// Owned is an object in a workspace that belongs to a user: an instance, a volume or an external run (a process outside
+// the cluster that reports its costs).
 type Owned interface {
 	Ownership() Ownership
 }
 
-// Ownership says to whom an object belongs.
+// Ownership says who an object belongs to.
 type Ownership struct {
-	Workspace string // id
-	Owner     string // user; empty: only owners and admins of the workspace decide about the object
-	Object    string // kind and name of the object, for messages
+	// Workspace is the ID of the object's workspace.
+	Workspace string
+	// Owner is the user who owns the object. If it's empty, only the workspace's owners and admins control it.
+	Owner string
+	// Object describes the object for use in messages, such as "instance train".
+	Object string
 }
 
+// Ownership implements Owned.
 func (i *Instance) Ownership() Ownership {
 	return Ownership{i.Workspace, i.Owner, "instance " + i.Name}
 }
 
+// Ownership implements Owned.
 func (v *Volume) Ownership() Ownership {
 	return Ownership{v.Workspace, v.Owner, "the volume of " + v.Name}
 }
 
-// Ownership implements Owned. While the instance of the run exists, callers must check the instance's owner instead.
+// Ownership implements Owned. As long as the run's instance exists, callers must check the instance's owner instead.
 func (r *Run) Ownership() Ownership {
 	return Ownership{r.Workspace, r.User, "the run"}
 }
 
-// WebAccess says who can open the web apps that an instance serves, besides the users in Instance.WebUsers.
+// WebAccess says who can open an instance's web apps, in addition to the users in Instance.WebUsers.
 type WebAccess string
 
 const (
-	WebOwner   WebAccess = ""        // the owner of the instance, and owners and admins of the workspace
+	WebOwner   WebAccess = ""        // the instance's owner, and the workspace's owners and admins
 	WebMembers WebAccess = "members" // all members of the workspace
 	WebPublic  WebAccess = "public"  // anyone, without a login
 )
 
-// ResultsAccess says who may read the log, the sweep values, the metrics and the results of an instance. Readers get no shell,
-// no other files, no command, no variables and no secrets.
+// ResultsAccess says who can read an instance's log, sweep values, metrics and results. It doesn't give access to a
+// shell, other files, the command, environment variables or secrets.
 type ResultsAccess string
 
 const (
-	ResultsOwner   ResultsAccess = ""        // the owner of the instance, and owners and admins of the workspace
-	ResultsMembers ResultsAccess = "members" // also all other members of the workspace
+	ResultsOwner   ResultsAccess = ""        // the instance's owner, and the workspace's owners and admins
+	ResultsMembers ResultsAccess = "members" // all members of the workspace
 )
 
 // SortedUsers returns the users sorted and without duplicates, as Instance.WebUsers stores them.
 func SortedUsers(users []string) []string { return slices.Compact(slices.Sorted(slices.Values(users))) }
 
-// MayLogLogins reports whether the log of an instance may have a token that lets other people in. Servers such as Jupyter
-// print their tokens, and berth knows only the tokens that it has made itself.
+// MayLogLogins reports whether the instance's log might contain a token that would let other people in. Servers such
+// as Jupyter print their tokens, and berth only recognizes the ones it generated itself.
 func (i *Instance) MayLogLogins() bool {
 	sharesWebApps := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
 	return i.Kind != KindJob || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesWebApps || p.IsPublished() })

@@ -42,8 +42,8 @@ const (
 	KeyAdmin     KeyKind = "admin"     // the whole cluster, as an administrator
 	KeyWorkspace KeyKind = "workspace" // one workspace, as one user
 	KeyUser      KeyKind = "user"      // all workspaces of one user
-	KeyMetrics   KeyKind = "metrics"   // only GET /metrics
-	KeyDrain     KeyKind = "drain"     // only lists, drains and enables GPUs
+	KeyMetrics   KeyKind = "metrics"   // can only GET /metrics
+	KeyDrain     KeyKind = "drain"     // can only list, drain and enable GPUs
 )
 
 // Status returns "valid", "expired" or "revoked".
@@ -57,8 +57,8 @@ func (k *Key) Status(now time.Time) string {
 	return "valid"
 }
 
-// Family returns k, then the keys that a caller has created or rotated using k, then the keys created or rotated using
-// those, and so on. It searches the keys in "all".
+// Family returns k and its descendants in all: the keys that were created or rotated using k, the keys created or
+// rotated using those, and so on.
 func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 	issued := map[string][]*Key{}
 	for other := range all {
@@ -67,6 +67,7 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 		}
 	}
 
+	// Search breadth-first, using family as the queue.
 	family := []*Key{k}
 	isSeen := map[string]bool{k.ID: true}
 	for i := 0; i < len(family); i++ {
@@ -95,21 +96,19 @@ type CreateKeyRequest struct {
 	Service      bool     `json:"service,omitempty" doc:"create a service key, which acts as a new workspace member named key-ID until revoked. Requires the owner or admin role"`
 }
 
-// IssuedKey is a new or rotated key together with its secret. No later answer contains the
-// secret.
+// IssuedKey is a new or rotated key together with its secret. This is the only time the API returns the secret.
 type IssuedKey struct {
 	Key
 	Secret string `json:"key" doc:"bearer token for the Authorization header"`
 }
 
-// keyPrefix starts every API key, so that secret scanners recognise a leaked key.
+// keyPrefix starts every API key, so that secret scanners recognize a leaked key.
 const keyPrefix = "berth_"
 
-// FormatKey returns the text that a client sends as its bearer token.
+// FormatKey returns the bearer token that a client sends for a key.
 func FormatKey(id, secret string) string { return keyPrefix + id + "_" + secret }
 
-// ParseKey splits a bearer token into key id and secret. ok is false if the text has another
-// format.
+// ParseKey splits a bearer token into its key ID and secret. ok is false if text isn't an API key.
 func ParseKey(text string) (id, secret string, ok bool) {
 	rest, ok := strings.CutPrefix(text, keyPrefix)
 	if !ok {
@@ -119,19 +118,18 @@ func ParseKey(text string) (id, secret string, ok bool) {
 	return id, secret, ok && id != "" && secret != ""
 }
 
-// HashKey returns the SHA-256 of a secret in hex. The secret has 256 random bits, so a hash
-// without salt can't be reversed.
+// HashKey returns the hex-encoded SHA-256 of a secret. No salt is needed, because a secret has 256 random bits.
 func HashKey(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
 
-// LoginAdvice says how a user who may not use the control socket of a host gets access.
+// LoginAdvice tells a user how to get access when they aren't allowed to use a node's control socket.
 func LoginAdvice(user string) string {
 	return `Ask an admin to create an API key with "berth member add ` + ShellWord(user) + ` --key", then run berth login`
 }
 
-// LoginCode is a one-time code with which a browser gets a session.
+// LoginCode is a one-time code that a browser exchanges for a session.
 type LoginCode struct {
 	Code      string    `json:"code" doc:"code to send to POST /ui/session"`
 	ExpiresAt time.Time `json:"expires_at"`

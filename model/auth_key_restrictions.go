@@ -8,35 +8,36 @@ import (
 	"time"
 )
 
-// Restrictions say how long and for which clients a credential is valid. A credential is an API key, an SSH key or a join
-// token. A new credential stays within the restrictions of the caller who creates it. The zero value has no limits. A struct
-// that embeds Restrictions must not use the same CBOR field numbers.
+// Restrictions limit how long a credential (an API key, SSH key or join token) is valid and which clients can use it.
+// A new credential can't be less restricted than that of the caller who creates it. The zero value is unrestricted.
+//
+// A struct that embeds Restrictions must not reuse its CBOR field numbers.
 type Restrictions struct {
 	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"expiration time; omitted if the key never expires"`
 	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges allowed to use the key; omitted if unrestricted"`
 	IssuedWith []string  `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"IDs of the API keys that created or rotated this key. Revoking one of them also revokes this key"`
-	// IssuedBy has the people who may know the secret: the IssuedBy of the caller's API key, and then the caller.
+	// IssuedBy lists the people who might know the secret: the IssuedBy of the caller's API key, then the caller.
 	IssuedBy []string `json:"-" cbor:"641,keyasint,omitempty"`
 }
 
-// IsEmpty reports whether the restrictions have no limits and depend on no API key.
+// IsEmpty reports whether the credential has no limits and doesn't depend on any API key.
 func (b *Restrictions) IsEmpty() bool { return !b.HasLimits() && len(b.IssuedWith) == 0 }
 
-// HasLimits reports whether the credential expires, or is for some clients only.
+// HasLimits reports whether the credential expires or is limited to certain client addresses.
 func (b *Restrictions) HasLimits() bool { return !b.ExpiresAt.IsZero() || len(b.AllowedIPs) > 0 }
 
-// HasExpired reports whether the credential has expired at a time.
+// HasExpired reports whether the credential has expired as of now.
 func (b *Restrictions) HasExpired(now time.Time) bool {
 	return !b.ExpiresAt.IsZero() && !b.ExpiresAt.After(now)
 }
 
-// Outlasts reports whether the credential expires later than another credential. No expiry is later than any time.
+// Outlasts reports whether the credential expires later than other. One that never expires outlasts any that does.
 func (b *Restrictions) Outlasts(other *Restrictions) bool {
 	return !other.ExpiresAt.IsZero() && !b.HasExpired(other.ExpiresAt)
 }
 
-// ClientIP returns the IP address in the remote address of a connection, for a comparison with Restrictions.AllowedIPs.
-// Clients of a Unix socket and clients at ::1 count as 127.0.0.1.
+// ClientIP extracts the IP address from a connection's remote address, for comparison with Restrictions.AllowedIPs.
+// Clients on a Unix socket or at ::1 count as 127.0.0.1.
 func ClientIP(remoteAddress string) string {
 	ip, _, err := net.SplitHostPort(remoteAddress)
 	if err != nil || ip == "::1" {
@@ -45,7 +46,7 @@ func ClientIP(remoteAddress string) string {
 	return ip
 }
 
-// AuthorizedLine returns a line of the file authorized_keys: a public key, with the restrictions as options of OpenSSH.
+// AuthorizedLine returns an authorized_keys line for publicKey, with the restrictions expressed as OpenSSH options.
 func (b *Restrictions) AuthorizedLine(publicKey string) string {
 	var options []string
 	if !b.ExpiresAt.IsZero() {
@@ -57,11 +58,10 @@ func (b *Restrictions) AuthorizedLine(publicKey string) string {
 	return strings.TrimSpace(strings.Join(options, ",") + " " + publicKey)
 }
 
-// MaxAllowedIPs is the largest number of addresses and networks of a credential.
+// MaxAllowedIPs is the maximum number of addresses and networks in Restrictions.AllowedIPs.
 const MaxAllowedIPs = 100
 
-// parseNetwork accepts an IP address or a network such as 10.0.0.0/8. An address is a network
-// with one address.
+// parseNetwork parses an IP address or a network such as 10.0.0.0/8. An address is treated as a single-address network.
 func parseNetwork(text string) (netip.Prefix, error) {
 	if ip, err := netip.ParseAddr(text); err == nil {
 		ip = ip.Unmap().WithZone("")
@@ -71,8 +71,8 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	return network.Masked(), err
 }
 
-// NormalizeNetworks returns the standard form of IP addresses and networks, each once. field is
-// the name of the list in errors.
+// NormalizeNetworks returns the given IP addresses and networks in canonical form, without duplicates. field names the
+// list in errors.
 func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	if len(texts) > MaxAllowedIPs {
 		return nil, InvalidField(field, "too many addresses and networks (%d, max %d)", len(texts), MaxAllowedIPs)
@@ -95,8 +95,8 @@ func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	return all, nil
 }
 
-// Covers reports whether all clients with addresses in networks may use the credential. If networks is empty, Covers
-// reports whether the credential is allowed from any address.
+// Covers reports whether the credential can be used from every address in networks. An empty list stands for all
+// addresses.
 func (b *Restrictions) Covers(networks []string) bool {
 	if len(b.AllowedIPs) == 0 {
 		return true

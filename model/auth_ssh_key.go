@@ -11,32 +11,31 @@ import (
 	"berth/model/process"
 )
 
-// MaxSSHKeys is the largest number of SSH keys that a user can store in a workspace.
+// MaxSSHKeys is the maximum number of SSH keys that a user can store in a workspace.
 const MaxSSHKeys = 100
 
-// SSHKey is a public key with which a user logs in to own instances.
+// SSHKey is a public key that a user logs in to their own instances with.
 type SSHKey struct {
 	ID        string    `json:"id" cbor:"1,keyasint"`
 	Name      string    `json:"name" cbor:"2,keyasint"`
 	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"key type and key, in authorized_keys format"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
-	// Bounds say until when, and from which addresses, the key is valid.
+	// Restrictions say how long the key is valid, and from which addresses.
 	Restrictions
 }
 
-// AuthorizedKeys are the SSH keys of a user in a workspace. The SSH server of an instance accepts
-// the keys of the instance's owner.
+// AuthorizedKeys holds a user's SSH keys in one workspace. An instance's SSH server accepts its owner's keys.
 type AuthorizedKeys struct {
 	Workspace string   `cbor:"1,keyasint"`
 	User      string   `cbor:"2,keyasint"`
 	Keys      []SSHKey `cbor:"3,keyasint"`
 }
 
-// publicKeyForm matches a public key without options and comment. The state machine checks keys with this pattern
-// instead of an SSH parser: servers with different versions of a parser could get different results.
+// publicKeyForm matches a public key with no options or comment. The state machine uses this pattern instead of an SSH
+// parser, because servers with different versions of the parser could disagree.
 var publicKeyForm = regexp.MustCompile(`^(ssh|ecdsa|sk)-[a-zA-Z0-9@.-]+ [A-Za-z0-9+/]+={0,2}$`)
 
-// Validate checks the name and the form of the key.
+// Validate checks the key's name and format.
 func (k *SSHKey) Validate() error {
 	if err := cmp.Or(validateRequiredName("name", k.Name), validateNotID("name", k.Name), validateText("public_key", k.PublicKey, MaxText)); err != nil {
 		return err
@@ -50,12 +49,12 @@ func (k *SSHKey) Validate() error {
 // Fingerprint returns the fingerprint as ssh-keygen -l prints it.
 func (k *SSHKey) Fingerprint() string {
 	_, text, _ := strings.Cut(k.PublicKey, " ")
-	key, _ := base64.StdEncoding.DecodeString(text) // error ignored: the API parses a key before it is stored
+	key, _ := base64.StdEncoding.DecodeString(text) // The API parsed the key before it was stored.
 	sum := sha256.Sum256(key)
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 }
 
-// TextSize returns the number of bytes of all texts.
+// TextSize returns the total size of the keys' strings in bytes.
 func (a *AuthorizedKeys) TextSize() (n int) {
 	for i := range a.Keys {
 		n += len(a.Keys[i].ID) + len(a.Keys[i].Name) + len(a.Keys[i].AuthorizedLine(a.Keys[i].PublicKey))
@@ -63,10 +62,10 @@ func (a *AuthorizedKeys) TextSize() (n int) {
 	return n
 }
 
-// sshKeyVariable is the environment variable with public keys for berth's SSH server in one instance, one in each line.
+// sshKeyVariable is the environment variable that gives an instance's SSH server public keys to accept, one per line.
 const sshKeyVariable = "BERTH_SSH_KEY"
 
-// SplitSSHKeys returns the public keys that the environment has for berth's SSH server, and the other variables.
+// SplitSSHKeys separates the spec's environment into the public keys in BERTH_SSH_KEY and all other variables.
 func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) {
 	for _, e := range s.Env {
 		if e.Name != sshKeyVariable {
@@ -84,7 +83,7 @@ func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) 
 	return publicKeys, others
 }
 
-// AddSSHKeyRequest stores an SSH key of the caller.
+// AddSSHKeyRequest adds an SSH key for the caller.
 type AddSSHKeyRequest struct {
 	Name      string `json:"name,omitempty" doc:"key name (default: the key's comment)"`
 	PublicKey string `json:"public_key" required:"true" doc:"line from authorized_keys or a .pub file, without options"`

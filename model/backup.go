@@ -6,21 +6,26 @@ import (
 	"time"
 )
 
-// Subject is something that must outlive its node.
+// Subject identifies what a backup is of: data that must survive the loss of its node.
 type Subject struct {
 	Kind SubjectKind `json:"kind" cbor:"1,keyasint"`
 	ID   string      `json:"id" cbor:"2,keyasint"`
 }
 
-// SubjectKind says what a Subject is, and what its id names.
+// SubjectKind says what kind of data a Subject is, and what its ID refers to.
 type SubjectKind string
 
 const (
-	SubjectVolume  SubjectKind = "volume"
-	SubjectLog     SubjectKind = "log"     // of a job's finished run, with the summary of its metrics; the id is the run's
-	SubjectResults SubjectKind = "results" // the directory $BERTH_RESULTS; the id is the volume's
-	SubjectUpload  SubjectKind = "upload"
-	SubjectBlob    SubjectKind = "blob" // of a saved or imported image; the id ends with the blob's digest
+	// SubjectVolume is a whole volume.
+	SubjectVolume SubjectKind = "volume"
+	// SubjectLog is the log and metrics summary of a job's finished run. The ID is the run's.
+	SubjectLog SubjectKind = "log"
+	// SubjectResults is the $BERTH_RESULTS directory. The ID is the volume's.
+	SubjectResults SubjectKind = "results"
+	// SubjectUpload is an uploaded directory.
+	SubjectUpload SubjectKind = "upload"
+	// SubjectBlob is a blob of a saved or imported image. The ID ends with the blob's digest.
+	SubjectBlob SubjectKind = "blob"
 )
 
 // VolumeSubject returns the subject for a whole volume.
@@ -29,11 +34,11 @@ func VolumeSubject(id string) Subject { return Subject{SubjectVolume, id} }
 // Subject returns the subject for the whole volume.
 func (v *Volume) Subject() Subject { return VolumeSubject(v.ID) }
 
-// IsDisk reports whether the backups of a subject share chunks and form a history. All other subjects are streams, of
-// which only the newest backup stays.
+// IsDisk reports whether the subject's backups share chunks and form a history. All other subjects are backed up as
+// streams, and only their newest backup is kept.
 func (s Subject) IsDisk() bool { return s.Kind == SubjectVolume }
 
-// Backup is the content of a subject at one moment, stored encrypted outside of the subject's node.
+// Backup is a point-in-time copy of a subject, stored encrypted somewhere other than the subject's node.
 type Backup struct {
 	ID        string      `json:"id" cbor:"1,keyasint"`
 	Subject   Subject     `json:"subject" cbor:"2,keyasint"`
@@ -44,48 +49,55 @@ type Backup struct {
 	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"disk space the volume uses once restored"`
 	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space used in the backup store, excluding data shared with older backups"`
 	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"corruption found by an integrity check"`
-	// Number orders the backups of a subject, even if the clock was set back.
+
+	// Number orders a subject's backups, even if the clock was set back.
 	Number uint64 `json:"-" cbor:"14,keyasint"`
-	// Base is the id of the backup whose stored chunks an open backup may share; empty: none.
+	// Base is the ID of the backup that this one can share chunks with while it's open, or empty if there is none.
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
-	// From is the id of the backup in another target that an open backup copies; empty: the original is read.
+	// From is the ID of the backup in another target that this open backup is copying. If it's empty, the data is read
+	// from the original.
 	From string `json:"-" cbor:"16,keyasint,omitempty"`
-	// CapturedAt is when the original had the content of the backup. A copy in another target has the same time.
+	// CapturedAt is when the original matched the backup's contents. Copying to another target preserves it.
 	CapturedAt time.Time `json:"-" cbor:"21,keyasint,omitzero"`
-	// CompletedAt is when the backup was stored. A copy in another target has the same time.
+	// CompletedAt is when the backup was stored. Copying to another target preserves it.
 	CompletedAt time.Time `json:"-" cbor:"20,keyasint,omitzero"`
-	// Owner is the person for whose quota the backup counts.
+	// Owner is the user whose quota the backup counts toward.
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
-	// IsOutdated says that a run or a user may have changed the results since.
+	// IsOutdated is set if a run or a user may have changed the results since the backup.
 	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
-	// IsPeriodic says that only the backup interval caused this backup of an instance's volume, and no request or stop.
+	// IsPeriodic is set if a volume's backup was triggered only by the backup interval, not by a request or a stop.
 	IsPeriodic bool `json:"-" cbor:"41,keyasint,omitempty"`
-	// HasMetrics says that the backup of a log has a summary of the run's metrics.
+	// HasMetrics is set if a log's backup includes a summary of the run's metrics.
 	HasMetrics bool `json:"-" cbor:"19,keyasint,omitempty"`
-	// Head identifies the data of a complete backup in its store; empty: the node had nothing to back up.
+	// Head identifies a complete backup's data in its store. It's empty if the node had nothing to back up.
 	Head string `json:"-" cbor:"11,keyasint,omitempty"`
-	// IsWithdrawn hides the backup from a new owner of the volume. A withdrawn backup of a whole volume belongs to Owner.
+
+	// IsWithdrawn hides the backup from the volume's new owner after a transfer. A withdrawn backup of a whole volume
+	// still belongs to Owner.
 	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
-	// VolumeName is the name by which Owner finds a withdrawn backup: that of the volume before the transfer.
+	// VolumeName is the volume's name before the transfer, which Owner uses to find a withdrawn backup.
 	VolumeName string `json:"-" cbor:"210,keyasint,omitempty"`
 	// ExpiresAt is when a withdrawn backup is deleted. It's zero if the volume had no newer backup at the transfer.
 	ExpiresAt time.Time `json:"-" cbor:"211,keyasint,omitzero"`
-	// IsFromWorker says that the volume was on a worker: see BackupSettings.TrustsWorkerDisks.
+
+	// IsFromWorker is set if the volume was on a worker. Servers only mount such a volume if
+	// BackupSettings.TrustsWorkerDisks allows it.
 	IsFromWorker bool         `json:"-" cbor:"12,keyasint,omitempty"`
 	Origin       BackupOrigin `json:"-" cbor:"13,keyasint,omitzero"`
-	// The API fills these fields in answers:
+
+	// The API fills in these fields in responses.
 	IsUnreachable bool `json:"is_unreachable,omitempty" cbor:"-" doc:"whether the backup node is unreachable"`
 	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"whether the instance was deleted or now uses a different volume"`
 }
 
-// BackupOrigin has the settings of the instance that are needed to show the files of a backup, and to rank it when
-// space is short.
+// BackupOrigin records the instance settings that are needed to browse a backup's files, and to prioritize the backup
+// when space is short.
 type BackupOrigin struct {
 	Kind        RunKind `json:"kind,omitempty" cbor:"1,keyasint,omitempty"`
 	Image       string  `json:"image,omitempty" cbor:"2,keyasint,omitempty"`
 	ImageDigest string  `json:"image_digest,omitempty" cbor:"3,keyasint,omitempty"`
 	VolumePath  string  `json:"volume_path,omitempty" cbor:"4,keyasint,omitempty"`
-	// ServesModels says that the instance was a service with Spec.Models.
+	// ServesModels is set if the instance was a service with Spec.Models.
 	ServesModels bool `json:"serves_models,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
@@ -106,20 +118,20 @@ func (c *Backup) IsUsable() bool {
 // HasData reports whether the backup is complete and not empty.
 func (c *Backup) HasData() bool { return c.Phase == BackupComplete && c.Head != "" }
 
-// ReadsDisk reports whether an open backup reads a volume on its node.
+// ReadsDisk reports whether an open backup reads the volume on its node, rather than copying another backup.
 func (c *Backup) ReadsDisk() bool { return c.Subject.IsDisk() && c.From == "" }
 
 const (
 	DefaultBackupInterval = time.Hour
 	MinBackupInterval     = 10 * time.Minute
-	// BackupRetention is how long a backup is kept after the next backup, or after the deletion of its volume.
+	// BackupRetention is how long a backup is kept after a newer one is made or its volume is deleted.
 	BackupRetention = 7 * 24 * time.Hour
 )
 
-// LatestBackup names the newest usable backup in requests.
+// LatestBackup can be used in place of a backup ID to request the newest usable backup.
 const LatestBackup = "latest"
 
-// RestoreVolumeRequest lets an instance go on from a backup.
+// RestoreVolumeRequest restores an instance's volume from a backup.
 type RestoreVolumeRequest struct {
 	Backup string `json:"backup,omitempty" doc:"backup ID (default: the newest usable backup, preferring reachable ones)"`
 }
@@ -132,17 +144,17 @@ type BackupCounts struct {
 	OldestAt time.Time `json:"oldest_at,omitzero" doc:"when the most out-of-date volume was last backed up"`
 }
 
-// BackupSettings are the settings of the cluster for backups and moves of volumes.
+// BackupSettings are the cluster's settings for backing up and moving volumes.
 type BackupSettings struct {
 	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups (default: 1 hour)"`
 	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"bucket for volume backups; if omitted, backups are stored on other nodes"`
 	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"whether servers mount volumes that come from workers, which exposes a server's kernel to a compromised worker"`
 	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"whether an admin has saved secret.key outside the cluster"`
-	// LastClaim is the id of the cluster's latest BucketClaim, with which it can return to a bucket that it has left.
+	// LastClaim is the ID of the cluster's latest BucketClaim. It lets the cluster return to a bucket it used before.
 	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
 
-// Interval returns the time from the end of a backup of a volume in use to the start of the next. It returns
+// Interval returns how long to wait after one backup of an in-use volume finishes before starting the next. It returns
 // 0 if automatic backups are off.
 func (s *BackupSettings) Interval() time.Duration {
 	if s.IntervalSeconds == nil {
@@ -151,7 +163,8 @@ func (s *BackupSettings) Interval() time.Duration {
 	return time.Duration(*s.IntervalSeconds) * time.Second
 }
 
-// Bucket is the cluster's own backup store: an S3 bucket with its login, or the directory that backups.dir names on its servers.
+// Bucket is the cluster's own backup store: either an S3 bucket and its credentials, or the directory that backups.dir
+// points to on the servers.
 type Bucket struct {
 	URL        string       `json:"url" cbor:"1,keyasint" doc:"bucket URL (https://HOST/BUCKET[/PREFIX]), or the path of the backup directory"`
 	AccessKey  string       `json:"-" cbor:"2,keyasint,omitempty"`
@@ -163,7 +176,7 @@ type Bucket struct {
 // IsDirectory reports whether the store is a directory on the servers. URL is then its absolute path.
 func (b *Bucket) IsDirectory() bool { return strings.HasPrefix(b.URL, "/") }
 
-// Describe names the store in a message.
+// Describe returns a description of the store for use in messages.
 func (b *Bucket) Describe() string {
 	if b.IsDirectory() {
 		return "backup directory " + b.URL
@@ -171,14 +184,14 @@ func (b *Bucket) Describe() string {
 	return "bucket " + b.URL
 }
 
-// BucketRequest sets the bucket of the cluster.
+// BucketRequest sets the cluster's backup bucket.
 type BucketRequest struct {
 	URL       string `json:"url" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; empty to store backups on other nodes"`
 	AccessKey string `json:"access_key,omitempty"`
 	SecretKey string `json:"secret_key,omitempty"`
 }
 
-// ParseBucketURL returns the parts of Bucket.URL. prefix has no slash at its ends, and may be empty.
+// ParseBucketURL splits Bucket.URL into its parts. prefix has no leading or trailing slash, and may be empty.
 func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err error) {
 	u, err := url.Parse(text)
 	if err == nil && len(text) <= MaxText && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil && u.RawQuery == "" {
@@ -193,9 +206,9 @@ func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err er
 	return nil, "", "", InvalidField("bucket", "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without credentials")
 }
 
-// StorageForRuns returns the part of a node's free disk space that it offers to runs, in MiB. The remaining tenth is
-// reserved for the backups of other nodes, so that no volume can keep them out.
+// StorageForRuns returns how much of a node's free disk space is offered to runs, in MiB. The remaining tenth is
+// reserved for other nodes' backups, so that volumes can't crowd them out.
 func StorageForRuns(mib int64) int64 { return mib / 10 * 9 }
 
-// BackupReserveMiB returns the space that a node has for backups in addition to StorageMiB; see StorageForRuns.
+// BackupReserveMiB returns the space that StorageForRuns held back for backups, on top of StorageMiB.
 func (f *NodeFacts) BackupReserveMiB() int64 { return f.StorageMiB / 9 }

@@ -15,8 +15,8 @@ type BudgetUsage struct {
 	ResetsAt   time.Time `json:"resets_at,omitzero" doc:"when the budget resets; omitted if it doesn't reset automatically"`
 }
 
-// Spending is what some workspaces have spent until now, and what they are expected to spend. docs/internals/rules has the
-// rules of the forecast.
+// Spending is what a set of workspaces has spent so far, and what it's projected to spend. docs/internals/rules
+// explains how the forecast is calculated.
 type Spending struct {
 	At      time.Time        `json:"at"`
 	Rate    int64            `json:"rate_micro_usd_per_hour" doc:"current spend rate"`
@@ -25,7 +25,7 @@ type Spending struct {
 	Budgets []BudgetForecast `json:"budgets" doc:"budgets that have a limit; per-user budgets are included only if they're the caller's or are projected to run out"`
 }
 
-// SpendingPeriod is the money of a day or of a month.
+// SpendingPeriod is the actual and projected spending for one day or month.
 type SpendingPeriod struct {
 	From     time.Time `json:"from"`
 	Until    time.Time `json:"until"`
@@ -35,7 +35,7 @@ type SpendingPeriod struct {
 	UsedUpAt time.Time `json:"used_up_at,omitzero" doc:"estimated time the budget runs out; omitted if it's projected to last"`
 }
 
-// BudgetForecast is the usage of a budget with the expected usage.
+// BudgetForecast is a budget's current usage together with its projected usage.
 type BudgetForecast struct {
 	BudgetUsage
 	Workspace string    `json:"workspace,omitempty" doc:"workspace ID; omitted for a cluster budget"`

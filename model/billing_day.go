@@ -11,11 +11,11 @@ func DayOf(t time.Time) Day { return DayOfMS(t.UnixMilli()) }
 
 const msPerDay = 24 * 3_600_000
 
-// DayOfMS returns the UTC date of a time in milliseconds since 1970.
+// DayOfMS returns the UTC date of a Unix time in milliseconds.
 func DayOfMS(ms int64) Day {
 	d := ms / msPerDay
 	if ms%msPerDay < 0 {
-		d--
+		d-- // Round down, not toward zero.
 	}
 	return Day(d) // #nosec G115 -- a date
 }
@@ -23,7 +23,7 @@ func DayOfMS(ms int64) Day {
 // Start returns midnight UTC at the start of the day.
 func (d Day) Start() time.Time { return time.UnixMilli(d.StartMS()).UTC() }
 
-// StartMS returns Start in milliseconds since 1970.
+// StartMS returns Start as a Unix time in milliseconds.
 func (d Day) StartMS() int64 { return int64(d) * msPerDay }
 
 // Month returns the first day of the day's month, and the first day of the next month.
@@ -44,8 +44,8 @@ func (d *Day) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// ParseDay parses a UTC date of the form 2006-01-02. A text with a time or a time zone is an
-// error with CodeInvalid.
+// ParseDay parses a UTC date of the form 2006-01-02. Anything else, including a date with a time
+// or time zone, is a CodeInvalid error.
 func ParseDay(field, text string) (Day, error) {
 	t, err := time.Parse(time.DateOnly, text)
 	if err != nil {

@@ -5,27 +5,27 @@ import (
 	"time"
 )
 
-// An external run is a process outside of berth that counts for the limits of a workspace. Only its steps cost money.
+// An external run is a process outside berth that counts toward a workspace's limits. Only its steps cost money.
 
-// MaxOpenSteps is how many steps of an external run may be open at once. A step is a part of the run, such as one call
-// of a language model. A step is open from its start until the client reports its cost.
+// MaxOpenSteps is how many steps an external run can have open at once. A step is part of a run, such as one call to a
+// language model. It's open from when it starts until the client reports its cost.
 const MaxOpenSteps = 256
 
 // StepReservation is how long the estimated cost of an open step stays reserved in the budgets.
 const StepReservation = time.Hour
 
-// MaxUnexpectedCost is the cost up to which a step may be reported, however low its estimate was.
+// MaxUnexpectedCost is the cost that can always be reported for a step, no matter how low its estimate was.
 const MaxUnexpectedCost int64 = 10 * microUSD
 
-// MaxReportedCost returns the highest cost that a workspace member who is neither owner nor admin may report for a step
-// with an estimated cost: twice the estimate, and at least MaxUnexpectedCost.
+// MaxReportedCost returns the highest cost that a workspace member other than an owner or admin can report for a step:
+// twice its estimate or MaxUnexpectedCost, whichever is more.
 func MaxReportedCost(estimate int64) int64 { return max(2*estimate, MaxUnexpectedCost) }
 
-// Bounds of a step, so that sums over all steps can't overflow. MaxStepTokens prompt tokens plus MaxStepTokens
+// These limits on a step keep sums over all steps from overflowing. MaxStepTokens prompt tokens plus MaxStepTokens
 // completion tokens at MaxTokenPrice cost exactly MaxStepCost.
 const (
 	MaxStepCost   int64 = 100_000 * microUSD
-	MaxStepTokens int64 = 50_000_000 // for prompt tokens and for completion tokens, each
+	MaxStepTokens int64 = 50_000_000 // applies separately to prompt and completion tokens
 	MaxTokenPrice int64 = 1000 * microUSD
 
 	tokensPerPrice = 1_000_000
@@ -33,7 +33,7 @@ const (
 
 // StepUsage is what a step of an external run has used.
 type StepUsage struct {
-	Cost             int64 // micro-USD
+	Cost             int64 // in micro-USD
 	PromptTokens     int64
 	CompletionTokens int64
 }
@@ -41,8 +41,8 @@ type StepUsage struct {
 // ModelPrice is the price of a language model, in micro-USD per million tokens.
 type ModelPrice struct {
 	Model  string `cbor:"1,keyasint"`
-	Input  int64  `cbor:"3,keyasint,omitempty"` // of prompt tokens
-	Output int64  `cbor:"4,keyasint,omitempty"` // of completion tokens
+	Input  int64  `cbor:"3,keyasint,omitempty"` // price for prompt tokens
+	Output int64  `cbor:"4,keyasint,omitempty"` // price for completion tokens
 }
 
 // Validate checks the name and the amounts.
@@ -62,7 +62,7 @@ func ValidateModelName(name string) error {
 	return nil
 }
 
-// Cost returns the cost of a call in micro-USD, rounded up: calls with a price are never free.
+// Cost returns the cost of a call in micro-USD. It rounds up, so that a priced call is never free.
 func (p *ModelPrice) Cost(promptTokens, completionTokens int64) int64 {
 	return (promptTokens*p.Input + completionTokens*p.Output + tokensPerPrice - 1) / tokensPerPrice
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Lease is the time that a run may live without contact to the cluster, and that is paid for.
-// Each placed run has a lease, but only a lease with IsDeadline ends the run. Other leases are
-// only known to the cluster: neither nodes nor answers of the API contain them.
+// Lease is the prepaid time that a run can continue without contacting the cluster. Every
+// placed run has one, but only a lease with IsDeadline set stops the run. Other leases are
+// internal to the cluster: they aren't sent to nodes or included in API responses.
 type Lease struct {
 	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"incremented on each renewal"`
 	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"lease duration, measured from the node heartbeat that renewed the lease"`
@@ -17,13 +17,14 @@ type Lease struct {
 	IsShortened bool          `json:"is_shortened,omitempty" cbor:"6,keyasint,omitempty" doc:"whether this lease replaces one with a later end"`
 }
 
-// Durations of leases.
+// Lease durations.
 const (
 	DefaultLeaseDuration = time.Hour
-	MinLeaseDuration     = time.Minute // shorter only if the run asks for less
-	// ExternalLease is for external runs: programs outside of the cluster that count for its limits. An external run
-	// whose start was denied is deleted after the same time.
-	ExternalLease = 24 * time.Hour // from the start, and from each renewal
+	MinLeaseDuration     = time.Minute // unless the run asks for less
+
+	// ExternalLease is the lease of an external run, counted from its start or latest renewal. An external run that
+	// was denied permission to start is deleted after the same time.
+	ExternalLease = 24 * time.Hour
 )
 
 // The offline limit caps the lease of a job whose cost is committed in the budgets. It's therefore also the longest
@@ -38,14 +39,14 @@ func (c *Cluster) OfflineLimit() time.Duration {
 	return cmp.Or(time.Duration(c.OfflineLimitSeconds)*time.Second, DefaultOfflineLimit)
 }
 
-// GraceStartMS returns the time at which the process gets SIGTERM, in milliseconds of the boot clock of End. grace is the
-// time between SIGTERM and the end of the lease, in seconds. It is cut to half of the granted time.
+// GraceStartMS returns when the run's process gets SIGTERM, in milliseconds on the same boot clock as End. grace is
+// the number of seconds between SIGTERM and the end of the lease. It's capped at half of the granted time.
 func (l *Lease) GraceStartMS(grace int64) int64 {
 	return l.End.BoottimeMS - min(grace*1000, l.GrantedMS/2)
 }
 
-// BootTimestamp is a time on the boot clock (CLOCK_BOOTTIME) of a node. Leases are measured on
-// this clock only, so a wrong clock of a server has no effect.
+// BootTimestamp is a time on a node's boot clock (CLOCK_BOOTTIME). Leases are measured only on
+// this clock, so they aren't affected if a server's clock is wrong.
 type BootTimestamp struct {
 	BootID     string `json:"boot_id" cbor:"1,keyasint"`
 	BoottimeMS int64  `json:"boottime_ms" cbor:"2,keyasint" max:"capacity"`

@@ -9,8 +9,8 @@ import (
 	"berth/internal/words"
 )
 
-// Amounts of money are int64 micro-USD. Only HTTP APIs and command line convert to and from
-// decimals; floating point is never used.
+// Amounts of money are int64 micro-USD. Only the HTTP APIs and the CLI convert them to and from
+// decimals, and never by way of floating point.
 const (
 	// MaxMoney is the largest amount in micro-USD: 2^53−1, the largest integer that every JSON
 	// parser reads exactly.
@@ -33,7 +33,7 @@ func Cost(rate, ms int64) int64 {
 	return divide128(hi, lo, msPerHour)
 }
 
-// divide128 divides a number of 128 bits. The result is at most math.MaxInt64.
+// divide128 divides the 128-bit number hi:lo by divisor. The result saturates at math.MaxInt64.
 func divide128(hi, lo, divisor uint64) int64 {
 	if hi >= divisor {
 		return math.MaxInt64
@@ -51,7 +51,8 @@ func MaxAffordableMS(rate, amount int64) int64 {
 	case amount < 0:
 		return 0
 	}
-	// The largest ms with rate × ms < (amount + 1) × 3 600 000.
+
+	// Find the largest ms for which rate × ms < (amount + 1) × msPerHour.
 	hi, lo := bits.Mul64(uint64(amount)+1, msPerHour)
 	lo, borrow := bits.Sub64(lo, 1, 0)
 	return divide128(hi-borrow, lo, uint64(rate))

@@ -28,7 +28,7 @@ func (p *Price) Label() string {
 	return label
 }
 
-// Validate checks resource, GPU type and amount.
+// Validate checks the resource, GPU type and amount.
 func (p *Price) Validate() error {
 	switch p.Resource {
 	case "gpu":
@@ -52,8 +52,8 @@ type PriceBook struct {
 	Unused   []string `json:"unused_gpu_types" doc:"priced GPU types that don't match any GPU in the cluster"`
 }
 
-// RunPrice is the price of a run, and the time until which the budgets pay. The API computes a RunPrice for
-// each answer; the state doesn't store any.
+// RunPrice is a run's hourly rate, and how long the budgets can pay for it. The API computes it for each response. It
+// isn't stored.
 type RunPrice struct {
 	Rate int64 `json:"rate_micro_usd_per_hour"`
 	// PaidUntil is a forecast: it changes when other runs start or end.

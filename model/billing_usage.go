@@ -2,10 +2,11 @@ package model
 
 import "time"
 
-// LedgerEntry is a cost of one run on one UTC day. If the workspace gets a new spending limit (a new Generation), a new
-// entry begins too. One such entry charges the running time. An external run, which runs outside of berth, also reports
-// steps, such as calls of a language model; their costs go into one more entry per Model. The amount grows until Final
-// is set.
+// LedgerEntry is what one run cost on one UTC day. A new entry also starts when the workspace gets a new spending limit
+// (a new Generation). The amount keeps growing until Final is set.
+//
+// One entry charges for the run's time. An external run also reports steps, such as calls to a language model, and
+// their costs go into an additional entry for each Model.
 type LedgerEntry struct {
 	Run            string  `json:"run" cbor:"1,keyasint"`
 	Instance       string  `json:"instance,omitempty" cbor:"2,keyasint,omitempty"`
@@ -21,11 +22,13 @@ type LedgerEntry struct {
 	MS             int64   `json:"charged_ms" cbor:"12,keyasint" doc:"run time charged by this entry"`
 	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint" doc:"cumulative run time charged, including this entry; prevents double charging"`
 	Final          bool    `json:"final" cbor:"14,keyasint" doc:"whether the amount is final"`
-	// Model is the language model or tool that the steps called. Entries with a Model charge no running time.
+
+	// Model is the language model or tool that the steps called. Entries with a Model don't charge for run time.
 	Model            string `json:"model,omitempty" cbor:"15,keyasint,omitempty"`
 	PromptTokens     int64  `json:"prompt_tokens,omitempty" cbor:"16,keyasint,omitempty"`
 	CompletionTokens int64  `json:"completion_tokens,omitempty" cbor:"17,keyasint,omitempty"`
-	// Unused has the time on this day in which GPUs of the run were broken or idle. BrokenReason says which GPU was broken.
+
+	// Unused is the time on this day when the run's GPUs were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero" cbor:"18,keyasint,omitzero"`
 	BrokenReason string     `json:"broken_reason,omitempty" cbor:"19,keyasint,omitempty" doc:"why some time wasn't charged"`
 }
@@ -45,7 +48,7 @@ type WorkspaceUsage struct {
 	Warnings    []string         `json:"warnings,omitempty" doc:"configuration warnings, e.g. a budget that has no effect"`
 }
 
-// ConcurrencyUsage lists the runs that count for the concurrency limit of a workspace.
+// ConcurrencyUsage lists the runs that count toward a workspace's concurrency limit.
 type ConcurrencyUsage struct {
 	Limit   *int64              `json:"limit" doc:"max concurrent runs; null if unlimited"`
 	Active  int                 `json:"active"`
@@ -53,7 +56,7 @@ type ConcurrencyUsage struct {
 	Holders []ConcurrencyHolder `json:"holders"`
 }
 
-// ConcurrencyHolder is an active run.
+// ConcurrencyHolder is an active run that counts toward the concurrency limit.
 type ConcurrencyHolder struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance,omitempty"`
@@ -75,17 +78,23 @@ type MonthlyUsage struct {
 	ResetsAt time.Time `json:"resets_at"`
 }
 
-// UsageQuery selects ledger entries by UTC days, first and last day included.
+// UsageQuery selects ledger entries and says how to group them.
 type UsageQuery struct {
-	Workspace string                      // id; empty means all workspaces that Includes accepts
-	User      string                      // empty means all users
-	Includes  func(workspace string) bool // nil accepts all workspaces
-	Since     Day                         // 0 means from the first entry
-	Until     Day                         // 0 means up to the last entry
-	By        []string                    // some of UsageDimensions; empty means a single sum
+	// Workspace is the ID of the workspace to select. If it's empty, all workspaces that Includes accepts are selected.
+	Workspace string
+	// User is the user to select. If it's empty, all users are selected.
+	User string
+	// Includes filters workspaces by ID. If it's nil, all workspaces are accepted.
+	Includes func(workspace string) bool
+	// Since is the first UTC day to include, or 0 to start at the first entry.
+	Since Day
+	// Until is the last UTC day to include, or 0 to continue through the last entry.
+	Until Day
+	// By lists the UsageDimensions to group by. If it's empty, the result is a single total.
+	By []string
 }
 
-// HasWorkspace reports whether the query selects a workspace, given by its id.
+// HasWorkspace reports whether the query selects the workspace with the given ID.
 func (q *UsageQuery) HasWorkspace(id string) bool {
 	return (q.Workspace == "" || q.Workspace == id) && (q.Includes == nil || q.Includes(id))
 }
@@ -106,24 +115,28 @@ type UsageRow struct {
 	MS        int64     `json:"charged_ms" doc:"total run time, including free runs"`
 	GPUMS     int64     `json:"gpu_ms" doc:"charged time multiplied by the number of GPUs"`
 	Runs      int64     `json:"runs" doc:"number of charged runs; a run is counted in each day or hour it spans"`
-	// Idle and broken GPUs:
+
 	IdleGPUMS   int64 `json:"idle_gpu_ms,omitempty" doc:"portion of gpu_ms when the GPUs were idle"`
 	IdleSpent   int64 `json:"idle_micro_usd,omitempty" doc:"portion of spent_micro_usd spent on idle GPUs, including their runs' CPUs and memory"`
 	BrokenGPUMS int64 `json:"broken_gpu_ms,omitempty" doc:"GPU time not charged because of a GPU fault; omitted in hourly reports"`
-	// Tokens of the steps of external runs:
+
+	// These count the tokens used by the steps of external runs.
 	PromptTokens     int64 `json:"prompt_tokens,omitempty"`
 	CompletionTokens int64 `json:"completion_tokens,omitempty"`
 }
 
-// RunMetering says how much of a live run is charged, and how much money is reserved for its further running time.
+// RunMetering says how much a live run has been charged, and how much is reserved for the time it has left.
 type RunMetering struct {
-	Lease             *Lease `json:"lease,omitempty"`
-	Cost              int64  `json:"cost_micro_usd"`     // charged so far
-	ChargedMS         int64  `json:"charged_ms"`         // age up to which the run is charged
-	GrantedMS         int64  `json:"granted_ms"`         // age up to which the cost is reserved
-	Reserved          int64  `json:"reserved_micro_usd"` // reserved but not charged yet
-	DeadlineConfirmed bool   `json:"deadline_confirmed"` // the node has confirmed that it ends the run when the paid time ends
-	// Unused has the time in which GPUs of the run were broken or idle. BrokenReason says which GPU was broken.
+	Lease     *Lease `json:"lease,omitempty"`
+	Cost      int64  `json:"cost_micro_usd"`     // amount charged so far
+	ChargedMS int64  `json:"charged_ms"`         // run time that has been charged
+	GrantedMS int64  `json:"granted_ms"`         // run time that has been charged or reserved
+	Reserved  int64  `json:"reserved_micro_usd"` // amount reserved but not yet charged
+
+	// DeadlineConfirmed is set once the node has confirmed that it will stop the run when the paid time runs out.
+	DeadlineConfirmed bool `json:"deadline_confirmed"`
+
+	// Unused is the time when the run's GPUs were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero"`
 	BrokenReason string     `json:"broken_reason,omitempty"`
 }
@@ -137,13 +150,13 @@ type UsageReport struct {
 	Total UsageRow   `json:"total" doc:"sum of all rows; a run is counted once per row it appears in"`
 }
 
-// UnusedTime has the parts of a run's time in which GPUs of the run did no work, in milliseconds.
+// UnusedTime breaks down the time during which a run's GPUs did no work, in milliseconds.
 type UnusedTime struct {
-	// BrokenMS is the time in which a GPU of the run was broken. This time isn't charged.
+	// BrokenMS is the time during which one of the run's GPUs was broken. It isn't charged.
 	BrokenMS int64 `json:"broken_ms,omitempty" cbor:"1,keyasint,omitempty" doc:"time not charged because of a GPU fault"`
-	// IdleMS is the time in which all GPUs worked and were idle. While a part of the GPUs is idle, this part of
-	// the time counts: an hour with one of four GPUs idle adds 15 minutes.
+	// IdleMS is the time during which the GPUs were healthy but idle. It's prorated if only some of them were idle:
+	// an hour with one of four GPUs idle adds 15 minutes.
 	IdleMS int64 `json:"idle_ms,omitempty" cbor:"2,keyasint,omitempty" doc:"billed idle time, prorated by the fraction of GPUs that were idle"`
-	// StartupMS is the part of the start-up after FreeStartupTime. Ledger entries don't list this time separately.
+	// StartupMS is the startup time in excess of FreeStartupTime. Ledger entries don't list it separately.
 	StartupMS int64 `json:"startup_ms,omitempty" cbor:"3,keyasint,omitempty" doc:"startup time charged to the run"`
 }

@@ -6,8 +6,8 @@ import "time"
 type Cluster struct {
 	ID          string `json:"id" cbor:"1,keyasint"`
 	Name        string `json:"name" cbor:"2,keyasint"`
-	Incarnation uint64 `json:"-" cbor:"3,keyasint"` // increased by each restore and recovery
-	// IncarnationSince is the time of the latest restore or recovery; zero: there was none.
+	Incarnation uint64 `json:"-" cbor:"3,keyasint"` // incremented by each restore or recovery
+	// IncarnationSince is the time of the latest restore or recovery, or zero if there hasn't been one.
 	IncarnationSince time.Time `json:"-" cbor:"390,keyasint,omitzero"`
 	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"format and feature version supported by all nodes; older berthd releases can't run in the cluster"`
 	KillSwitch       bool      `json:"kill_switch" cbor:"5,keyasint" doc:"whether the kill switch is on, which blocks new runs in every workspace"`
@@ -18,14 +18,16 @@ type Cluster struct {
 	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"when to accept worker hardware without a cluster admin's approval (default: never)"`
 	CreatedAt   time.Time         `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
-	// ServerAddresses are host:port. Each node keeps a backup on its disk.
+
+	// ServerAddresses are in host:port form. Each node keeps a copy of the list on disk.
 	ServerAddresses []string `json:"server_addresses,omitempty" cbor:"500,keyasint,omitempty" doc:"DNS names or IP addresses that nodes use to find servers after an address change"`
-	// RaftGroup identifies the set of servers that share one Raft log. `berthd recover` begins a new group and stores it
-	// here. Without a recovery the field is zero, and each server knows its group only from outside the replicated
-	// state.
+
+	// RaftGroup identifies the set of servers that share one Raft log. `berthd recover` starts a new group and stores
+	// it here. Until then the field is zero, and each server keeps track of its group outside the replicated state.
 	RaftGroup RaftGroup `json:"-" cbor:"11,keyasint,omitzero"`
-	// VNICounter counts the VXLAN network identifiers that placements of gangs have assigned or skipped. The counter isn't a
-	// setting, so ModifyIndex doesn't follow the counter.
+
+	// VNICounter counts the VXLAN network identifiers that have been assigned or skipped while placing gangs. It isn't
+	// a setting, so changing it doesn't update ModifyIndex.
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
 	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"whether cluster_version stays unchanged after all nodes are upgraded, to allow a rollback"`
@@ -42,18 +44,18 @@ type Cluster struct {
 type CreationPolicy string
 
 const (
-	CreationByAdmins CreationPolicy = "admin" // only administrators of the cluster
+	CreationByAdmins CreationPolicy = "admin" // only cluster admins
 	CreationByAnyone CreationPolicy = "anyone"
 )
 
-// ClockReset is the result of setting the cluster time back to the clock of the leader.
+// ClockReset is the result of setting the cluster's time back to the leader's clock.
 type ClockReset struct {
 	Reset  bool      `json:"reset" doc:"whether the cluster clock was reset; false if it wasn't ahead of the leader's clock"`
 	Before time.Time `json:"before"`
 	Now    time.Time `json:"now"`
 }
 
-// UpdateClusterRequest changes the fields of the cluster that are present.
+// UpdateClusterRequest changes cluster settings. Omitted fields are left unchanged.
 type UpdateClusterRequest struct {
 	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version unchanged after all nodes are upgraded, to allow a rollback"`
 	RequiresLogin *bool `json:"require_login,omitempty" doc:"require a login for all access, which disables published ports (including SSH) and public web apps"`

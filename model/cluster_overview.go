@@ -2,7 +2,7 @@ package model
 
 import "time"
 
-// Overview summarises the cluster as seen by one server. berth status shows it.
+// Overview summarizes the cluster as one server sees it. It's what berth status shows.
 type Overview struct {
 	Cluster    *Cluster         `json:"cluster,omitempty" doc:"cluster details; omitted when a worker responds"`
 	User       string           `json:"user,omitempty" doc:"authenticated user"`
@@ -21,7 +21,7 @@ type Overview struct {
 	Workspaces int              `json:"workspaces"`
 	Backups    BackupCounts     `json:"backups" doc:"backup status of the volumes visible to the caller"`
 	EndingSoon []ExpiringObject `json:"ending_soon,omitempty" doc:"instances and runs visible to the caller that expire soon"`
-	// LongestWaiting is the run that has been pending longest, among the runs that the caller may see.
+	// LongestWaiting is the run that has been pending the longest, among those visible to the caller.
 	LongestWaiting *WaitingRun     `json:"longest_waiting,omitempty" doc:"longest-queued run visible to the caller, if any"`
 	Warnings       []StatusWarning `json:"warnings"`
 }
@@ -34,14 +34,14 @@ type NodeCounts struct {
 	Cordoned    int `json:"cordoned"`
 }
 
-// VersionInfo is the answer of GET /version.
+// VersionInfo is the response to GET /version.
 type VersionInfo struct {
 	Version        string `json:"version"`
 	GoVersion      string `json:"go_version"`
 	ClusterVersion uint64 `json:"cluster_version"` // newest feature version that the daemon supports
 }
 
-// WaitingRun is a run that waits until the scheduler assigns it to a node.
+// WaitingRun is a run that's waiting for the scheduler to assign it to a node.
 type WaitingRun struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`

@@ -28,22 +28,22 @@ type Server struct {
 	Message              string    `json:"message,omitempty" doc:"why the server is unhealthy or can't vote"`
 }
 
-// RaftGroup identifies the servers that share one Raft log. A new cluster is a new group, and berthd recover
-// begins a new group with one server. Two groups can have the same cluster id, certificate authority and node ids,
-// so servers compare their groups before anything else.
+// RaftGroup identifies the servers that share one Raft log. Creating a cluster starts a new group, and so does berthd
+// recover, with a single server. Two groups can have the same cluster ID, certificate authority and node IDs, so
+// servers compare their groups before anything else.
 type RaftGroup struct {
 	// ID is random.
 	ID string `json:"id" cbor:"1,keyasint"`
-	// Replaced has the ids of the groups that recoveries have replaced by this group.
+	// Replaced lists the IDs of earlier groups that this one has replaced through recoveries.
 	Replaced []string `json:"replaced,omitempty" cbor:"2,keyasint,omitempty"`
 }
 
-// Successor returns the group with a new id that replaces the group after a recovery.
+// Successor returns the group that replaces g after a recovery, with the given ID.
 func (g RaftGroup) Successor(id string) RaftGroup {
 	return RaftGroup{ID: id, Replaced: append(slices.Clone(g.Replaced), g.ID)}
 }
 
-// HasReplaced reports whether a server of the other group has data from before a recovery that led to this group.
+// HasReplaced reports whether g replaced other in a recovery, which means that other's servers have outdated data.
 func (g RaftGroup) HasReplaced(other RaftGroup) bool { return slices.Contains(g.Replaced, other.ID) }
 
 const (
@@ -51,10 +51,11 @@ const (
 	defaultServerPort  = "7181"
 )
 
-// dnsName matches a host name whose last label isn't a number, so that a mistyped IP address is no name.
+// dnsName matches a hostname whose last label isn't a number, so that a mistyped IP address doesn't pass as a name.
 var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9-]*[a-z][a-z0-9-]*\.?$`)
 
-// NormalizeServerAddresses checks DNS names and IP addresses of servers, and returns them as host:port without duplicates.
+// NormalizeServerAddresses validates the DNS names or IP addresses of servers, and returns them as host:port without
+// duplicates.
 func NormalizeServerAddresses(field string, addresses []string) (all []string, _ error) {
 	if len(addresses) > maxServerAddresses {
 		return nil, InvalidField(field, "too many addresses (%d, max %d)", len(addresses), maxServerAddresses).
@@ -64,6 +65,7 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
+			// The address has no port.
 			host = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
 			port = defaultServerPort
 		}

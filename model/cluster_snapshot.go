@@ -12,8 +12,7 @@ type SnapshotHeader struct {
 	Index       uint64    `json:"index" doc:"index of the last log entry in the snapshot"`
 	Term        uint64    `json:"term"`
 	TakenAt     time.Time `json:"taken_at"`
-	// Keys are the ids of the encryption keys (in secret.key) that the secrets in the snapshot
-	// need.
+	// Keys are the IDs of the encryption keys in secret.key that are needed to decrypt the snapshot's secrets.
 	Keys     []string    `json:"keys"`
 	Contents StateCounts `json:"contents"`
 	Bytes    int64       `json:"bytes" doc:"size of the state data that follows the header"`
@@ -30,8 +29,8 @@ type StateCounts struct {
 	SpentMicroUSD int64 `json:"spent_micro_usd" doc:"total spend across all workspaces since the cluster was created"`
 }
 
-// RestoreResult describes the effect of restoring a snapshot. With Applied false, nothing was
-// changed yet.
+// RestoreResult describes the effect of restoring a snapshot. If Applied is false, it's a preview
+// and nothing has changed yet.
 type RestoreResult struct {
 	Snapshot    *SnapshotHeader `json:"snapshot"`
 	Applied     bool            `json:"applied"`
@@ -39,14 +38,15 @@ type RestoreResult struct {
 	Index       uint64          `json:"index" doc:"log index of the replaced state"`
 	ReplacedAt  time.Time       `json:"replaced_at" doc:"timestamp of the cluster state that the restore replaces"`
 	Replaced    StateCounts     `json:"replaced" doc:"object counts in the replaced state"`
-	// The Lost fields name objects that exist now but not in the snapshot. RestoredInstances
-	// names instances that were deleted since the snapshot. An instance is named
-	// WORKSPACE/NAME.
+
+	// The Lost fields list objects that exist now but aren't in the snapshot. RestoredInstances
+	// lists instances that were deleted since the snapshot. Instances are given as WORKSPACE/NAME.
 	LostWorkspaces    []string `json:"lost_workspaces"`
 	LostInstances     []string `json:"lost_instances"`
 	LostVolumes       []string `json:"lost_volumes" doc:"volumes whose workspace isn't in the snapshot; they're moved to a new workspace named 'restored'"`
 	DetachedVolumes   []string `json:"detached_volumes,omitempty" doc:"volumes created since the snapshot"`
 	RestoredInstances []string `json:"restored_instances"`
-	// Quarantined are containers that keep running but belong to no run of the snapshot.
+
+	// Quarantined lists the containers that keep running even though their runs aren't in the snapshot.
 	Quarantined []StoppedRun `json:"quarantined"`
 }

@@ -12,8 +12,8 @@ const (
 	SeverityInfo    Severity = "info"
 )
 
-// StatusWarning is a sentence for the operator, with the object that needs attention. Each berthd also keeps the
-// warnings about its own host, without an object, because they must be visible while the cluster has no leader.
+// StatusWarning tells the operator about a problem and which object needs attention. Each berthd also keeps warnings
+// about its own node, which have no object, because they must stay visible while the cluster has no leader.
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
 	Code     string   `json:"code" doc:"problem type, e.g. node_unreachable; future versions may add codes"`
@@ -26,15 +26,15 @@ type StatusWarning struct {
 	More string `json:"more,omitempty" doc:"command that fixes the problem or shows details; uppercase words are placeholders"`
 }
 
-// Codes of warnings that several packages use.
+// Warning codes that are used by more than one package.
 const (
-	WarningNoServer        = "no_server"        // a worker reaches no server
+	WarningNoServer        = "no_server"        // a worker can't reach any server
 	WarningHardwareWaiting = "hardware_waiting" // a worker has hardware that no cluster admin has accepted yet
-	WarningGangNetwork     = "gang_network"     // see NodeFacts.GangNetworkProblem
-	WarningHostCheck       = "node_check"       // of berth admin doctor; the reason is the name of the check
+	WarningGangNetwork     = "gang_network"     // a node has reported a NodeFacts.GangNetworkProblem
+	WarningHostCheck       = "node_check"       // a berth admin doctor check failed; Reason names the check
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )
 
-// IsNearlyFull reports whether 80 % of a bound on stored data are used. From then on, berth status has a warning.
+// IsNearlyFull reports whether at least 80% of a storage limit is used, which is when berth status starts warning.
 func IsNearlyFull(used, bound int64) bool { return bound > 0 && used >= bound-bound/5 }

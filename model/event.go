@@ -2,7 +2,7 @@ package model
 
 import "time"
 
-// Event records a change in the cluster. The state keeps the latest 10 000 events.
+// Event records a change in the cluster. The state keeps the latest 10,000 events.
 type Event struct {
 	ID        string    `json:"id" cbor:"1,keyasint" doc:"event ID, in the form LOG_INDEX.NUMBER"`
 	At        time.Time `json:"at" cbor:"2,keyasint"`

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// AuditRecord describes one action of a user, or an action that was refused. Hash covers the
-// record and the hash of the record before, so a record that is changed, removed or inserted
-// breaks the hashes of all later records.
+// AuditRecord describes one action that a user took or was refused. Hash covers the record and
+// the previous record's hash, so changing, removing or inserting a record breaks the hashes of
+// all later ones.
 type AuditRecord struct {
 	Number    uint64    `json:"number" cbor:"1,keyasint" doc:"cluster-wide sequence number, starting at 1"`
 	Index     uint64    `json:"index" cbor:"2,keyasint" doc:"Raft log index"`
@@ -51,14 +51,14 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 }
 
 // AuditVerifier checks a sequence of audit records. The zero value accepts any record as the
-// first. Records may be repeated, because an export that was interrupted writes them again.
+// first. Records may repeat, because an interrupted export writes them again.
 type AuditVerifier struct {
 	first, latest *AuditRecord
-	digests       [][sha256.Size]byte // of all records from the first on
+	digests       [][sha256.Size]byte // one for each accepted record, starting with first
 }
 
-// Verify returns an error if the record neither follows the latest record nor equals an earlier record, or was changed
-// after it was written.
+// Verify checks the next record in the sequence. It returns an error if the record was modified after it was written,
+// or if it neither follows the latest record nor repeats an earlier one.
 func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash))) // covers all fields
 	switch {
@@ -85,7 +85,7 @@ func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	return nil
 }
 
-// Verified returns the number of different records that Verify has accepted, and the number of the latest one.
+// Verified returns how many distinct records Verify has accepted, and the sequence number of the latest one.
 func (c *AuditVerifier) Verified() (count int, latest uint64) {
 	if c.latest == nil {
 		return 0, 0

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Notification is an event in words for the person whom the event concerns. The texts leave the cluster, so they have no
-// command, no variable and no output of a run.
+// Notification describes an event to the person it affects. Its text leaves the cluster, so it never includes a run's
+// command, environment variables or output.
 type Notification struct {
 	Kinds        []NotificationKind `json:"kinds" cbor:"1,keyasint"`
 	User         string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"user to notify; omitted for notifications to cluster admins or a whole workspace"`
@@ -18,7 +18,7 @@ type Notification struct {
 	IsForMembers bool               `json:"for_members,omitempty" cbor:"925,keyasint,omitempty" doc:"whether all members of the event's workspace are notified"`
 }
 
-// NotificationKind is a subject of notifications, which a user can choose for each NotificationTarget.
+// NotificationKind is a topic that a user can subscribe a NotificationTarget to.
 type NotificationKind string
 
 // The kinds of notifications. A notification can have several kinds: a run that has failed has also ended.
@@ -38,7 +38,7 @@ const (
 	NotifyDisks       NotificationKind = "disks"
 )
 
-// NotificationKindInfo describes a kind for help texts and for the check of permissions.
+// NotificationKindInfo describes a kind of notification, for help text and permission checks.
 type NotificationKindInfo struct {
 	Kind        NotificationKind
 	IsForAdmins bool
@@ -62,8 +62,8 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyDisks, true, "a node's disk is full or nearly full, or has free space again"},
 }
 
-// ChooseNotificationKinds returns the wanted kinds in the order of NotificationKinds. Without wanted kinds, the result
-// has all kinds that the caller may get.
+// ChooseNotificationKinds validates the wanted kinds and returns them in the order of NotificationKinds. If wanted is
+// empty, it returns every kind that the caller is allowed to receive.
 func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []NotificationKind, err error) {
 	var names []string
 	for _, info := range NotificationKinds {
@@ -78,6 +78,7 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 		}
 	}
 
+	// Any wanted kind that wasn't chosen doesn't exist.
 	for _, kind := range wanted {
 		if !slices.Contains(chosen, kind) {
 			return nil, InvalidField("on", "must be one of %s (got %.20q)", strings.Join(names, ", "), kind)
@@ -86,16 +87,17 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 	return chosen, nil
 }
 
-// Limits of notification targets.
+// Limits on notification targets.
 const (
-	MaxTargets             = 10   // of a user for all workspaces, and of a user for each single workspace
-	MaxTargetURL           = 2048 // bytes
-	MaxQueuedNotifications = 250  // of a target; the oldest are dropped
-	MaxNotificationText    = 800  // bytes
+	// MaxTargets is how many targets a user can have for each workspace, and separately for all workspaces.
+	MaxTargets             = 10
+	MaxTargetURL           = 2048 // in bytes
+	MaxQueuedNotifications = 250  // per target; beyond this, the oldest are dropped
+	MaxNotificationText    = 800  // in bytes
 )
 
-// NotificationTarget is a chat, a mailbox or a webhook that gets the notifications of a user. The URL of a target is a
-// secret, which no answer contains.
+// NotificationTarget is a chat channel, mailbox or webhook that receives a user's notifications. Its URL is a secret
+// that the API never returns.
 type NotificationTarget struct {
 	ID        string             `json:"id" cbor:"1,keyasint"`
 	Name      string             `json:"name" cbor:"2,keyasint"`
@@ -104,7 +106,7 @@ type NotificationTarget struct {
 	IsAdmin   bool               `json:"cluster_admin,omitempty" cbor:"5,keyasint,omitempty" doc:"whether a cluster admin added the target"`
 	On        []NotificationKind `json:"on" cbor:"6,keyasint"`
 	CreatedAt time.Time          `json:"created_at" cbor:"7,keyasint"`
-	// Bounds has the expiry and the API key of the credential that added the target.
+	// Restrictions holds the expiry and API key of the credential that added the target.
 	Restrictions
 	Destination `cbor:"8,keyasint"`
 	ModifyIndex uint64 `json:"modify_index" cbor:"9,keyasint"`
@@ -117,17 +119,17 @@ type NotificationTarget struct {
 	FailingSince time.Time `json:"failing_since,omitzero" cbor:"25,keyasint,omitzero"`
 }
 
-// Destination says where the notifications of a target go.
+// Destination says where a target's notifications are sent.
 type Destination struct {
 	Service string       `json:"service" cbor:"1,keyasint" doc:"service type, e.g. slack, mailto or webhook"`
 	Address string       `json:"address" cbor:"2,keyasint" doc:"host or email address, with secrets removed"`
 	URL     SealedSecret `json:"-" cbor:"3,keyasint"`
-	// Fingerprint is a keyed hash of the URL with the ID of its key. It's equal for equal URLs.
+	// Fingerprint is a keyed hash of the URL, along with the key's ID. Equal URLs have equal fingerprints.
 	Fingerprint   string        `json:"-" cbor:"4,keyasint"`
-	SigningSecret *SealedSecret `json:"-" cbor:"5,keyasint,omitempty"` // of a webhook
+	SigningSecret *SealedSecret `json:"-" cbor:"5,keyasint,omitempty"` // only set for webhooks
 }
 
-// Validate checks the name and the sizes of a target.
+// Validate checks the target's name and the sizes of its fields.
 func (t *NotificationTarget) Validate() error {
 	for _, s := range []*SealedSecret{&t.URL, t.SigningSecret} {
 		if s != nil && (len(s.Ciphertext) == 0 || len(s.KeyID)+len(s.Nonce)+len(s.Ciphertext) > MaxTargetURL+sealedSecretExcess) {
@@ -137,14 +139,14 @@ func (t *NotificationTarget) Validate() error {
 	return cmp.Or(ValidateLabel("name", t.Name, MaxSlug), validateText("url", t.Service+t.Address+t.Fingerprint, MaxText))
 }
 
-// AddTargetRequest adds a notification target of the caller.
+// AddTargetRequest adds a notification target for the caller.
 type AddTargetRequest struct {
 	URL  string             `json:"url" required:"true" doc:"target URL, e.g. slack://…, mailto:anna@example.org, or https://… for a signed webhook. Replaces the caller's existing target with the same URL"`
 	Name string             `json:"name,omitempty" doc:"target name (default: the service name)"`
 	On   []NotificationKind `json:"on,omitempty" doc:"notification kinds to send (default: all available to the caller); nodes, gpus and disks require cluster admin rights"`
 }
 
-// AddedTarget is a new target. No later answer contains the secret.
+// AddedTarget is a newly added target. This is the only time the API returns its signing secret.
 type AddedTarget struct {
 	NotificationTarget
 	Secret string `json:"signing_secret,omitempty" doc:"webhook signing key, as defined by Standard Webhooks"`

@@ -6,31 +6,31 @@ import (
 	"berth/model/process"
 )
 
-// Gang describes a group of containers (ranks) that start together or not at all. Only ranks and their runs have Group
-// and Rank. The zero value means one container per task.
+// Gang describes a group of containers (ranks) that start together or not at all. Group and Rank are only set on ranks
+// and their runs. The zero value means one container per task.
 type Gang struct {
 	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"for a rank, the ID of its gang"`
 	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"rank within the gang, starting at 0"`
 	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of ranks per task, if more than one"`
-	// HasLauncher reports that only rank 0, the launcher, runs the command.
+	// HasLauncher is set if only rank 0, the launcher, runs the command.
 	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"whether only rank 0 runs the command; the other ranks run an SSH server and exit with rank 0"`
 }
 
-// ServesLauncher reports whether the rank runs no command, and only serves SSH until the launcher has ended.
+// ServesLauncher reports whether the rank only serves SSH until the launcher exits, instead of running the command.
 func (g Gang) ServesLauncher() bool { return g.HasLauncher && g.Rank > 0 }
 
-// PlacedRank is a rank of a gang at the time of the gang's placement.
+// PlacedRank records where one rank was placed when its gang was scheduled.
 type PlacedRank struct {
 	Run      string `cbor:"1,keyasint"`
-	Name     string `cbor:"2,keyasint"` // hostname
-	Node     string `cbor:"3,keyasint"` // id
+	Name     string `cbor:"2,keyasint"` // the rank's hostname
+	Node     string `cbor:"3,keyasint"` // node ID
 	NodeName string `cbor:"4,keyasint"`
-	Address  string `cbor:"5,keyasint,omitempty"` // NodeFacts.GangAddress of the node
+	Address  string `cbor:"5,keyasint,omitempty"` // the node's NodeFacts.GangAddress
 	VNI      uint32 `cbor:"6,keyasint"`
-	MTU      int    `cbor:"7,keyasint,omitempty"` // of the node's NodeFacts.GangInterface; 0 if unknown
+	MTU      int    `cbor:"7,keyasint,omitempty"` // MTU of the node's NodeFacts.GangInterface, or 0 if unknown
 }
 
-// Bounds of Gang.Size.
+// Limits on Gang.Size.
 const (
 	MinGangSize = 2
 	MaxGangSize = 64
@@ -46,7 +46,7 @@ func (g Gang) Env() []process.EnvVar {
 		{Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
 }
 
-// RankSummary is a rank in the description of a whole gang.
+// RankSummary summarizes one rank in the description of a gang.
 type RankSummary struct {
 	ID        string      `json:"id"`
 	Name      string      `json:"name"`
@@ -60,7 +60,7 @@ type RankSummary struct {
 // RankRef returns the name or ID of a rank, given the name or ID of its gang.
 func RankRef(gang string, rank int) string { return gang + "-" + strconv.Itoa(rank) }
 
-// NewRank returns a rank of a gang, without a run. The job's own variables override those of Gang.Env.
+// NewRank returns one of the gang's ranks, without a run.
 func (i *Instance) NewRank(rank int) *Instance {
 	m := i.newPart(RankRef(i.ID, rank), RankRef(i.Name, rank))
 	m.Group = i.ID

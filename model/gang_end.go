@@ -5,15 +5,16 @@ import (
 	"slices"
 )
 
-// FindEndCause returns the run that has ended the gang of an instance: the first run that has ended by itself without
-// success, or the first run if all have succeeded. If that run's process has failed and another run was lost with its
-// node, the lost run is the result, because the loss has often caused the failure. The result is nil until all runs have
-// ended. Status, restart, dependencies and notification all follow this run.
+// FindEndCause returns the run that caused a gang to end, or nil if some runs haven't ended yet. The gang's status,
+// restarts, dependencies and notifications are all based on this run.
+//
+// The cause is the first run that ended unsuccessfully on its own, or the first to end if they all succeeded.
 func (i *Instance) FindEndCause(runs []*Run) *Run {
 	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *Run) bool { return !r.Phase.IsTerminal() }) {
 		return nil
 	}
 
+	// Prefer runs that ended on their own, then ones stopped because of another rank, then ones that succeeded.
 	order := func(r *Run) int {
 		switch {
 		case r.Phase == PhaseSucceeded:
@@ -32,13 +33,12 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 	return first
 }
 
-// ReasonGangRankEnded is the stop reason of the other ranks after one rank of a gang has
-// ended.
+// ReasonGangRankEnded is the stop reason for a gang's remaining ranks after one of them has ended.
 const ReasonGangRankEnded = "gang_job_ended"
 
-// ReasonLauncherEnded is the stop reason of the other ranks after the launcher of a gang (rank 0, if only it runs the
-// command) has succeeded. These ranks end in PhaseSucceeded, with this reason.
+// ReasonLauncherEnded is the stop reason for a gang's other ranks after its launcher has succeeded. These ranks end in
+// PhaseSucceeded.
 const ReasonLauncherEnded = "launcher_ended"
 
-// ReasonEndedBeforeLauncher is the reason of the failure of a rank that should serve SSH, but has exited with code 0.
+// ReasonEndedBeforeLauncher means that a rank failed by exiting with code 0 while it should have been serving SSH.
 const ReasonEndedBeforeLauncher = "ended_before_launcher"

@@ -12,7 +12,7 @@ type GangNetwork struct {
 	Warnings []string      `json:"warnings,omitempty" doc:"warnings about nodes that have a faster interface available"`
 }
 
-// RankAddress says where the other ranks of a gang reach a rank.
+// RankAddress says where a rank can be reached by the other ranks in its gang.
 type RankAddress struct {
 	Name      string           `json:"name" doc:"the rank's hostname on the gang network"`
 	NodeName  string           `json:"node_name"`
@@ -20,20 +20,22 @@ type RankAddress struct {
 	Interface NetworkInterface `json:"interface,omitzero" doc:"node interface with this address, if known"`
 }
 
-// MaxRankVNI is the highest VXLAN network identifier (VNI) of a rank of a gang. A VNI has 24 bits.
+// MaxRankVNI is the highest VXLAN network identifier (VNI) that a rank can have. A VNI is 24 bits long.
 const MaxRankVNI = 1<<24 - 1
 
-// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
+// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other nodes can send gang traffic to the address.
 func ParseGangAddress(text string) (address netip.Addr, ok bool) {
 	address, err := netip.ParseAddr(text)
 	return address, err == nil && address.Is4() && address.IsGlobalUnicast()
 }
 
-// FailedPath keeps gangs off a pair of nodes. Both nodes have an entry, and the pair is avoided only while both entries
-// are valid.
+// FailedPath keeps gangs from spanning a pair of nodes. Each of the two nodes has an entry, and the pair is avoided
+// only while both entries are valid.
 type FailedPath struct {
-	Node    string    `cbor:"1,keyasint"` // id of the other node
-	Address string    `cbor:"2,keyasint"` // of the other node; the entry isn't valid for another address
+	// Node is the ID of the other node.
+	Node string `cbor:"1,keyasint"`
+	// Address is the other node's address. The entry no longer applies if the address changes.
+	Address string    `cbor:"2,keyasint"`
 	Until   time.Time `cbor:"3,keyasint"`
 	// DroppedMTU is the MTU that the path should carry but doesn't, or 0 if it drops small packets too.
 	DroppedMTU int `cbor:"4,keyasint,omitempty"`

@@ -1,23 +1,23 @@
 package model
 
-// FaultPolicy says what a fault of a GPU means for runs. A run, its template, its workspace and the configuration of
-// a host can each have a policy; the empty policy leaves the decision to the next of these.
+// FaultPolicy says how a GPU fault affects runs. It can be set on a run, its template, its workspace and in a node's
+// configuration. An empty policy defers to the next one in that list.
 type FaultPolicy string
 
-// The fault policies. On all hosts, runs stay off GPUs that the driver has lost.
+// Fault policies. Regardless of policy, no run is placed on a GPU that the driver has lost.
 const (
-	FaultObserve FaultPolicy = "observe" // the runs go on, and new runs start on the GPU
-	FaultExclude FaultPolicy = "exclude" // the runs go on, and no new run starts on the GPU
-	FaultEvict   FaultPolicy = "evict"   // the runs start again on other GPUs, and no new run starts on the GPU
+	FaultObserve FaultPolicy = "observe" // runs continue, and new runs can start on the GPU
+	FaultExclude FaultPolicy = "exclude" // runs continue, but no new runs start on the GPU
+	FaultEvict   FaultPolicy = "evict"   // runs restart on other GPUs, and no new runs start on the GPU
 )
 
-// AcceptsFaults reports whether a run may start on a faulty GPU. p is the policy of the host, and run is the policy of
-// the run. Both policies must allow the start.
+// AcceptsFaults reports whether a run can start on a faulty GPU. p is the node's policy and run is the run's. Both
+// must allow it.
 func (p FaultPolicy) AcceptsFaults(run FaultPolicy) bool {
 	return p == FaultObserve && (run == "" || run == FaultObserve)
 }
 
-// Validate checks the policy, which is the value of the given field.
+// Validate checks that p is a known policy. field names it in errors.
 func (p FaultPolicy) Validate(field string) error {
 	switch p {
 	case "", FaultObserve, FaultExclude, FaultEvict:
@@ -26,18 +26,19 @@ func (p FaultPolicy) Validate(field string) error {
 	return InvalidField(field, "must be observe, exclude or evict (got %.40q)", string(p))
 }
 
-// Reasons that result from faults of GPUs.
+// Reasons caused by GPU faults.
 const (
-	ReasonGPUFailed = "gpu_failed" // of a run that was stopped or has failed because its GPU is broken
-	ReasonGPUFaulty = "gpu_faulty" // of an instance whose run goes on with a faulty GPU
-	// ReasonGPUNotReady is the reason of a run that has ended before its start because one of its GPUs can't be used.
+	// ReasonGPUFailed means that a run was stopped or failed because its GPU is broken.
+	ReasonGPUFailed = "gpu_failed"
+	// ReasonGPUFaulty means that an instance is still running, but on a faulty GPU.
+	ReasonGPUFaulty = "gpu_faulty"
+	// ReasonGPUNotReady means that a run never started because one of its GPUs is unusable.
 	ReasonGPUNotReady = "gpu_not_ready"
-	// ReasonHostNotReady is the reason of a run that has ended before its start because no container can start on its
-	// node.
+	// ReasonHostNotReady means that a run never started because its node can't start containers.
 	ReasonHostNotReady = "node_not_ready"
 )
 
-// inheritOnFault gives a run without an own fault policy the policy of its workspace.
+// inheritOnFault applies the workspace's fault policy to a run that doesn't have its own.
 func (r *Run) inheritOnFault(w *Workspace) {
 	if r.InheritsOnFault || r.Spec.OnFault == "" {
 		r.Spec.OnFault, r.InheritsOnFault = w.OnFault, w.OnFault != ""

@@ -5,12 +5,12 @@ import "berth/gpu"
 // MaxHealthCheckLoad is the largest value of HealthCheckRequest.LoadSeconds.
 const MaxHealthCheckLoad = 600
 
-// HealthCheckRequest asks for a test of the free GPUs of a node.
+// HealthCheckRequest asks a node to test its free GPUs.
 type HealthCheckRequest struct {
 	LoadSeconds int `json:"load_seconds,omitempty" minimum:"0" maximum:"600" doc:"how long to keep the GPUs under load (default: a brief test)"`
 }
 
-// NodeHealthCheck has the results of a test of the GPUs of a node.
+// NodeHealthCheck holds the results of testing a node's GPUs.
 type NodeHealthCheck struct {
 	Node string              `json:"node" doc:"node ID"`
 	Name string              `json:"name"`

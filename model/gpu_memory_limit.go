@@ -9,52 +9,55 @@ import (
 	"berth/internal/words"
 )
 
-// Neither the driver nor the kernel enforces two limits on GPU memory: a GPU fraction, and the run's memory limit on a GPU
-// with unified memory. Exceeding either is overuse. The node measures each run, and a run that stays over a limit is
-// warned and then stopped. The cluster and the node both apply the rules in this file, so they hold without a link too.
+// There are two limits on GPU memory that neither the driver nor the kernel enforces: a GPU fraction, and the run's
+// memory limit on a GPU with unified memory. Exceeding either is called overuse. The node measures each run, and one
+// that stays over a limit is warned and then stopped. Both the cluster and the node apply the rules in this file, so
+// they also hold while the node is disconnected.
 
 const (
-	// ReasonOverGPUFraction is the reason of the warning and of the stop of a run that uses more GPU memory than its fraction.
+	// ReasonOverGPUFraction is the warning or stop reason for a run that uses more GPU memory than its fraction allows.
 	ReasonOverGPUFraction = "over_gpu_fraction"
-	// ReasonOverMemoryLimit is the same for a run whose container and GPU together use more than its memory limit.
+	// ReasonOverMemoryLimit is the warning or stop reason for a run whose container and GPU memory together exceed its
+	// memory limit.
 	ReasonOverMemoryLimit = "over_memory_limit"
-	// ReasonGPUMemoryTaken is the reason of a run that has failed while another run on its GPU was above its fraction.
+	// ReasonGPUMemoryTaken means that a run failed while another run on its GPU was exceeding its fraction.
 	ReasonGPUMemoryTaken = "gpu_memory_taken"
 )
 
-// IsOveruse reports whether a warning or a stop is for overuse.
+// IsOveruse reports whether reason is one of the warning or stop reasons for overuse.
 func IsOveruse(reason string) bool {
 	return reason == ReasonOverGPUFraction || reason == ReasonOverMemoryLimit
 }
 
-// OfOveruse returns the warning for overuse, or nil. A run has at most one.
+// OfOveruse returns the overuse warning, or nil if there is none. A run has at most one.
 func (all Warnings) OfOveruse() *Warning {
 	return cmp.Or(all.Of(ReasonOverGPUFraction), all.Of(ReasonOverMemoryLimit))
 }
 
 const (
-	// MaxOveruseTime is how long a run may be over a limit. The times add up until the run has stayed within its limits
-	// for overuseResetTime.
+	// MaxOveruseTime is how long a run can be over a limit. The time accumulates until the run has stayed within its
+	// limits for overuseResetTime.
 	MaxOveruseTime   = 5 * time.Minute
 	overuseResetTime = time.Hour
-	// maxOveruseStep is the most time that one measurement adds. Nothing is known of a longer gap.
+	// maxOveruseStep caps the time that one measurement can add, since we don't know what happened during a longer gap.
 	maxOveruseStep = 30 * time.Second
 )
 
-// gpuFractionToleranceMiB allows for the CUDA context, which the memory limits of frameworks don't count.
+// gpuFractionToleranceMiB allows for the CUDA context, which frameworks don't count toward their own memory limits.
 const gpuFractionToleranceMiB = 768
 
-// FractionMiB returns the memory that belongs to the fraction of a device.
+// FractionMiB returns how much of d's memory the allocation is entitled to.
 func (a DeviceAllocation) FractionMiB(d *gpu.Info) int64 {
 	return d.MemoryMiB * int64(a.Milli) / gpu.MilliPerDevice
 }
 
-// IsExceededBy reports whether an amount of memory is too much for the fraction of a device whose size is known.
+// IsExceededBy reports whether usedMiB is more than a fractional allocation of d allows. It's always false for a whole
+// device, or if the device's size is unknown.
 func (a DeviceAllocation) IsExceededBy(usedMiB int64, d *gpu.Info) bool {
 	return a.Milli < gpu.MilliPerDevice && d.MemoryMiB > 0 && usedMiB > a.FractionMiB(d)+gpuFractionToleranceMiB
 }
 
-// RunGPUMemory reports how much GPU memory the processes of a run use.
+// RunGPUMemory reports how much GPU memory a run's processes are using.
 type RunGPUMemory struct {
 	Run     string    `json:"run" cbor:"1,keyasint"`
 	Epoch   gpu.Epoch `json:"epoch" cbor:"2,keyasint"`
@@ -65,7 +68,8 @@ type RunGPUMemory struct {
 	OveruseMS int64 `json:"overuse_ms,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
-// Check returns the warning, without its time, for a run of the named instance that is over a limit. Otherwise it returns nil.
+// Check returns a warning if the run is over a limit, and nil otherwise. name is the name of the run's instance. The
+// caller must fill in the warning's time.
 func (m *RunGPUMemory) Check(name string, limitMiB int64, a DeviceAllocation, d *gpu.Info) *Warning {
 	switch total := m.UsedMiB + m.ContainerMiB; {
 	case a.IsExceededBy(m.UsedMiB, d):
@@ -81,16 +85,18 @@ func (m *RunGPUMemory) Check(name string, limitMiB int64, a DeviceAllocation, d 
 			Advise("Request more with --memory, or cap your framework's GPU memory")
 		return &Warning{Reason: ReasonOverMemoryLimit, Text: text}
 	}
+
 	return nil
 }
 
-// Overuse says for how long a run was over a limit.
+// Overuse tracks how long a run has been over a limit.
 type Overuse struct {
-	TotalMS    int64     `cbor:"1,keyasint,omitempty"`
-	ReportedAt time.Time `cbor:"2,keyasint,omitzero"` // of the latest report that has changed TotalMS or the warning
+	TotalMS int64 `cbor:"1,keyasint,omitempty"`
+	// ReportedAt is the time of the latest report that changed TotalMS or the warning.
+	ReportedAt time.Time `cbor:"2,keyasint,omitzero"`
 }
 
-// Advance returns the overuse at the time of a new measurement. wasOver is the result of the previous one.
+// Advance returns the overuse as of a new measurement. wasOver says whether the previous measurement was over a limit.
 func (o Overuse) Advance(wasOver bool, at time.Time) Overuse {
 	switch elapsed := max(0, at.Sub(o.ReportedAt)); {
 	case wasOver:
@@ -102,7 +108,7 @@ func (o Overuse) Advance(wasOver bool, at time.Time) Overuse {
 	return o
 }
 
-// Left returns how much longer the run may be over a limit.
+// Left returns how much longer the run can stay over a limit.
 func (o Overuse) Left() time.Duration {
 	return max(0, MaxOveruseTime-time.Duration(o.TotalMS)*time.Millisecond)
 }

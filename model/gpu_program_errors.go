@@ -6,23 +6,26 @@ import (
 	"berth/gpu"
 )
 
-// ProgramError is the latest error that the driver of a GPU has reported about a program of a run. The run may go on,
-// because the program may handle the error.
+// ProgramError is the latest error that the GPU driver attributed to one of a run's processes. It doesn't end the run,
+// because the process might handle it.
 type ProgramError struct {
 	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"machine-readable reason, e.g. xid_31"`
 	Message string    `json:"message" cbor:"2,keyasint" doc:"explanation for the run's owner"`
 	At      time.Time `json:"at" cbor:"3,keyasint"`
-	Events  int       `json:"-" cbor:"4,keyasint"` // number of events of the run about errors of programs
+	Events  int       `json:"-" cbor:"4,keyasint"` // number of events emitted for this run's program errors
 }
 
-// Limits for reporting a ProgramError, because a program can cause thousands of errors.
+// Reports are rate-limited, because a single process can cause thousands of errors.
 const (
-	ProgramErrorInterval   = time.Minute // a node reports at most one error per run in this time
-	MaxProgramErrorEvents  = 5           // events of one run
-	ProgramErrorFailureGap = time.Minute // a run that fails so soon after an error has probably failed because of the error
+	// ProgramErrorInterval is the minimum time between a node's error reports for the same run.
+	ProgramErrorInterval = time.Minute
+	// MaxProgramErrorEvents is the maximum number of error events per run.
+	MaxProgramErrorEvents = 5
+	// ProgramErrorFailureGap is how soon after an error a run has to fail for the error to be the likely cause.
+	ProgramErrorFailureGap = time.Minute
 )
 
-// RunProgramError reports an error of a program of a run.
+// RunProgramError is a node's report of a GPU error caused by one of a run's processes.
 type RunProgramError struct {
 	Run     string    `json:"run" cbor:"1,keyasint"`
 	Epoch   gpu.Epoch `json:"epoch" cbor:"2,keyasint"`

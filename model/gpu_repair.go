@@ -6,15 +6,15 @@ import (
 	"berth/gpu"
 )
 
-// RepairDeviceRequest orders the repair of a GPU. For a repair in progress, the request can allow more (a reboot, or
-// stopping services), or set an earlier deadline for the runs in the way.
+// RepairDeviceRequest starts the repair of a GPU. If a repair is already in progress, the request can permit more (a
+// reboot, or stopping services) or set an earlier deadline for the runs that block it.
 type RepairDeviceRequest struct {
 	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the node if a reset doesn't help"`
 	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that can be stopped during the reset, e.g. dcgm.service, or all"`
 	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long to wait before stopping runs that block the repair; 0 to stop them now (default: never)"`
 }
 
-// Validate checks the names and the deadline.
+// Validate checks the service names and the deadline.
 func (r *RepairDeviceRequest) Validate() error {
 	for _, name := range r.StopServices {
 		if name != gpu.AllServices && !gpu.IsServiceName(name) {

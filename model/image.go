@@ -21,26 +21,30 @@ type NodeImage struct {
 type ImageOnNode struct {
 	Node     string `json:"node" doc:"node ID; empty if the image exists only as a backup (restored when a run needs it)"`
 	NodeName string `json:"node_name"`
-	// Everybody may use an image without a workspace.
+	// Workspace is empty if everyone can use the image.
 	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace the image is restricted to"`
 	Owner     string `json:"owner,omitempty" doc:"user whose instances the image is restricted to"`
 	NodeImage
 }
 
-// CanBeCopied reports whether other nodes may copy the image for a run. owner is the owner of the run; reference and
-// digest name the run's image. An image that a workspace member has imported is copied only if owner may use the
-// import. An image from a registry is copied only if the run names the same repository. Otherwise a user could get any
-// image with a known digest, by running a registry that answers with this digest.
+// CanBeCopied reports whether other nodes are allowed to copy the image for a run. owner is the run's owner, and
+// reference and digest identify the run's image.
 func (i *NodeImage) CanBeCopied(owner oci.Scope, reference, digest string) bool {
 	if i.Digest != digest {
 		return false
 	}
+
+	// An image that a workspace member imported is only copied for owners who are allowed to use it.
 	if oci.WorkspaceOf(i.Reference) != "" {
 		return owner.MayUse(i.Reference)
 	}
+
+	// A pulled image is only copied if the run names the same repository. Otherwise, a user could obtain any image
+	// whose digest they know, by running a registry that responds with that digest.
 	return !i.Pulled || isSameRepository(i.Reference, reference)
 }
 
+// isSameRepository reports whether a and b are valid image references in the same repository.
 func isSameRepository(a, b string) bool {
 	parsed, err := oci.ParseReference(a)
 	other, otherErr := oci.ParseReference(b)
@@ -52,20 +56,28 @@ func (s *RunSpec) CanShareImage(other *RunSpec) bool {
 	return s.ImageDigest != "" && s.ImageDigest == other.ImageDigest && isSameRepository(s.Image, other.Image)
 }
 
-// ImageName maps an image name to the digest of the image that was imported last under this name. The mapping applies
-// to the cluster, to one workspace or to one user. Reports of nodes never change the mapping.
+// ImageName maps a name to the digest of the image that was last imported under it. The mapping applies to the whole
+// cluster, one workspace or one user. Node reports never change it.
 type ImageName struct {
-	Reference   string      `cbor:"1,keyasint"` // complete, such as docker.io/library/demo:latest, with the scope (oci.Scope.StoredName)
-	Digest      string      `cbor:"2,keyasint"`
-	User        string      `cbor:"3,keyasint"` // who has imported the image
-	UpdatedAt   time.Time   `cbor:"4,keyasint"`
-	ModifyIndex uint64      `cbor:"5,keyasint"`
-	Workspace   string      `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
-	Owner       string      `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
-	Blobs       []ImageBlob `cbor:"9,keyasint,omitempty"`
-	Setup       *SetupImage `cbor:"940,keyasint,omitempty"`  // nil: not the result of a setup
-	ExpiresAt   time.Time   `cbor:"941,keyasint,omitzero"`   // zero without Setup
-	SavedBy     string      `cbor:"1012,keyasint,omitempty"` // ID of the instance whose run token saved it; the name is valid only there
+	// Reference is the full name, such as docker.io/library/demo:latest, with its scope added by oci.Scope.StoredName.
+	Reference   string    `cbor:"1,keyasint"`
+	Digest      string    `cbor:"2,keyasint"`
+	User        string    `cbor:"3,keyasint"` // user who imported the image
+	UpdatedAt   time.Time `cbor:"4,keyasint"`
+	ModifyIndex uint64    `cbor:"5,keyasint"`
+
+	// Workspace limits the name to one workspace. If it's empty, the name applies to the whole cluster.
+	Workspace string `cbor:"6,keyasint,omitempty"`
+	// Owner limits the name to one user. If it's empty, the name applies to the whole workspace.
+	Owner string      `cbor:"7,keyasint,omitempty"`
+	Blobs []ImageBlob `cbor:"9,keyasint,omitempty"`
+
+	// Setup and ExpiresAt are only set if the image is the result of a setup.
+	Setup     *SetupImage `cbor:"940,keyasint,omitempty"`
+	ExpiresAt time.Time   `cbor:"941,keyasint,omitzero"`
+
+	// SavedBy is the ID of the instance whose run token saved the image, if any. The name is only valid there.
+	SavedBy string `cbor:"1012,keyasint,omitempty"`
 	// SavedInScope is the ChildScope of the task, rank or instance that saved it. Only that one can replace the image.
 	SavedInScope string `cbor:"1013,keyasint,omitempty"`
 }
@@ -78,7 +90,7 @@ type SetupImage struct {
 
 const outOfImageSpace = "not enough disk space on node "
 
-// NewImageSpaceError reports that a new image exceeds a node's free space or a quota.
+// NewImageSpaceError returns the error for a new image that exceeds a node's free space or a quota.
 func NewImageSpaceError(node, image, reason string) error {
 	return Errorf(CodeConflict, outOfImageSpace+"%s for image %s: %s", node, image, reason)
 }
@@ -88,7 +100,7 @@ func IsOutOfImageSpace(err error) bool {
 	return err != nil && strings.Contains(err.Error(), outOfImageSpace)
 }
 
-// ImageBlob is an index, a manifest, a configuration or a layer of an image.
+// ImageBlob is one piece of an image: an index, a manifest, a config or a layer.
 type ImageBlob struct {
 	Digest string `cbor:"1,keyasint"`
 	Bytes  int64  `cbor:"2,keyasint"`
@@ -105,7 +117,7 @@ type PinnedImage struct {
 	Command     string `json:"command,omitempty" doc:"command to update the image; omitted if no update is needed"`
 }
 
-// UpdateCommand returns the command that moves an instance, or its array or gang, to the current image of its name.
+// UpdateCommand returns the command that switches an instance (or its array or gang) to its image's latest version.
 func (i *Instance) UpdateCommand() string {
 	if i.Array != "" {
 		array, _, _ := SplitTaskRef(i.Name)
@@ -123,7 +135,8 @@ type WithdrawnImage struct {
 	Message   string    `json:"message" cbor:"2,keyasint" doc:"why the image was withdrawn"`
 	User      string    `json:"user" cbor:"3,keyasint" doc:"cluster admin who withdrew the image"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
-	// The API fills this field in answers:
+
+	// InUseBy is filled in by the API in responses.
 	InUseBy []string `json:"in_use_by,omitempty" cbor:"-" doc:"instances still running the image, as WORKSPACE/OWNER/NAME"`
 }
 
@@ -132,78 +145,89 @@ type WithdrawImageRequest struct {
 	Message string `json:"message" required:"true" maxLength:"255" doc:"reason, shown to the image's users"`
 }
 
-// ImagePass permits a node to copy an image from other nodes although no run on the node needs the image. A server
-// encrypts the pass, and the node shows the pass in each BlobRequest.
+// ImagePass lets a node copy an image from its peers even though none of its runs needs the image. A server encrypts
+// the pass, and the node presents it with each BlobRequest.
 type ImagePass struct {
-	Node      string    `json:"node"`
-	Image     string    `json:"image"` // reference
-	Digest    string    `json:"digest"`
-	Owner     oci.Scope `json:"owner"`            // images that were imported for this user may be copied
-	Before    []string  `json:"before,omitempty"` // nodes that get the image at the same time, and that this node may wait for
+	Node   string `json:"node"`
+	Image  string `json:"image"` // image reference
+	Digest string `json:"digest"`
+	// Owner is the user whose imported images can be copied.
+	Owner oci.Scope `json:"owner"`
+	// Before lists the nodes that are fetching the image at the same time, and that this node can wait for.
+	Before    []string  `json:"before,omitempty"`
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// BlobRequest asks for a part of a blob of an image that a run of the node needs, or that Pass names.
+// BlobRequest asks for part of an image blob. The image must be needed by one of the node's runs, or named in Pass.
 type BlobRequest struct {
 	Run    string        `json:"run,omitempty"`
 	Pass   *SealedSecret `json:"pass,omitempty"`
 	Digest string        `json:"digest"`
 	Offset int64         `json:"offset"`
-	// Source selects which of the nodes with the blob is asked, from 1 to oci.MaxBlobSources; 0: any node. Source is set
-	// only if the image isn't available from a registry.
+	// Source picks which of the nodes that hold the blob to ask, from 1 to oci.MaxBlobSources, or 0 for any of them.
+	// It's only set if the image isn't available from a registry.
 	Source int `json:"source,omitempty"`
 }
 
-// SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
+// SaveImageRequest saves an instance's changes to its image's files as a new image that belongs to the caller.
 type SaveImageRequest struct {
 	Reference string `json:"reference,omitempty" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name. Omit it only for a successful setup job, to cache its result"`
 }
 
-// PublishImageRequest lets all members of a workspace use an image of the caller.
+// PublishImageRequest makes one of the caller's images available to all members of a workspace.
 type PublishImageRequest struct {
 	Reference    string `json:"reference" required:"true" doc:"name of an image the caller saved or imported"`
 	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
 }
 
-// SaveOrder tells a node to save the root file system of a container as an image.
+// SaveOrder tells a node to save a container's root file system as an image.
 type SaveOrder struct {
-	Container string            `json:"container"`     // id of a run, or a result of NodeService.OpenDisk
-	Owner     oci.Scope         `json:"owner"`         // of the instance
-	Base      ImageSource       `json:"-"`             // the image of the container, with its digest
-	Name      string            `json:"name"`          // of the new image, with its scope
-	Needed    []string          `json:"needed"`        // as for NodeService.ImportImage
-	Search    secretscan.Search `json:"search"`        // the image records the findings
-	Env       []string          `json:"env,omitempty"` // NAME=VALUE; overrides the variables of Base
+	// Container is a run ID, or an ID returned by NodeService.OpenDisk.
+	Container string `json:"container"`
+	// Owner is the owner of the instance.
+	Owner oci.Scope `json:"owner"`
+	// Base is the container's image, including its digest.
+	Base ImageSource `json:"-"`
+	// Name is the new image's name, including its scope.
+	Name string `json:"name"`
+	// Needed lists the digests of the images that instances still need, as in NodeService.ImportImage.
+	Needed []string `json:"needed"`
+	// Search says which secrets to scan for. Any findings are recorded in the image.
+	Search secretscan.Search `json:"search"`
+	// Env holds NAME=VALUE pairs that override the environment of Base.
+	Env []string `json:"env,omitempty"`
 }
 
 // SavedImage is the result of a SaveOrder.
 type SavedImage struct {
-	Image    NodeImage            `json:"image"`
-	Logins   []string             `json:"logins"`   // files and directories with logins that were left out
-	Packages []string             `json:"packages"` // directories with installed packages, relative to the data directory
+	Image NodeImage `json:"image"`
+	// Logins lists the files and directories that were left out because they contain credentials.
+	Logins []string `json:"logins"`
+	// Packages lists the directories that contain installed packages, relative to the data directory.
+	Packages []string             `json:"packages"`
 	Secrets  []secretscan.Finding `json:"secrets"`
 }
 
-// PullEvent is one line that a node sends while it pulls an image. All lines but the last have
-// Progress; the last line has Image or Error.
+// PullEvent is one line that a node sends while it pulls an image. The last line sets Image or
+// Error, and all others set Progress.
 type PullEvent struct {
 	Progress *oci.PullProgress `json:"progress,omitempty"`
 	Image    *NodeImage        `json:"image,omitempty"`
 	Error    *Error            `json:"error,omitempty"`
 }
 
-// PullImageRequest asks for an image on several nodes.
+// PullImageRequest pulls an image onto several nodes.
 type PullImageRequest struct {
 	Reference string   `json:"reference" required:"true" doc:"image reference, e.g. docker.io/library/busybox:1.36, or the name of an imported image"`
 	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"node IDs or names (default: all nodes that accept runs)"`
 }
 
-// NodePullEvent is one line of the answer to a PullImageRequest. The last line of each node has Image or Error.
+// NodePullEvent is one line of the response to a PullImageRequest. Each node's last line sets Image or Error.
 type NodePullEvent struct {
 	Node string `json:"node" doc:"node name"`
 	PullEvent
 }
 
-// ReasonPulling is the reason of an instance whose image is being pulled. The message begins
-// with the progress if that is known, such as "43 % of".
+// ReasonPulling means that an instance's image is being pulled. If the progress is known, the
+// message starts with it.
 const ReasonPulling = "pulling_image"

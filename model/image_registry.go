@@ -7,8 +7,8 @@ import (
 	"berth/model/oci"
 )
 
-// Registry is the login for an image registry. The password is encrypted and no answer contains
-// it.
+// Registry holds the credentials for an image registry. The password is encrypted, and the API
+// never returns it.
 type Registry struct {
 	Host        string       `json:"host" cbor:"1,keyasint" doc:"registry host, e.g. ghcr.io or registry.lab:5000"`
 	Username    string       `json:"username" cbor:"2,keyasint"`
@@ -18,15 +18,14 @@ type Registry struct {
 	ModifyIndex uint64       `json:"modify_index" cbor:"6,keyasint"`
 }
 
-// RegistryLogin is the login for an image registry in plain text, for a node that pulls an
-// image.
+// RegistryLogin holds a registry's credentials in plaintext, for a node that's pulling an image.
 type RegistryLogin struct {
 	Host     string
 	Username string
 	Password Secret
 }
 
-// Validate checks host and user name. The host must be as oci.ParseRegistry returns it.
+// Validate checks the host and username. The host must be in the form that oci.ParseRegistry returns.
 func (r *Registry) Validate() error {
 	if host, err := oci.ParseRegistry(r.Host); err != nil {
 		return InvalidField("host", "%v", err)
@@ -36,7 +35,7 @@ func (r *Registry) Validate() error {
 	return cmp.Or(validateRequiredName("username", r.Username), validateName("host", r.Host, MaxName))
 }
 
-// SetRegistryLoginRequest sets the login for an image registry.
+// SetRegistryLoginRequest sets the credentials for an image registry.
 type SetRegistryLoginRequest struct {
 	Username string `json:"username" required:"true"`
 	Password string `json:"password" required:"true" writeOnly:"true" doc:"password; stored encrypted and never returned"`

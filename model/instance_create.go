@@ -9,10 +9,11 @@ import (
 	"berth/model/setupcache"
 )
 
-// CreateInstanceRequest creates an instance, or a gang (jobs that start together). Options that the request doesn't set
-// come from the template. In lists, an item replaces the template's item with the same name.
+// CreateInstanceRequest creates an instance, or a gang of jobs that start together. Options that the request doesn't
+// set come from the template. An item in a list replaces the template's item of the same name.
 type CreateInstanceRequest struct {
-	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"` // empty means the workspace of the client, then the default workspace
+	// Workspace defaults to the client's workspace, or else to the default workspace.
+	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"`
 	Project     string         `json:"project,omitempty" doc:"project ID or title"`
 	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace (for jobs, per local_folder.scope). If one of your finished jobs has this name, the old job is renamed to NAME-v1, NAME-v2, …"`
 	Description string         `json:"description,omitempty"`
@@ -38,14 +39,13 @@ type CreateInstanceRequest struct {
 	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"max total cost of the job, across all tasks, ranks and attempts"`
 }
 
-// TemplateChoice names a template and the values of its variables, including secrets in plain
-// text.
+// TemplateChoice names a template and the values of its variables, including secrets in plaintext.
 type TemplateChoice struct {
 	Name      string            `json:"name" required:"true"`
 	Variables map[string]string `json:"variables,omitempty"`
 }
 
-// InstancePlan is the answer to a request with DryRun.
+// InstancePlan is the response to a request with DryRun set.
 type InstancePlan struct {
 	Spec      RunSpec   `json:"spec" doc:"effective options after merging the template and the request"`
 	Placement Placement `json:"placement"`
@@ -54,9 +54,8 @@ type InstancePlan struct {
 	CachedSetups []setupcache.CachedSetup `json:"cached_setups,omitempty" doc:"for a setup job: images of earlier setups with the same settings, newest first"`
 }
 
-// Render overrides the options of the template with the request, and replaces the template's variables by their values.
-// A variable needs no value if the request overrides all texts that use the variable. public and secrets have the values
-// of the plain and of the secret variables.
+// Render applies the request's options on top of the template's, and substitutes values for the template's variables.
+// public and secrets hold the values of the plain and secret variables, respectively.
 func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
 	if err := r.validateRequest(); err != nil {
 		return spec, nil, nil, err
@@ -67,8 +66,8 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	values := map[string]string{}
 	maps.Copy(values, r.Template.Variables)
 
-	// If the template's image is a variable such as ${image}, the requested image becomes its value. So the variable's
-	// list of allowed values also applies to the request.
+	// If the template's image is a variable such as ${image}, the requested image becomes its value. That way, the
+	// variable's list of allowed values also applies to the request.
 	if r.Image != "" && isVariable(t.Image) {
 		name := placeholderNames(t.Image)[0]
 		if other := values[name]; other != "" && other != r.Image {
@@ -90,7 +89,7 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	return merged.withOptionalVariables(isNoLongerUsed).Render(values, random)
 }
 
-// isVariable reports whether a text is only a variable, such as "${image}".
+// isVariable reports whether text consists of a single variable, such as "${image}".
 func isVariable(text string) bool {
 	names := placeholderNames(text)
 	return len(names) == 1 && text == "${"+names[0]+"}"

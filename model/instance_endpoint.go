@@ -2,7 +2,7 @@ package model
 
 import "strings"
 
-// InstanceEndpoints lists how to connect to an instance, including the secrets for it.
+// InstanceEndpoints lists the ways to connect to an instance, including the secrets needed to do so.
 type InstanceEndpoints struct {
 	Instance  string            `json:"instance" doc:"instance ID"`
 	Name      string            `json:"name"`
@@ -26,8 +26,8 @@ type Endpoint struct {
 	WebAppURL string `json:"web_app_url,omitempty" doc:"URL on the web app's dedicated hostname; contains no secret, so visitors must log in"`
 }
 
-// AccessInfo describes a published port of a running instance. The field names are those of the API of exalsius, another
-// product, whose clients berth serves too.
+// AccessInfo describes a published port of a running instance. The field names come from exalsius, another product
+// whose API berth implements.
 type AccessInfo struct {
 	Type     string `json:"type" cbor:"1,keyasint" enum:"NODE_PORT"`
 	Protocol string `json:"protocol,omitempty" cbor:"2,keyasint" enum:"HTTP,HTTPS,TCP,SSH"`
@@ -37,8 +37,8 @@ type AccessInfo struct {
 	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"web app path without secrets, e.g. /lab"`
 }
 
-// PathWithoutSecrets hides the variables in the path of a URL, since variables may be secret. If the path has a
-// variable, the query is removed. If a variable remains after that, the result is "".
+// PathWithoutSecrets hides the variables in a URL path, since they may be secret. If the path contains a variable, it
+// drops the query. If a variable still remains, it returns "".
 func PathWithoutSecrets(path string) string {
 	if strings.Contains(path, "${") {
 		path, _, _ = strings.Cut(path, "?")

@@ -8,9 +8,10 @@ import (
 )
 
 // Overrides are the settings that were chosen for one instance, with flags or in the web UI, as opposed to those from
-// its template or berth.yaml. `berth up --recreate` gives them to the replacement. They have no effect on the instance.
+// its template or berth.yaml. They're recorded so that `berth up --recreate` can apply them to the replacement, and
+// have no effect on the instance itself.
 //
-// A value is never modified, because copies of an instance share it.
+// An Overrides must never be modified, because copies of an instance share it.
 type Overrides struct {
 	Template        string            `json:"template,omitempty" cbor:"1,keyasint,omitempty"`
 	Variables       map[string]string `json:"variables,omitempty" cbor:"2,keyasint,omitempty" doc:"template variables, except for secret ones"`
@@ -28,8 +29,8 @@ type Overrides struct {
 	HasLifetime    bool `json:"has_lifetime,omitempty" cbor:"11,keyasint,omitempty" doc:"whether the instance's to_be_deleted_at was chosen"`
 }
 
-// AsOverrides returns all settings of the request. The result has the values of secret variables, so it must go through
-// WithoutSecrets before it's stored.
+// AsOverrides returns all of the request's settings as overrides. The result includes the values of secret variables,
+// so it must go through WithoutSecrets before it's stored.
 func (r *CreateInstanceRequest) AsOverrides() *Overrides {
 	o := &Overrides{
 		Template:       r.Template.Name,
@@ -50,7 +51,7 @@ func (r *CreateInstanceRequest) AsOverrides() *Overrides {
 	return o
 }
 
-// WithoutSecrets returns a copy that has only the names of the template's secret variables.
+// WithoutSecrets returns a copy that keeps the names of the template's secret variables, but not their values.
 func (o *Overrides) WithoutSecrets(t *Template) *Overrides {
 	n := *o
 	n.Variables = nil
@@ -69,7 +70,7 @@ func (o *Overrides) WithoutSecrets(t *Template) *Overrides {
 	return &n
 }
 
-// With returns a copy in which newer settings replace the older ones, and those that they conflict with.
+// With returns a copy of o with newer applied on top. Older settings that conflict with the newer ones are dropped.
 func (o *Overrides) With(newer *Overrides) *Overrides {
 	n := *o
 	n.Template = cmp.Or(newer.Template, o.Template)
@@ -94,6 +95,7 @@ func (o *Overrides) With(newer *Overrides) *Overrides {
 	return &n
 }
 
+// mergeStrings returns the union of two maps, preferring newer's values. It doesn't modify either map.
 func mergeStrings(older, newer map[string]string) map[string]string {
 	if len(newer) == 0 {
 		return older
@@ -104,7 +106,7 @@ func mergeStrings(older, newer map[string]string) map[string]string {
 	return merged
 }
 
-// PortAccessOf returns who can reach each of the ports, as in Overrides.PortAccess.
+// PortAccessOf returns who can reach each port, in the format of Overrides.PortAccess.
 func PortAccessOf(ports []Port) map[string]string {
 	access := map[string]string{}
 	for _, p := range ports {
@@ -141,7 +143,8 @@ func (o *Overrides) Flags() []string {
 	return flags
 }
 
-// Validate bounds the number and size of the items. Their values are checked when they're used in a request. o may be nil.
+// Validate limits the number and size of the settings. Their values are checked when they're used in a request.
+// o may be nil.
 func (o *Overrides) Validate() error {
 	if o == nil {
 		return nil
@@ -161,13 +164,13 @@ func (o *Overrides) Validate() error {
 }
 
 const (
-	// maxOverrideItems is more than all lists of a valid request can have together.
+	// maxOverrideItems is more than the combined length of all lists in any valid request.
 	maxOverrideItems = 2048
-	// maxOverrideSize leaves room for the other settings beside the largest command and environment.
+	// maxOverrideSize fits the largest possible command and environment, with space left for the other settings.
 	maxOverrideSize = MaxSpecSize + MaxArgumentSize
 )
 
-// textSize returns the number of bytes of all texts. o may be nil.
+// textSize returns the total size of o's strings in bytes. o may be nil.
 func (o *Overrides) textSize() int {
 	if o == nil {
 		return 0

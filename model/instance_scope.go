@@ -2,11 +2,11 @@ package model
 
 import "berth/internal/message"
 
-// ScopeHeader is the HTTP header with the LocalFolder.Scope in which a request's job names are looked up.
+// ScopeHeader is the HTTP header that says which LocalFolder.Scope to look up a request's job names in.
 const ScopeHeader = "X-Berth-Scope"
 
-// JobScope returns the repository to which the instance's name is private, or "" if the name works everywhere. The
-// names of interactive instances always do, because URLs and SSH host names have no repository.
+// JobScope returns the repository that the instance's name is private to, or "" if the name works everywhere. Names of
+// interactive instances always work everywhere, because URLs and SSH hostnames don't include a repository.
 func (i *Instance) JobScope() string {
 	if i.Kind != KindJob {
 		return ""
@@ -23,7 +23,7 @@ func (i *Instance) ChildScope() string {
 	return i.JobID() + "_" + i.PartNumber()
 }
 
-// CanShareName reports whether two instances of one owner may have the same name.
+// CanShareName reports whether two instances with the same owner are allowed to have the same name.
 func (i *Instance) CanShareName(other *Instance) bool {
 	return i.LocalFolder.Scope != other.LocalFolder.Scope && i.JobScope() != other.JobScope()
 }
@@ -36,7 +36,7 @@ func (i *Instance) Ref() string {
 	return i.Name
 }
 
-// WithID replaces the name of the instance's job by its ID in the commands of a text.
+// WithID rewrites the commands in text to refer to the instance's job by ID instead of by name.
 func (i *Instance) WithID(text string) string {
 	return message.ReplaceName(text, i.JobName(), func(suffix string) string { return i.JobID() + suffix })
 }

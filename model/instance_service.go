@@ -7,21 +7,22 @@ import (
 	"time"
 )
 
-// A service is an instance that sleeps while nobody calls it, and that the next request wakes. Sleep isn't stored: a
-// service sleeps if its owner wants it running and its latest run ended through no fault of its own (LeavesServiceAsleep).
+// A service is an instance that sleeps when nobody is calling it, and wakes on the next request. Sleep isn't stored: a
+// service is asleep if its owner wants it running and its latest run ended through no fault of its own, as decided by
+// Run.LeavesServiceAsleep.
 
 const (
 	// ServiceSleeping is what JobStatus returns for a sleeping service. Its Status is StatusStopped.
 	ServiceSleeping = "SLEEPING"
-	// ReasonSleeping is the reason of a sleeping service.
+	// ReasonSleeping is the reason shown for a sleeping service.
 	ReasonSleeping = "sleeping"
 
 	// ServiceIdleAfter is how long a service must be unused to count as idle. From then on, a preemptible one gives way
 	// to runs of its own priority. The delay keeps two busy models from evicting each other on every request.
 	ServiceIdleAfter = 2 * time.Minute
 
-	serviceIdleTimeout  = 30 * 60 // seconds
-	serviceProbeTimeout = 30 * 60 // seconds; the first start may have to download weights
+	serviceIdleTimeout  = 30 * 60 // in seconds
+	serviceProbeTimeout = 30 * 60 // in seconds; the first start may have to download weights
 	maxModels           = 64
 	maxModelName        = 256
 )
@@ -38,14 +39,14 @@ type ServiceInfo struct {
 	ModelsURL string `json:"models_url,omitempty" doc:"base URL for OpenAI clients, in the same form; omitted if the service has no models"`
 }
 
-// ReservedName is a former name or model of a service, which only its last owner can use for a while.
+// ReservedName is a service's former name or model name. For a while, only its last owner can reuse it.
 type ReservedName struct {
 	Key   string    `cbor:"1,keyasint"`
 	Owner string    `cbor:"2,keyasint"`
 	Until time.Time `cbor:"3,keyasint"`
 }
 
-// IsService reports whether the spec is a service's.
+// IsService reports whether the spec describes a service.
 func (s *RunSpec) IsService() bool { return s.Serve != 0 }
 
 // Serves reports whether p is the port whose requests wake the service.
@@ -53,25 +54,26 @@ func (s *RunSpec) Serves(p Port) bool {
 	return s.IsService() && p.Number == strconv.FormatInt(s.Serve, 10)
 }
 
-// IsSleeping reports whether the instance is a service that the next request starts.
+// IsSleeping reports whether the instance is a service that will start on the next request.
 func (i *Instance) IsSleeping() bool { return i.Reason == ReasonSleeping && i.Status == StatusStopped }
 
-// LeavesServiceAsleep reports whether the run is a service's and was ended by the cluster, e.g. for idleness, another
-// run or a budget. A service that failed stays off, so requests can't cause a crash loop.
+// LeavesServiceAsleep reports whether the run belongs to a service and was ended by the cluster, for example because
+// it was idle, preempted or over budget. A service that failed stays off, so that requests can't cause a crash loop.
 func (r *Run) LeavesServiceAsleep() bool {
 	hasTimedOut := r.Reason == ReasonStartTimeout || r.Reason == ReasonMaxDuration && !r.Times.Running.IsZero()
 	return r.Spec.IsService() && (r.Phase == PhaseStopped || r.Phase == PhaseFailed && hasTimedOut)
 }
 
-// IsIdleService reports whether the run is a service's that has been unused for ServiceIdleAfter.
+// IsIdleService reports whether the run belongs to a service that has been unused for ServiceIdleAfter.
 func (r *Run) IsIdleService() bool { return !r.UnusedSince.IsZero() }
 
-// addServiceDefaults makes the served port the first one, and adds a probe and an idle timeout unless layer has them.
+// addServiceDefaults fills in the port, probe and idle timeout that a service needs, where layer doesn't set them.
 func (s *RunSpec) addServiceDefaults(layer *Spec) {
 	if !s.IsService() {
 		return
 	}
 
+	// Move the served port to the front, or add it there if it's missing.
 	number := strconv.FormatInt(s.Serve, 10)
 	port := Port{Name: number, Number: number, Protocol: "HTTP"}
 	if at := slices.IndexFunc(s.Ports, s.Serves); at >= 0 {

@@ -10,7 +10,7 @@ import (
 // run.
 type Status string
 
-// The statuses. The names are those of the API of exalsius, another product whose API berth also serves.
+// Instance statuses. The names come from exalsius, another product whose API berth implements.
 const (
 	StatusPending Status = "PENDING"
 	StatusRunning Status = "RUNNING"
@@ -28,20 +28,20 @@ const (
 	DesiredDeleted Desired = "deleted"
 )
 
-// The messages of a run whose container runs without a problem.
+// Messages for a run whose container is running normally.
 const (
 	MessageRunning = "container is running"
 	MessageReady   = "container is ready"
 )
 
-// MessageGone is the message of a deleted instance whose containers are gone.
+// MessageGone is the message for a deleted instance once its containers are gone.
 const MessageGone = "cleanup complete"
 
-// Text returns the instance's message with its parts.
+// Text returns the instance's message, with its advice split out.
 func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advice) }
 
-// DescribeStatus returns the status and the message as the rest of a sentence that begins with the name of the instance,
-// such as "is running" or "failed: exit code 3". run is the latest run, and may be nil.
+// DescribeStatus returns the status and message as a phrase to follow the instance's name, such as "is running" or
+// "failed: exit code 3". run is the latest run, and may be nil.
 func (i *Instance) DescribeStatus(run *RunSummary) string {
 	text := "is " + strings.ToLower(i.JobStatus())
 	switch {
@@ -72,7 +72,7 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	return text + ": " + i.Message
 }
 
-// CheckContainer returns an error if the instance has no container now. run is its latest run, and may be nil.
+// CheckContainer returns an error if the instance doesn't currently have a container. run is its latest run, or nil.
 func (i *Instance) CheckContainer(run *Run) error {
 	switch {
 	case i.JobArray != nil:
@@ -92,16 +92,17 @@ type StatusCount struct {
 	Workspace string  `json:"workspace" doc:"workspace ID"`
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
-	Status    string  `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED, and sleeping services as SLEEPING"` // of runs: the phase
-	Count     int     `json:"count" doc:"number of instances; an array counts as one, and each rank in a gang counts separately"`
+	// Status is the phase when runs are being counted.
+	Status string `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED, and sleeping services as SLEEPING"`
+	Count  int    `json:"count" doc:"number of instances; an array counts as one, and each rank in a gang counts separately"`
 }
 
-// StatusCounts has all counts above 0.
+// StatusCounts lists all nonzero counts.
 type StatusCounts struct {
 	Items []*StatusCount `json:"items"`
 }
 
-// InstanceStatus returns the field Status of the counted instances.
+// InstanceStatus returns the Instance.Status of the counted instances.
 func (c *StatusCount) InstanceStatus() Status {
 	if c.Status == JobSucceeded || c.Status == JobCancelled || c.Status == ServiceSleeping {
 		return StatusStopped

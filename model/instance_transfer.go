@@ -6,17 +6,18 @@ import (
 	"berth/model/process"
 )
 
-// TransferOwnershipRequest hands an instance or a detached volume (one without an instance) over to another member of the workspace.
+// TransferOwnershipRequest hands an instance or a detached volume (one without an instance) over to another member of
+// the workspace.
 type TransferOwnershipRequest struct {
 	To           string `json:"to" required:"true" doc:"new owner"`
 	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
 }
 
-// RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
-// transfer. The public keys of the old owner are left out, and the environment is that of the template alone.
-// oldSecrets has the secret variables of the old instance. The new owner doesn't get their values. They are replaced by
-// random values, not emptied, because an empty password may let everybody in. A plain variable that was added to the
-// template later gets its default.
+// RenderForNewOwner returns the variables, environment and secrets for an instance of the template after a transfer.
+// It drops the old owner's public keys, and takes the environment from the template alone.
+//
+// oldSecrets holds the old instance's secret variables. The new owner doesn't get their values. They're replaced with
+// random values rather than cleared, because an empty password might let everyone in.
 func (t *Template) RenderForNewOwner(
 	old *Instance, oldSecrets map[string]Secret, random func() string,
 ) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
@@ -34,10 +35,11 @@ func (t *Template) RenderForNewOwner(
 		case known:
 			variables[v.Name] = value
 		default:
-			variables[v.Name] = v.Default
+			variables[v.Name] = v.Default // The variable was added to the template later.
 		}
 	}
 
+	// Any secret that used to have a value must get a new one, even if the template doesn't require it.
 	for name, secret := range oldSecrets {
 		if secret.Reveal() != "" {
 			secret = NewSecret(random())
@@ -57,7 +59,7 @@ func (t *Template) RenderForNewOwner(
 	return variables, env, secrets
 }
 
-// isForSSHKey reports whether the value of a variable is a public key, by the type or by the use of the variable.
+// isForSSHKey reports whether a variable holds a public key, judging by its type or by how the template uses it.
 func (t *Template) isForSSHKey(v *Variable) bool {
 	return v.Type == VarPublicKey || slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
 		return e.Name == sshKeyVariable && slices.Contains(placeholderNames(e.Value), v.Name)

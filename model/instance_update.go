@@ -6,9 +6,11 @@ import (
 	"time"
 )
 
-// UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
-// only the options with the struct tag "change" are allowed. With change:"always", an active run gets the new value at
-// once; with change:"start", only the next run does. The functions below read these tags by reflection (layerTypes).
+// UpdateInstanceRequest changes an instance. Omitted fields are left unchanged.
+//
+// Options in Spec and PolicyRequest can only be set if they have a "change" struct tag. With change:"always", an active
+// run gets the new value immediately. With change:"start", only the next run does. The functions in this file read the
+// tags from layerTypes.
 type UpdateInstanceRequest struct {
 	Name          *string             `json:"name,omitempty" change:"always" doc:"DNS label of up to 60 characters, unique in the workspace"`
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"new description; null removes it"`
@@ -25,21 +27,26 @@ type UpdateInstanceRequest struct {
 	PolicyRequest
 }
 
-// ChangeableOptions has the options with the struct tag "change", so that answers show what an UpdateInstanceRequest can set.
+// ChangeableOptions holds the options that have a "change" struct tag. Responses use it to show the current values of
+// what an UpdateInstanceRequest can set.
 type ChangeableOptions Spec
 
-// Changeable returns the options that can change, without the options that are 0 or empty.
+// Changeable returns the options that can be changed, leaving out those that are zero or empty.
 func (s *RunSpec) Changeable() *ChangeableOptions {
-	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)} // an absent grace time would mean the default, not 0
+	// Always include StopGrace, because leaving it out would imply the default rather than 0.
+	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)}
+
 	from := reflect.ValueOf(s).Elem()
 	to := reflect.ValueOf(shown).Elem()
 	for i, o := range layerTypes[from.Type()] {
-		// The tag see:"members" marks the options that all members of the workspace may read.
+		// The tag see:"members" marks the options that every member of the workspace can read.
 		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {
 			continue
 		}
+
 		field := to.Field(i)
-		if field.Type() != from.Field(i).Type() { // Spec has a pointer where RunSpec has a number
+		if field.Type() != from.Field(i).Type() {
+			// Spec uses a pointer where RunSpec uses a number.
 			field.Set(reflect.New(field.Type().Elem()))
 			field = field.Elem()
 		}
@@ -48,15 +55,15 @@ func (s *RunSpec) Changeable() *ChangeableOptions {
 	return shown
 }
 
-// InstanceField is a field of an UpdateInstanceRequest.
+// InstanceField describes a field of an UpdateInstanceRequest.
 type InstanceField struct {
-	Name       string // in JSON
-	Flag       string // of an option; empty for other fields
+	Name       string // JSON name
+	Flag       string // command-line flag, if the field is an option
 	CanChange  bool
 	NeedsStart bool // an active run keeps the old value
 }
 
-// InstanceFields are the fields of an UpdateInstanceRequest, including all options.
+// InstanceFields lists the fields of an UpdateInstanceRequest, including all options.
 var InstanceFields = func() (fields []InstanceField) {
 	for _, layer := range []any{UpdateInstanceRequest{}, Spec{}, PolicyRequest{}} {
 		for _, o := range readTags(layer)[reflect.TypeOf(layer)] {
@@ -68,7 +75,7 @@ var InstanceFields = func() (fields []InstanceField) {
 	return fields
 }()
 
-// ChangedFields returns the fields of InstanceFields in which two versions of an instance differ.
+// ChangedFields returns the InstanceFields that differ between two versions of an instance.
 func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	differs := map[string]bool{
 		"name":             i.Name != next.Name,
@@ -82,6 +89,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		"max_parallel":     i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
 
+	// Compare the options in the spec and policies. All unset values, such as nil and empty lists, count as equal.
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
 		have := reflect.ValueOf(pair[0])
 		want := reflect.ValueOf(pair[1])
@@ -92,6 +100,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		}
 	}
 
+	// Changing only who can reach the ports has its own field.
 	if differs["ports"] && equalExceptAccess(i.Spec.Ports, next.Spec.Ports) {
 		differs["ports"], differs["port_access"] = false, true
 	}
@@ -104,8 +113,8 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	return changed
 }
 
-// RenderChange checks the environment and the secrets that a request sets for the instance, and returns the options in
-// the form of a RunSpec.
+// RenderChange validates the environment and secrets in an update request. It returns the requested options with their
+// values escaped the way a RunSpec stores them.
 func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 	if err := (&Spec{Env: requested.Env, Secrets: requested.Secrets}).validateRequest(); err != nil {
 		return requested, err
@@ -118,12 +127,13 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 
 	requested.Env = slices.Clone(requested.Env)
 	for at, e := range requested.Env {
-		requested.Env[at].Value = escapeForNode(e.Value, secrets) // in a request, ${name} is literal
+		requested.Env[at].Value = escapeForNode(e.Value, secrets) // In a request, ${name} is literal.
 	}
 	return requested, nil
 }
 
-// CopyChangeable copies the options that can change. Without withStart, the options that need a start stay.
+// CopyChangeable copies the changeable options from another spec. Options that only take effect on the next start are
+// copied only if withStart is set.
 func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 	source := reflect.ValueOf(from).Elem()
 	target := reflect.ValueOf(s).Elem()
@@ -132,14 +142,14 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 			target.Field(at).Set(source.Field(at))
 		}
 	}
+
 	if withStart {
-		s.Ports = from.Ports // they differ at most in Publish
+		s.Ports = from.Ports // The ports can only differ in Publish.
 	}
 }
 
-// WithSettingsOf returns a copy of the run with the present settings of its instance. A pending run gets all settings, an
-// active run gets the settings that need no start, and a stopping run gets only the setting that says who may open its
-// web pages.
+// WithSettingsOf returns a copy of the run with its instance's current settings. A pending run gets all of them, an
+// active run gets those that don't require a restart, and a stopping run only gets WebAccess.
 func (r *Run) WithSettingsOf(i *Instance) *Run {
 	n := *r
 	pending := r.Phase == PhasePending
@@ -159,13 +169,14 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 	return &n
 }
 
-// ChangesSince returns the settings in which the instance differs from its active run. failoverAfter is the value
-// with which the run was placed.
+// ChangesSince returns the settings that have changed since the instance's active run started. failoverAfter is the
+// value that the run was placed with.
 func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
+	// Reconstruct the instance as it was when the run started.
 	started := *i
 	started.Spec.CopyChangeable(&run.Spec, true)
-	// The run has its OnFault from the workspace, so the instance had no value of its own at the start.
 	if run.InheritsOnFault {
+		// The run got OnFault from the workspace, so the instance had no value of its own.
 		started.Spec.OnFault = ""
 	}
 
@@ -174,12 +185,14 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	started.Priority = run.Priority
 	started.Preemptible = run.Preemptible
 	started.FailoverAfter = failoverAfter
+
+	// Ports are compared separately.
 	started.Spec.Ports = i.Spec.Ports
 	return append(started.ChangesTo(i), portAccessChanges(&run.Spec, &i.Spec)...)
 }
 
-// ResourcesInUse returns the resources of the active run of an instance from the API, or else the resources of the
-// next run.
+// ResourcesInUse returns the resources of the instance's active run, or of its next run if none is active. The instance
+// must come from the API, which fills in LatestRun.
 func (i *Instance) ResourcesInUse() *Resources {
 	if i.LatestRun != nil && i.LatestRun.Phase.IsActive() {
 		return &i.LatestRun.Resources

@@ -1,30 +1,33 @@
 package model
 
-// The words of JobStatus for a job that has ended without a failure.
+// JobStatus returns these for a job that ended without failing.
 const (
 	JobSucceeded = "SUCCEEDED"
 	JobCancelled = "CANCELLED"
 )
 
-// IsCurrent reports whether an instance runs, waits, sleeps, or has failed and needs attention. A failed job has just ended.
+// IsCurrent reports whether the instance is pending, running, sleeping, or has failed and needs attention.
 func (i *Instance) IsCurrent() bool {
 	return i.Status == StatusPending || i.Status == StatusRunning || i.IsSleeping() || i.Status == StatusFailed && i.Kind != KindJob
 }
 
-// IsPendingJob reports whether an instance is a job that doesn't run yet. Only these can be many among the current instances.
+// IsPendingJob reports whether the instance is a job that isn't running yet. These are the only current instances that
+// there can be a large number of.
 func (i *Instance) IsPendingJob() bool { return i.Kind == KindJob && i.Status == StatusPending }
 
-// IsEndedJob reports whether an instance is a job that neither waits nor runs. These are most of all instances.
+// IsEndedJob reports whether the instance is a job that's neither pending nor running. Most instances are.
 func (i *Instance) IsEndedJob() bool { return isEndedJob(i.Kind, i.Status) }
 
 func isEndedJob(kind RunKind, status Status) bool {
 	return kind == KindJob && status != StatusPending && status != StatusRunning
 }
 
-// JobStatus returns the status of the instance. For a job that was started and is stopped now, it returns JobSucceeded
-// or JobCancelled instead, and for a sleeping service, ServiceSleeping.
+// JobStatus returns the instance's status, but is more specific about stopped instances. A job that was started and has
+// since stopped is JobSucceeded or JobCancelled, and a sleeping service is ServiceSleeping.
 func (i *Instance) JobStatus() string {
-	countsAsStarted := i.Run != "" || i.JobArray != nil || i.Array != "" // arrays and their members can end without a run
+	// Arrays and their tasks can end without ever having a run.
+	countsAsStarted := i.Run != "" || i.JobArray != nil || i.Array != ""
+
 	switch {
 	case i.IsSleeping():
 		return ServiceSleeping
@@ -37,8 +40,8 @@ func (i *Instance) JobStatus() string {
 	return JobCancelled
 }
 
-// AgainRequest submits a new job with the image, the code and the settings of an existing job. Absent fields stay as
-// they are in the existing job.
+// AgainRequest submits a new job with the same image, code and settings as an existing one. Omitted fields are copied
+// from the existing job.
 type AgainRequest struct {
 	Name      string          `json:"name,omitempty" doc:"name for the new job (default: the existing job's name plus the next free number)"`
 	Command   []string        `json:"command,omitempty" maxItems:"256"`
@@ -59,7 +62,8 @@ type JobSource struct {
 	Provenance  *Provenance `json:"provenance,omitempty" doc:"visible only to the owner and workspace admins"`
 }
 
-// CanHaveResults reports whether an instance is a job whose runs have a volume, and so a directory $BERTH_RESULTS.
+// CanHaveResults reports whether the instance is a job whose runs have a volume, and therefore a $BERTH_RESULTS
+// directory.
 func (i *Instance) CanHaveResults() bool {
 	return i.Kind == KindJob && i.Spec.VolumePath != "" && i.Resources.StorageMiB > 0
 }

@@ -7,14 +7,13 @@ import (
 	"berth/model/setupcache"
 )
 
-// Values of the option Cache. Any other value names a cache that several repositories can use.
+// Special values of the Cache option. Any other value names a cache that several repositories can share.
 const (
-	RepositoryCache = "repository" // empty in a RunSpec
+	RepositoryCache = "repository" // stored as "" in a RunSpec
 	NoCache         = "none"
 )
 
 // CacheScope says which of its owner's jobs share a cache with the instance. It's empty if the instance gets no cache.
-// Only jobs do, because other instances keep their home directory.
 func (i *Instance) CacheScope() string {
 	switch {
 	case i.Kind != KindJob || i.Spec.Cache == NoCache || setupcache.IsCommand(i.Spec.Command): // what a setup downloads belongs in its image
@@ -29,15 +28,18 @@ func (i *Instance) CacheScope() string {
 	return "repository " + i.LocalFolder.Repository
 }
 
-// CacheOrders tell a node how much space its caches may take, and which ones to delete.
+// CacheOrders tell a node how much space its caches can use, and which ones to delete.
 type CacheOrders struct {
-	CountedMiB int64 `json:"counted_mib,omitempty"` // the NodeFacts.CacheMiB that the scheduler counts
-	ExcessMiB  int64 `json:"excess_mib,omitempty"`  // the part of CountedMiB that volumes need
-	// Generations has the current generation for each owner who has cleared their caches.
+	// CountedMiB is the value of NodeFacts.CacheMiB that the scheduler is using.
+	CountedMiB int64 `json:"counted_mib,omitempty"`
+	// ExcessMiB is how much of CountedMiB is needed for volumes.
+	ExcessMiB int64 `json:"excess_mib,omitempty"`
+	// Generations holds the current cache generation of each owner who has cleared their caches.
 	Generations map[string]string `json:"generations,omitempty"`
 }
 
-// IsCleared reports whether a cache will never be used again. Its ID has the form OWNER-GENERATION-HASH.
+// IsCleared reports whether a cache's owner has cleared it, so that it will never be used again. id has the form
+// OWNER-GENERATION-HASH.
 func (o *CacheOrders) IsCleared(id string) bool {
 	owner, rest, _ := strings.Cut(id, "-")
 	current, hasCleared := o.Generations[owner]
@@ -48,7 +50,8 @@ func validateCache(name string) error {
 	switch name {
 	case "":
 		return nil
-	case "true", "false", "on", "off", "yes", "no": // as names, these would share a cache by accident
+	case "true", "false", "on", "off", "yes", "no":
+		// Treating these as names would make jobs share a cache by accident.
 		return InvalidField("cache", "must be repository, none or a name for a shared cache (got %q)", name)
 	}
 	return ValidateLabel("cache", name, MaxSlug)

@@ -6,33 +6,35 @@ import (
 	"strings"
 )
 
-// Dependency is a job whose end an instance waits for before each start that a user asks for. A dependency belongs to
-// the id of the job, until a later job takes the name (ReplacedBy).
+// Dependency is a job that an instance (the dependent) waits for each time a user starts it. A dependency follows the
+// job's ID until a newer job takes over its name, which is recorded in ReplacedBy.
 type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"what to wait for: ok (success, the default) or any (any exit)"`
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"job ID; optional in requests"`
-	// IsLost says that the job was deleted without having succeeded.
+
+	// IsLost is set if the job was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
-	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
-	// dependent doesn't start without these results.
+	// NeedsResults is set if the dependent could read the job's results when the dependency was added. From then on,
+	// the dependent won't start without them.
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
-	// AreResultsLost says that the job had a disk when it was deleted or transferred.
+	// AreResultsLost is set if the job had a volume when it was deleted or transferred.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
-	// IsUsed says that a process of the dependent has started since a user last started the dependent from scratch.
+	// IsUsed is set if the dependent has started a process since a user last started it from scratch.
 	IsUsed     bool   `json:"-" cbor:"920,keyasint,omitempty"`
 	IsStale    bool   `json:"stale,omitempty" cbor:"921,keyasint,omitempty" doc:"whether the dependent used results that are now out of date; ignored in requests"`
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"922,keyasint,omitempty" doc:"newer job that took over the job's name, as OWNER/NAME; ignored in requests"`
 	// FreedName identifies the name that the job gave up when it was deleted, so that a new job can still replace it.
 	FreedName string `json:"-" cbor:"932,keyasint,omitempty"`
-	// The API fills these fields in answers:
+
+	// The API fills in these fields in responses.
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"dependency state; failed means the condition can't be met without user action. Ignored in requests"`
 	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"whether the job was deleted; ignored in requests"`
 	Input     string          `json:"input,omitempty" cbor:"-" doc:"directory under $BERTH_INPUTS that contains the job's results, if any; ignored in requests"`
 	IsClosed  bool            `json:"closed,omitempty" cbor:"-" doc:"whether the job belongs to another user who hasn't shared its results; ignored in requests"`
 }
 
-// DependencyCondition says which end of a job meets a dependency. Only the end after all restarts counts.
+// DependencyCondition says how a job must end to satisfy a dependency. Only its outcome after all restarts counts.
 type DependencyCondition string
 
 const (
@@ -49,13 +51,13 @@ const (
 	DependencyFailed  DependencyState = "failed"
 )
 
-// Reasons of a pending run or array that waits for dependencies.
+// Reasons for a pending run or array that's waiting for its dependencies.
 const (
 	ReasonWaitingForDependency = "waiting_for_dependency"
-	ReasonDependencyFailed     = "dependency_failed" // the run never starts, unless a user acts
+	ReasonDependencyFailed     = "dependency_failed" // the run won't start unless a user steps in
 )
 
-// AwaitsDependencies reports whether the run of an instance, or an array, waits for dependencies.
+// AwaitsDependencies reports whether the instance or array is waiting for its dependencies.
 func (i *Instance) AwaitsDependencies() bool {
 	return i.Status == StatusPending && (i.Reason == ReasonWaitingForDependency || i.Reason == ReasonDependencyFailed)
 }
@@ -65,19 +67,21 @@ func (i *Instance) HasStaleInputs() bool {
 	return slices.ContainsFunc(i.After, func(d Dependency) bool { return d.IsStale })
 }
 
-// Limits of dependencies. They bound the work of a log entry that ends a job.
+// These limits bound the work needed to apply a log entry that ends a job.
 const (
-	MaxDependencies      = 64   // of one instance
-	MaxAwaitingInstances = 1000 // of an owner in a workspace, that wait for dependencies
+	// MaxDependencies is how many dependencies one instance can have.
+	MaxDependencies = 64
+	// MaxAwaitingInstances is how many of an owner's instances in a workspace can be waiting for dependencies.
+	MaxAwaitingInstances = 1000
 )
 
-// dependencySize is about the number of bytes that the state needs for a dependency.
+// dependencySize is roughly how many bytes a dependency takes up in the state.
 const dependencySize = 384
 
 // NoDependencies is the value of --after that removes all dependencies.
 const NoDependencies = "none"
 
-// String returns the dependency as a value of --after.
+// String formats the dependency as an argument to --after.
 func (d Dependency) String() string {
 	if d.Condition == AfterAny || d.Job == NoDependencies {
 		return d.Job + ":" + string(d.Condition)
@@ -85,8 +89,8 @@ func (d Dependency) String() string {
 	return d.Job
 }
 
-// ParseDependencies reads a value of --after: items with commas between them. An item is JOB, JOB:ok or JOB:any, or as
-// in Slurm afterok:JOB or afterany:JOB, where more jobs may follow after colons.
+// ParseDependencies parses the comma-separated argument of --after. Each item is JOB, JOB:ok or JOB:any. Slurm's
+// afterok:JOB and afterany:JOB are also accepted, and can list more jobs separated by colons.
 func ParseDependencies(text string) (all []Dependency, err error) {
 	if strings.Contains(text, "?") {
 		return nil, fmt.Errorf("invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)

@@ -5,28 +5,28 @@ import (
 	"time"
 )
 
-// Retention is the time for which a job is kept after its end, with its disks, logs and results.
+// Retention is how long a finished job is kept, along with its volumes, logs and results.
 type Retention struct {
 	Unit  RetentionUnit `json:"unit" cbor:"1,keyasint"`
 	Value int           `json:"value" cbor:"2,keyasint"`
 }
 
-// DefaultRetentionDays is how long a new workspace keeps an ended job.
+// DefaultRetentionDays is how long a new workspace keeps finished jobs.
 const DefaultRetentionDays = 90
 
-// MaxRetentionDays limits the retention of a workspace, and the days in a storage policy.
+// MaxRetentionDays limits both a workspace's retention and the number of days in a storage policy.
 const MaxRetentionDays = 3650
 
 // RetentionUnit is the unit of a Retention.
 type RetentionUnit string
 
-// The units of a retention.
+// Retention units.
 const (
 	RetentionHours RetentionUnit = "hours"
 	RetentionDays  RetentionUnit = "days"
 )
 
-// Validate accepts a retention from one hour to maxDays.
+// Validate checks that the retention is between one hour and maxDays.
 func (r Retention) Validate(maxDays int) error {
 	highest := map[RetentionUnit]int{RetentionHours: 24 * maxDays, RetentionDays: maxDays}[r.Unit]
 	if highest == 0 {
@@ -38,7 +38,7 @@ func (r Retention) Validate(maxDays int) error {
 	return nil
 }
 
-// Duration returns the retention as a duration.
+// Duration converts the retention to a time.Duration.
 func (r Retention) Duration() time.Duration {
 	if r.Unit == RetentionHours {
 		return time.Duration(r.Value) * time.Hour
@@ -46,32 +46,33 @@ func (r Retention) Duration() time.Duration {
 	return time.Duration(r.Value) * 24 * time.Hour
 }
 
-// WarningTime returns the shortest time between the warning and the deletion of a job: a week, or a quarter of a short
-// retention.
+// WarningTime returns the minimum notice that an owner gets before a job is deleted: a week, or a quarter of the
+// retention if that's less.
 func (r Retention) WarningTime() time.Duration { return min(7*24*time.Hour, r.Duration()/4) }
 
-// Expiry says when an ended job is deleted with its disks, logs and results. The zero value stands for a job that hasn't
-// ended, and for all other instances.
+// Expiry says when a finished job will be deleted, along with its volumes, logs and results. It's zero for unfinished
+// jobs and for all other instances.
 type Expiry struct {
 	EndedAt   time.Time `json:"ended_at,omitzero" cbor:"1,keyasint,omitzero" doc:"when the whole job, gang or array finished"`
 	ExpiresAt time.Time `json:"expires_at,omitzero" cbor:"2,keyasint,omitzero" doc:"when the finished job and its files will be deleted; omitted if keep or to_be_deleted_at is set"`
-	// WarnAt is the time at which the owner must be warned. It is zero after the warning.
+	// WarnAt is when the owner must be warned. It's reset to zero once they have been.
 	WarnAt time.Time `json:"-" cbor:"3,keyasint,omitzero"`
 }
 
-// ExpiresSoon reports whether the owner was warned of the deletion.
+// ExpiresSoon reports whether the owner has been warned about the deletion.
 func (e Expiry) ExpiresSoon() bool { return !e.ExpiresAt.IsZero() && e.WarnAt.IsZero() }
 
-// DeletionTime returns when an instance is deleted automatically, by its lifetime or by the retention; zero: no time is set.
+// DeletionTime returns when the instance will be deleted automatically, at the end of either its lifetime or its
+// retention. It's zero if no deletion is scheduled.
 func (i *Instance) DeletionTime() time.Time { return cmp.Or(i.ToBeDeletedAt, i.ExpiresAt) }
 
-// ReasonExpired is the reason of the event about a job that is deleted at the end of the retention.
+// ReasonExpired is the event reason for a job that was deleted at the end of its retention.
 const ReasonExpired = "expired"
 
-// MaxPrunedJobs is the largest number of jobs in a PruneRequest.
+// MaxPrunedJobs is the maximum number of jobs in a PruneRequest.
 const MaxPrunedJobs = 500
 
-// PruneRequest deletes ended jobs now, as the end of their retention would.
+// PruneRequest deletes finished jobs right away, as if their retention had ended.
 type PruneRequest struct {
 	Jobs    []string  `json:"jobs" doc:"job, gang or array IDs (max 500). Nothing is deleted if any of them is unfinished or has keep set"`
 	EndedBy time.Time `json:"ended_by,omitzero" doc:"cutoff time; if any of the jobs finished later (e.g. after a rerun), nothing is deleted"`

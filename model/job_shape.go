@@ -7,8 +7,9 @@ import (
 	"berth/internal/words"
 )
 
-// A job is tasks × ranks. The job's row has what users name and change. Its parts are instances too: an array has tasks
-// (train_3), and a gang has ranks (train-1). In an array of gangs, each task is a gang (train_3-1).
+// A job consists of one or more tasks, each with one or more ranks. Users name and change the job's own Instance. Its
+// parts are instances too: an array has tasks (train_3), and a gang has ranks (train-1). In an array of gangs, each
+// task is a gang (train_3-1).
 
 // Shape says whether a job has several tasks, several ranks per task, or both.
 type Shape string
@@ -24,7 +25,7 @@ const (
 // Shapes lists all shapes.
 var Shapes = []Shape{ShapeSingle, ShapeArray, ShapeGang, ShapeGangArray}
 
-// Shape returns ShapeSingle for anything with one container, including a rank.
+// Shape returns the instance's shape. Anything with one container, including a rank, is ShapeSingle.
 func (i *Instance) Shape() Shape {
 	switch {
 	case i.JobArray != nil && i.Size > 0:
@@ -37,7 +38,7 @@ func (i *Instance) Shape() Shape {
 	return ShapeSingle
 }
 
-// IsGang reports whether the instance's parts are ranks. It may be a job or a task.
+// IsGang reports whether the instance's parts are ranks. A gang can be a whole job or one task of an array.
 func (i *Instance) IsGang() bool { return i.Shape() == ShapeGang }
 
 // HasParts reports whether the instance has tasks or ranks instead of a container.
@@ -55,7 +56,7 @@ func (i *Instance) JobName() string {
 	return name
 }
 
-// TaskName returns the name without the rank. That's the smallest unit that can start.
+// TaskName returns the instance's name without its rank suffix. A task is the smallest unit that can be started.
 func (i *Instance) TaskName() string {
 	if i.Group == "" {
 		return i.Name
@@ -63,7 +64,7 @@ func (i *Instance) TaskName() string {
 	return strings.TrimSuffix(i.Name, RankRef("", i.Rank))
 }
 
-// PartNumber returns what follows the job's name in the name of a part, such as "3" or "3-1".
+// PartNumber returns the suffix that follows the job's name in a part's name, such as "3" or "3-1".
 func (i *Instance) PartNumber() string {
 	return strings.TrimLeft(strings.TrimPrefix(i.Name, i.JobName()), "_-")
 }
@@ -76,7 +77,7 @@ func (r *Run) JobID() string {
 	return cmp.Or(r.Array, r.Group, r.Instance)
 }
 
-// BudgetID returns JobID if the job has its own budget, or "".
+// BudgetID returns JobID if the job has its own budget, and "" otherwise.
 func (r *Run) BudgetID() string {
 	if !r.HasBudget {
 		return ""
@@ -84,7 +85,7 @@ func (r *Run) BudgetID() string {
 	return r.JobID()
 }
 
-// newPart returns a task or rank with everything that it inherits.
+// newPart returns a new task or rank, with everything that it inherits from i.
 func (i *Instance) newPart(id, name string) *Instance {
 	m := &Instance{
 		ID:                 id,
@@ -112,6 +113,7 @@ func (i *Instance) newPart(id, name string) *Instance {
 	return m
 }
 
+// copySettings copies the settings that a task or rank keeps in sync with its job.
 func (i *Instance) copySettings(from *Instance) {
 	i.Project = from.Project
 	i.Resources = from.Resources
@@ -164,6 +166,7 @@ func (i *Instance) validateShape() error {
 		return InvalidField("budget_micro_usd", "must be more than $0 and at most %s (got %s)",
 			words.ExactMoney(MaxMoney), words.ExactMoney(*i.Budget))
 	case i.IsGang():
+		// The last rank has the longest name.
 		return i.NewRank(i.Size - 1).Validate()
 	case i.JobArray != nil:
 		return i.validateArray()

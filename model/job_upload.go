@@ -6,14 +6,17 @@ import (
 	"strings"
 )
 
-// Limits for the uploaded files of instances.
+// Limits on uploads, in bytes.
 const (
-	MaxUploadBytes   = 1 << 30 // of one archive
-	MaxUploadsOfUser = 4 << 30 // of all archives of a user in a workspace, on one server
-	// MaxUploadsTogether limits the archives of all users of a workspace, on one server. Workspaces that one user has
-	// created count together.
+	// MaxUploadBytes limits a single archive.
+	MaxUploadBytes = 1 << 30
+	// MaxUploadsOfUser limits all of a user's archives in one workspace, on one server.
+	MaxUploadsOfUser = 4 << 30
+	// MaxUploadsTogether limits all users' archives in one workspace, on one server. Workspaces that were created by
+	// the same user share this limit.
 	MaxUploadsTogether = 16 * MaxUploadsOfUser
-	MaxUploadChunk     = 1 << 20 // of an answer of ReadUpload
+	// MaxUploadChunk limits one response from ReadUpload.
+	MaxUploadChunk = 1 << 20
 )
 
 // Upload is a directory that a user has uploaded for an instance: a compressed tar archive on a server.
@@ -29,9 +32,8 @@ type UploadChunks struct {
 	Chunks []string `json:"chunks" doc:"BLAKE3 hashes of the uncompressed chunks"`
 }
 
-// UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
-// can use these uploads. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all workspaces of
-// its creator.
+// UploaderID identifies a user in a workspace. It's the prefix of the IDs of that user's uploads, which no one else can
+// use. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all of its creator's workspaces.
 func UploaderID(limitOwner, workspace, user string) string {
 	groupHash := sha256.Sum256([]byte(limitOwner))
 	userHash := sha256.Sum256([]byte(workspace + "\x00" + user))
@@ -44,14 +46,14 @@ func InsideUploaderID(uploader, instance string) string {
 	return UploadAccount(uploader) + hex.EncodeToString(hash[:4]) + "-"
 }
 
-// UploadAccount returns the part of an UploaderID that a user and their instances share, along with MaxUploadsOfUser.
+// UploadAccount returns the prefix of an UploaderID that's common to a user and their instances, which all share
+// MaxUploadsOfUser.
 func UploadAccount(uploader string) string { return uploader[:min(len(uploader), 16)] }
 
-// UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.
+// UploadGroup returns the prefix of an UploaderID that's common to all uploaders who share MaxUploadsTogether.
 func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
 
-// IsUploadID reports whether a text can be the id of an upload: an UploaderID, and the SHA-256 of
-// the archive.
+// IsUploadID reports whether id is a well-formed upload ID: an UploaderID followed by the archive's SHA-256.
 func IsUploadID(id string) bool {
 	uploader, digest, _ := strings.Cut(id, "-")
 	return len(uploader) == 24 && len(digest) == 64 && strings.Trim(uploader+digest, "0123456789abcdef") == ""

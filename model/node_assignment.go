@@ -8,13 +8,13 @@ import (
 	"berth/model/oci"
 )
 
-// Assignment describes a run to the agent of its node. An agent learns nothing else of a run.
+// Assignment describes a run to the agent on its node. It's all that the agent knows about the run.
 type Assignment struct {
 	Run        string             `json:"run"`
 	Instance   string             `json:"instance,omitempty"`
 	Workspace  string             `json:"workspace"`
-	Owner      string             `json:"owner,omitempty"` // of the instance
-	Name       string             `json:"name"`            // name of the instance, used as the host name of the container
+	Owner      string             `json:"owner,omitempty"` // the instance's owner
+	Name       string             `json:"name"`            // the instance's name, used as the container's hostname
 	Kind       RunKind            `json:"kind,omitempty"`
 	Desired    RunDesired         `json:"desired"`
 	StopReason string             `json:"stop_reason,omitempty"`
@@ -24,128 +24,144 @@ type Assignment struct {
 	Resources  Resources          `json:"resources"`
 	Spec       RunSpec            `json:"spec"`
 	Volume     *AssignedVolume    `json:"volume,omitempty"`
-	Secrets    map[string]Secret  `json:"-"` // plain text, decrypted by the server that sends the assignment
-	Login      *RegistryLogin     `json:"-"` // login to the registry of the image, in plain text
-	// Lease is the time that the run may live without contact to the cluster; nil: no limit. While Lease.End has no time
-	// of the node's current boot, the lease is not granted yet and the run must not start.
+
+	// Secrets are in plaintext. The server that sends the assignment decrypts them.
+	Secrets map[string]Secret `json:"-"`
+	// Login holds the credentials for the image's registry, also in plaintext.
+	Login *RegistryLogin `json:"-"`
+
+	// Lease is how long the run can continue without contacting the cluster, or nil if there is no limit. Until
+	// Lease.End refers to the node's current boot, the lease hasn't been granted and the run must not start.
 	Lease *Lease `json:"lease,omitempty"`
-	// AuthorizedKeys are the SSH keys of the instance's owner, in the form of authorized_keys. The SSH
-	// server of the container reads them from a file.
+	// AuthorizedKeys are the SSH keys of the instance's owner, in authorized_keys format. The container's SSH server
+	// reads them from a file.
 	AuthorizedKeys []string `json:"authorized_keys,omitempty"`
 	// Warnings are written to a file that the container can read.
 	Warnings []Warning `json:"warnings,omitempty"`
-	// IsIdle reports that the cluster knows the run as idle.
+	// IsIdle is set if the cluster has recorded the run as idle.
 	IsIdle bool `json:"is_idle,omitempty"`
-	// ResourcePressure says which resource the container lacks, as the cluster has recorded it; empty: none.
+	// ResourcePressure is the resource that the cluster has recorded the container as being low on, if any.
 	ResourcePressure string `json:"resource_pressure,omitempty"`
-	// Unreleased reports that the run has ended and that the cluster waits for the node to
-	// release the devices.
+	// Unreleased is set if the run has ended and the cluster is waiting for the node to release its devices.
 	Unreleased bool `json:"unreleased,omitempty"`
-	// StopMessage says who or what stops the run, in addition to StopReason.
+	// StopMessage supplements StopReason by saying who or what is stopping the run.
 	StopMessage string `json:"stop_message,omitempty"`
-	// ImageScope says for whom the image of the run was imported. The zero value stands for the whole cluster, and
-	// for an image that nobody has imported.
+	// ImageScope says who the run's image was imported for. It's zero if the image was imported for the whole cluster,
+	// or wasn't imported at all.
 	ImageScope oci.Scope `json:"image_scope,omitzero"`
-	// User is who has started the run, and WorkspaceName is the slug of Workspace. Both are for the log of the node.
+
+	// User is who started the run, and WorkspaceName is the workspace's slug. Both are for the node's log.
 	User          string `json:"user,omitempty"`
 	WorkspaceName string `json:"workspace_name,omitempty"`
-	// InputsMiB is an upper bound for the size of the run's inputs: the results of the jobs that the run has waited for.
-	// 0: the run has no inputs, or can't start any more.
+
+	// InputsMiB is an upper bound on the size of the run's inputs, which are the results of the jobs it waited for.
+	// It's 0 if the run has no inputs or can no longer start.
 	InputsMiB int64 `json:"inputs_mib,omitempty"`
-	// Cache is the ID of the disk that the run gets at ~/.cache; empty: none.
+	// Cache is the ID of the disk to mount at ~/.cache, or empty if the run gets none.
 	Cache string `json:"cache,omitempty"`
 	// Gang is set if the run is a rank of a gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
-	// GangWait keeps the process from starting while other members aren't ready.
+	// GangWait keeps the process from starting until the other ranks are ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
-	// IsNeverRetried means that a failure is final even if a GPU caused it, so its report needn't wait for a health check.
+	// IsNeverRetried is set if a failure is final even when a GPU caused it. The node can then report the failure
+	// without waiting for a health check.
 	IsNeverRetried bool `json:"is_never_retried,omitempty"`
-	// RestartPolicy is set if the node may restart the process while it can't reach the cluster. The assignment then
-	// keeps its command, environment and secrets after the start. Restarts is Run.Restarts.
+
+	// RestartPolicy is set if the node is allowed to restart the process while it can't reach the cluster. The
+	// assignment then keeps its command, environment and secrets after the start. Restarts is a copy of Run.Restarts.
 	RestartPolicy *RestartPolicy `json:"restart_policy,omitempty"`
 	Restarts      int            `json:"restarts,omitempty"`
 }
 
-// HasDevice reports whether the run may use a device.
+// HasDevice reports whether the device is allocated to the run.
 func (a *Assignment) HasDevice(uuid string) bool {
 	return slices.ContainsFunc(a.Devices, func(d DeviceAllocation) bool { return d.UUID == uuid })
 }
 
-// AssignmentView is a message that tells a node its assignments at one index of the Raft log. If Snapshot is set, the
-// message replaces all earlier assignments; otherwise it lists the changes since the previous message.
+// AssignmentView is a message that gives a node its assignments as of one Raft log index. If Snapshot is set, it
+// replaces all earlier assignments. Otherwise, it lists the changes since the previous message.
 type AssignmentView struct {
 	Cluster  string       `json:"cluster"`
 	At       gpu.Epoch    `json:"at"`
 	Snapshot bool         `json:"snapshot"`
 	Upsert   []Assignment `json:"upsert"`
-	Removed  []string     `json:"removed,omitempty"` // run ids
+	Removed  []string     `json:"removed,omitempty"` // run IDs
 	NodeOrders
 }
 
-// NodeOrders are the orders to a node apart from its assignments. Every AssignmentView repeats all orders.
+// NodeOrders holds the cluster's instructions to a node, other than its assignments. Every AssignmentView repeats them
+// in full.
 type NodeOrders struct {
-	// ClusterVersion is Cluster.Version. A node whose berthd lacks the version must end.
+	// ClusterVersion is Cluster.Version. If the node's berthd doesn't support it, berthd must exit.
 	ClusterVersion uint64 `json:"cluster_version,omitempty"`
 
-	PurgeVolumes   []string       `json:"purge_volumes,omitempty"` // ids of the volumes to delete
+	PurgeVolumes   []string       `json:"purge_volumes,omitempty"` // IDs of the volumes to delete
 	TrimVolumes    []TrimOrder    `json:"trim_volumes,omitempty"`
 	SendVolumes    []SendOrder    `json:"send_volumes,omitempty"`
 	ReceiveVolumes []ReceiveOrder `json:"receive_volumes,omitempty"`
-	DeleteLogs     []string       `json:"delete_logs,omitempty"` // ids of ended runs
+	DeleteLogs     []string       `json:"delete_logs,omitempty"` // IDs of finished runs
+
 	// UnsettledRuns are runs that the cluster ended while the node was unreachable. The node reports how long they ran.
 	UnsettledRuns []string `json:"unsettled_runs,omitempty"`
-	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
-	Uploads      []string `json:"uploads,omitempty"`
-	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
+	// Uploads are the IDs of the uploads that some instance still needs. The node deletes all others.
+	Uploads []string `json:"uploads,omitempty"`
+
+	// DeleteImages names the images that were replaced or whose workspace was deleted.
+	DeleteImages []string `json:"delete_images,omitempty"`
 	// WithdrawnImages are the digests of images to delete under all their names.
 	WithdrawnImages []string `json:"withdrawn_images,omitempty"`
 	// PinnedImages are the digests of pulled images that instances will need on this node.
 	PinnedImages []string `json:"pinned_images,omitempty"`
-	KillOrphans  []string `json:"kill_orphans,omitempty"` // ids of containers that have no assignment
-	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
+	// KillOrphans are the IDs of containers to kill, which have no assignment.
+	KillOrphans []string `json:"kill_orphans,omitempty"`
+
+	// ClearedDevices holds the epoch of the latest request to clear each device's faults, keyed by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
-	// TestOrders has the devices to test, by UUID.
+	// TestOrders holds the devices to test, keyed by UUID.
 	TestOrders map[string]gpu.TestOrder `json:"test_orders,omitempty"`
-	// RepairOrders has the repairs whose current step the node carries out, by the UUID of the GPU.
+	// RepairOrders holds the repairs whose current step is up to the node, keyed by GPU UUID.
 	RepairOrders map[string]gpu.RepairOrder `json:"repair_orders,omitempty"`
-	// AcceptCommand is the command with which a cluster admin allows runs on new or changed hardware of the node; empty:
-	// there is no such hardware. The node shows the command to its operator.
+
+	// AcceptCommand is the command that a cluster admin runs to accept the node's new or changed hardware, or empty if
+	// there is none. The node shows it to its operator.
 	AcceptCommand string `json:"accept_command,omitempty"`
 
 	Caches CacheOrders `json:"caches,omitzero"`
 }
 
-// TrimOrder frees space on the volume of an array's ended member. The node deletes the changes to the files of the image,
-// which no later attempt of a job gets.
+// TrimOrder frees up space on the volume of a finished array task. The node deletes the task's changes to the image's
+// files, because a later attempt of a job never gets them anyway.
 type TrimOrder struct {
-	Volume      string `json:"volume"`
-	Index       uint64 `json:"index"`                  // of the log entry in which the member has ended
-	DeletesData bool   `json:"deletes_data,omitempty"` // also delete the data directory, so that only the results stay
+	Volume string `json:"volume"`
+	// Index is the log index at which the task ended.
+	Index uint64 `json:"index"`
+	// DeletesData tells the node to delete the data directory too, leaving only the results.
+	DeletesData bool `json:"deletes_data,omitempty"`
 }
 
-// AssignedVolume is the volume of an assigned run. In all orders and reports, the id of a volume is its FileID.
+// AssignedVolume is the volume of an assigned run. Messages to and from nodes identify a volume by its FileID.
 type AssignedVolume struct {
 	ID      string `json:"id"`
 	SizeMiB int64  `json:"size_mib"`
-	// OnDisk reports that the volume exists on the disk of the node already. If such a volume
-	// is missing, the node reports it as lost and creates no empty volume in its place, which
-	// would look like deleted data.
+	// OnDisk is set if the volume should already exist on the node's disk. If it's missing, the
+	// node reports it as lost rather than creating an empty one, which would look as if the data
+	// had been deleted.
 	OnDisk bool `json:"on_disk"`
-	// IsIncoming reports that the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
+	// IsIncoming is set if the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
 	IsIncoming bool `json:"is_incoming,omitempty"`
 }
 
-// GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. The time begins when
-// the agent sends its request, not when the answer arrives.
+// GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. It's measured from when
+// the agent sends its request, not from when the response arrives.
 const GoAheadWindow = 2 * time.Second
 
-// GoAheadAnswer tells an agent whether it may start the container of a run now. The leader
-// confirms its leadership before it answers.
+// GoAheadAnswer tells an agent whether it can start a run's container now. The leader confirms
+// that it's still the leader before responding.
 type GoAheadAnswer struct {
-	Start   bool      `json:"start"` // the run is wanted, on this node and with this epoch
+	Start   bool      `json:"start"` // the run should start, on this node and with this epoch
 	Known   bool      `json:"known"` // the cluster has a record of the run
-	Ended   bool      `json:"ended"` // the record says that the run has ended: its container may be killed
+	Ended   bool      `json:"ended"` // the run is recorded as ended, so its container can be killed
 	Cluster string    `json:"cluster"`
-	At      gpu.Epoch `json:"at"` // incarnation and log index of the state behind the answer
+	At      gpu.Epoch `json:"at"` // incarnation and log index of the state that the answer is based on
 	Reason  string    `json:"reason,omitempty"`
 }

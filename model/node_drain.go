@@ -23,13 +23,13 @@ type NodeVolume struct {
 	IsStuck bool   `json:"is_stuck,omitempty" doc:"whether the volume can't be moved"`
 }
 
-// Time that runs get before a draining node stops them.
+// The drain timeout is how long runs have before a draining node stops them.
 const (
 	DefaultDrainTimeout = time.Hour
 	MaxDrainTimeout     = 30 * 24 * time.Hour
 )
 
-// DrainDeviceRequest drains a GPU, or changes the caller's drain of the GPU.
+// DrainDeviceRequest drains a GPU, or updates the caller's existing drain of it.
 type DrainDeviceRequest struct {
 	Reason          string    `json:"reason,omitempty" doc:"one-line reason, visible to all users; omit to keep an existing drain's reason"`
 	Source          string    `json:"source,omitempty" doc:"tool or check requesting the drain, e.g. dcgm; a GPU has one drain per user and source"`
@@ -38,13 +38,13 @@ type DrainDeviceRequest struct {
 	Until           time.Time `json:"until,omitzero" doc:"when the drain ends; alternative to duration_seconds"`
 }
 
-// MaxDrainDuration is the longest drain of a GPU that ends by itself.
+// MaxDrainDuration is the longest that a time-limited GPU drain can last.
 const MaxDrainDuration = 365 * 24 * time.Hour
 
-// maxDrainReason is the length in bytes of the longest reason for a drain.
+// maxDrainReason is the maximum length of a drain's reason, in bytes.
 const maxDrainReason = 200
 
-// Validate checks a request at the time of its execution.
+// Validate checks the request. now is the time at which it's being applied.
 func (r *DrainDeviceRequest) Validate(now time.Time) error {
 	switch {
 	case r.Until.IsZero():
@@ -64,18 +64,19 @@ type EnableDeviceRequest struct {
 	All    bool   `json:"all,omitempty" doc:"also end drains started by other users or tools (cluster admins only)"`
 }
 
-// AfterStop says what follows when a drain of the node stops a run.
+// AfterStop says what happens after a node drain stops a run.
 type AfterStop string
 
-// The consequences of a drain for a run.
 const (
-	AfterStopMoves AfterStop = "moves"         // another node starts the next run
-	AfterStopWaits AfterStop = "waits"         // the disk is on the node, so the next run waits for the node
-	AfterStopNone  AfterStop = "stays_stopped" // no run follows
+	AfterStopMoves AfterStop = "moves"         // the next run starts on another node
+	AfterStopWaits AfterStop = "waits"         // the volume is on this node, so the next run waits for it
+	AfterStopNone  AfterStop = "stays_stopped" // there is no next run
 )
 
-// Reasons that result from a drain.
 const (
-	ReasonNodeDrained = "node_drained" // stop reason of a run
-	ReasonGPUDrained  = "gpu_drained"  // stop reason of a run, and reason of its instance until the deadline
+	// ReasonNodeDrained means that a run was stopped because its node was drained.
+	ReasonNodeDrained = "node_drained"
+	// ReasonGPUDrained means that a run was stopped because its GPU was drained. Until the drain's deadline, it's also
+	// the reason shown for the run's instance.
+	ReasonGPUDrained = "gpu_drained"
 )

@@ -7,9 +7,9 @@ import (
 	"berth/internal/words"
 )
 
-// NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity for runs, without the
-// part that the configuration reserves for the host. If a worker reports more capacity or wider settings than were
-// accepted before, the state keeps the accepted values until a cluster admin accepts the new ones (Offer).
+// NodeFacts describe a node, as reported by its agent. CPU, memory and storage are the capacity for runs, excluding
+// what the configuration reserves for the host. If a worker reports more capacity or more permissive settings than
+// before, the state keeps the old values until a cluster admin accepts the new ones as an Offer.
 type NodeFacts struct {
 	Name           string       `json:"name" cbor:"1,keyasint" max:"name"`
 	BootID         string       `json:"boot_id" cbor:"2,keyasint"`
@@ -32,25 +32,26 @@ type NodeFacts struct {
 	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why DNS resolution is failing in the node's containers; omitted if it works"`
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
-	// GPUHostPercent is [gpu] node_percent.
+
+	// GPUHostPercent is the [gpu] node_percent setting.
 	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs, memory and storage set aside for GPU runs"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node is unable to store member-imported images"`
-	// CacheMiB is the part of StorageMiB that the caches of running jobs hold. Other caches give way to volumes.
+	// CacheMiB is how much of StorageMiB is held by running jobs' caches. Other caches are evicted to fit volumes.
 	CacheMiB int64 `json:"cache_mib,omitempty" cbor:"970,keyasint,omitempty" max:"capacity" doc:"storage held by the caches of running jobs"`
-	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
+	// MaxStorageMiB is what StorageMiB would be if no other files were using the disk.
 	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage available to runs if nothing else uses the disk"`
 	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"RDMA support; omitted if no workspace is allowed to use RDMA on this node"`
-	// GangAddress is [network] gang_address, or the address from which the node reaches the servers.
+	// GangAddress is the [network] gang_address setting, or else the address that the node reaches the servers from.
 	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address the node uses for gang traffic"`
 
 	GangInterface   NetworkInterface `json:"gang_interface,omitzero" cbor:"370,keyasint,omitzero" doc:"interface that has gang_address, if known"`
 	FasterInterface NetworkInterface `json:"faster_interface,omitzero" cbor:"371,keyasint,omitzero" doc:"a working interface that is faster than gang_interface, if any"`
 }
 
-// GangNetworkProblem returns a warning if gangs don't use the fastest interface of the host, or the zero value.
+// GangNetworkProblem returns a warning if gangs aren't using the node's fastest interface, or else the zero value.
 func (f *NodeFacts) GangNetworkProblem() message.Text {
 	if f.FasterInterface.Name == "" {
 		return message.Text{}
@@ -60,7 +61,7 @@ func (f *NodeFacts) GangNetworkProblem() message.Text {
 			"and restart berthd", f.FasterInterface.Address, f.Name)
 }
 
-// NetworkInterface is a network interface of a host with one of its addresses.
+// NetworkInterface is one of a node's network interfaces, along with one of its addresses.
 type NetworkInterface struct {
 	Name      string `json:"name" cbor:"1,keyasint"`
 	Address   string `json:"address" cbor:"2,keyasint"`
@@ -68,7 +69,7 @@ type NetworkInterface struct {
 	MTU       int    `json:"mtu" cbor:"4,keyasint" max:"capacity"`
 }
 
-// String returns a text such as "eth0 (10.0.0.5, 10 Gbit/s, MTU 1500)", or "" for the zero value.
+// String returns a description such as "eth0 (10.0.0.5, 10 Gbit/s, MTU 1500)", or "" for the zero value.
 func (i NetworkInterface) String() string {
 	switch {
 	case i.Name == "":
@@ -88,14 +89,14 @@ const (
 	RDMARoCE       RDMALink = "RoCE" // RDMA over Ethernet
 )
 
-// RDMAFacts describe the RDMA devices that a node gives to the gangs of trusted workspaces.
+// RDMAFacts describe the RDMA devices that a node makes available to gangs in trusted workspaces.
 type RDMAFacts struct {
 	Link    RDMALink `json:"link,omitempty" cbor:"1,keyasint,omitempty" doc:"RDMA link type; omitted if no devices are available to gangs"`
 	Devices string   `json:"devices,omitempty" cbor:"2,keyasint,omitempty" max:"message" doc:"device names, e.g. mlx5_0, mlx5_1"`
 	Problem string   `json:"problem,omitempty" cbor:"3,keyasint,omitempty" max:"message" doc:"why RDMA devices are unavailable even though RDMA is configured"`
 }
 
-// RDMAFor returns the kind of RDMA that the node gives to the gangs of a workspace; empty: none.
+// RDMAFor returns the kind of RDMA that the node makes available to w's gangs, or "" if there is none.
 func (n *Node) RDMAFor(w *Workspace) RDMALink {
 	if !w.IsNamedIn(n.RDMAWorkspaces) {
 		return ""

@@ -6,7 +6,7 @@ import (
 	"berth/internal/words"
 )
 
-// JoinToken allows hosts to join the cluster. The state stores only a hash of the secret.
+// JoinToken allows nodes to join the cluster. The state stores only a hash of the secret.
 type JoinToken struct {
 	ID          string    `json:"id" cbor:"1,keyasint"`
 	Role        string    `json:"role" cbor:"2,keyasint" enum:"server,worker" doc:"role assigned to nodes that join with the token"`
@@ -18,20 +18,23 @@ type JoinToken struct {
 	CreatedBy   string    `json:"created_by" cbor:"8,keyasint"`
 	CreatedAt   time.Time `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64    `json:"modify_index" cbor:"10,keyasint"`
-	// Hosts says from where each node joined, also after its removal. Nodes that joined before berth stored this are
-	// missing.
+
+	// Hosts records where each node joined from, even after the node is removed. It doesn't include nodes that joined
+	// before berth started recording this.
 	Hosts []JoinedHost `json:"joins,omitempty" cbor:"11,keyasint,omitempty" doc:"names and addresses the nodes joined with"`
-	// AllowedIPs, IssuedWith and IssuedBy tie the token to the credential and the user that have created it, as in
-	// Bounds.
-	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges that nodes can join from, inherited from the API key that created the token; omitted if unrestricted"`
-	IssuedWith []string          `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"ID of the API key that created the token. Revoking the key also revokes the token"`
-	IssuedBy   []string          `json:"-" cbor:"641,keyasint,omitempty"`
-	Labels     map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"labels applied to new nodes that join with the token"`
-	NoRuns     bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether new nodes that join with the token are excluded from scheduling"`
+
+	// AllowedIPs, IssuedWith and IssuedBy tie the token to the credential and user that created it. They work like the
+	// same fields in Restrictions.
+	AllowedIPs []string `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges that nodes can join from, inherited from the API key that created the token; omitted if unrestricted"`
+	IssuedWith []string `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"ID of the API key that created the token. Revoking the key also revokes the token"`
+	IssuedBy   []string `json:"-" cbor:"641,keyasint,omitempty"`
+
+	Labels map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"labels applied to new nodes that join with the token"`
+	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether new nodes that join with the token are excluded from scheduling"`
 }
 
-// Defaults and maxima of join tokens. They are bounded because a leaked token lets a stranger
-// add a host to the cluster.
+// Defaults and limits for join tokens. Their uses and lifetime are limited because a leaked token
+// would let a stranger add a node to the cluster.
 const (
 	DefaultJoinTokenUses = 1
 	DefaultJoinTokenTTL  = time.Hour
@@ -39,7 +42,7 @@ const (
 	MaxJoinTokenTTL      = 30 * 24 * time.Hour
 )
 
-// JoinedHost is a host that joined the cluster with a token.
+// JoinedHost records a node that joined the cluster with a token.
 type JoinedHost struct {
 	Node string    `json:"node" cbor:"1,keyasint"`
 	Name string    `json:"name" cbor:"2,keyasint" doc:"name the node joined with"`
@@ -64,7 +67,7 @@ func (j *JoinToken) Status(now time.Time) string {
 	return "valid"
 }
 
-// CreateJoinTokenRequest creates a token with which hosts join the cluster.
+// CreateJoinTokenRequest creates a token that nodes can use to join the cluster.
 type CreateJoinTokenRequest struct {
 	Role       string            `json:"role" enum:"server,worker" default:"worker"`
 	Uses       int               `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of nodes that can join with the token"`
@@ -73,8 +76,8 @@ type CreateJoinTokenRequest struct {
 	NoRuns     bool              `json:"no_runs,omitempty" doc:"don't schedule runs on new nodes that join with the token"`
 }
 
-// IssuedJoinToken is a new join token together with its secret. No later answer contains the
-// secret.
+// IssuedJoinToken is a new join token together with its secret. This is the only time the API
+// returns the secret.
 type IssuedJoinToken struct {
 	JoinToken
 	Token   string `json:"token" doc:"secret a node uses to join"`

@@ -2,11 +2,11 @@ package model
 
 import "time"
 
-// LocalView is what a node can tell its control socket without the cluster.
+// LocalView is what a node can report on its control socket without help from the cluster.
 type LocalView struct {
-	Node string `json:"node"` // name
-	// Why says why the node can't answer for the cluster, such as "the cluster has no leader". If it's empty, the node can,
-	// and the view has no runs.
+	Node string `json:"node"` // node name
+	// Why explains why the node can't speak for the cluster, such as "the cluster has no leader". If the node can, Why
+	// and Runs are both empty.
 	Why string `json:"why,omitempty"`
 	// HasClusterState reports whether the node still serves the cluster's last known state.
 	HasClusterState bool       `json:"has_cluster_state,omitempty"`
@@ -22,11 +22,11 @@ type LocalRun struct {
 	StartedAt time.Time `json:"started_at,omitzero"` // zero unless the run has started since the node booted
 }
 
-// RunIdentity is what people recognize a run by.
+// RunIdentity holds the details that people recognize a run by.
 type RunIdentity struct {
-	Instance  string `json:"instance,omitempty"` // ID
-	Name      string `json:"name"`               // of the instance
-	Workspace string `json:"workspace"`          // slug
+	Instance  string `json:"instance,omitempty"` // instance ID
+	Name      string `json:"name"`               // instance name
+	Workspace string `json:"workspace"`          // workspace slug
 	Owner     string `json:"owner"`
 	Image     string `json:"image"`
 	GPUs      int    `json:"gpus"`

@@ -8,17 +8,22 @@ import (
 	"berth/internal/words"
 )
 
-// Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A node gets the
-// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses an offer only
-// after a cluster admin, or the setting AutoAccept, has accepted it. Until then the offer is "waiting".
+// Offer is a piece of a worker's hardware, or one of its settings, that affects which runs fit on it. A node receives
+// the secrets of its runs, so a worker could make false offers to attract secrets. The cluster therefore only uses an
+// offer once a cluster admin or the AutoAccept setting has accepted it. Until then, the offer is "waiting".
 type Offer struct {
-	Kind      OfferKind `cbor:"1,keyasint"`
-	GPU       string    `cbor:"2,keyasint,omitempty"` // UUID of the GPU, or of the GPU with the slices
-	Vendor    string    `cbor:"3,keyasint,omitempty"`
-	Name      string    `cbor:"4,keyasint,omitempty"` // type of the GPU or the slices, name of the share, mode of sharing
-	Workspace string    `cbor:"5,keyasint,omitempty"` // id or slug for which a share is offered; empty: all workspaces
-	Amount    int64     `cbor:"6,keyasint,omitempty"` // milli-cores, or MiB of the host or of one device
-	Count     int       `cbor:"7,keyasint,omitempty"` // number of slices
+	Kind OfferKind `cbor:"1,keyasint"`
+	// GPU is the UUID of the GPU. For MIG slices, it's the UUID of their parent.
+	GPU    string `cbor:"2,keyasint,omitempty"`
+	Vendor string `cbor:"3,keyasint,omitempty"`
+	// Name is the GPU or slice type, the share's name, or the sharing mode, depending on Kind.
+	Name string `cbor:"4,keyasint,omitempty"`
+	// Workspace is the ID or slug of the workspace that a share is offered to, or empty for all workspaces.
+	Workspace string `cbor:"5,keyasint,omitempty"`
+	// Amount is in millicores for CPU. Otherwise, it's the node's or a single device's capacity in MiB.
+	Amount int64 `cbor:"6,keyasint,omitempty"`
+	// Count is the number of slices.
+	Count int `cbor:"7,keyasint,omitempty"`
 }
 
 // OfferKind is the kind of an Offer.
@@ -37,7 +42,7 @@ const (
 	OfferShare        OfferKind = "share"         // a shared directory for one workspace, or for all
 )
 
-// String describes the offer for people.
+// String returns a human-readable description of the offer.
 func (o Offer) String() string {
 	switch o.Kind {
 	case OfferGPU:
@@ -58,37 +63,40 @@ func (o Offer) String() string {
 	return fmt.Sprintf("%s of %s", words.Size(o.Amount), o.Kind)
 }
 
-// Offers has the accepted and the waiting offers of a worker. Servers need no acceptance: they have all secrets anyway.
+// Offers holds a worker's accepted and waiting offers. Servers don't need their offers accepted, because they have all
+// the secrets anyway.
 type Offers struct {
-	// Accepted also has offers that the worker doesn't report now, such as a GPU that the driver has lost.
+	// Accepted includes offers that the worker isn't currently reporting, such as a GPU that the driver has lost.
 	Accepted     []Offer `cbor:"1,keyasint,omitempty"`
 	Waiting      []Offer `cbor:"2,keyasint,omitempty"`
-	WaitingIndex uint64  `cbor:"3,keyasint,omitempty"` // of the log entry that has changed Waiting last
-	// Facts and Shares are as the worker has reported them. The fields of Node with these names have the accepted part.
+	WaitingIndex uint64  `cbor:"3,keyasint,omitempty"` // log index of the last change to Waiting
+
+	// Facts and Shares are exactly what the worker reported. Node.Facts and Node.Shares hold only what was accepted.
 	Facts  *NodeFacts `cbor:"4,keyasint,omitempty"`
 	Shares []Share    `cbor:"5,keyasint,omitempty"`
-	// Unreported has the parts that the worker hasn't reported since its first join. Unreported is cleared when the worker
-	// becomes ready.
+
+	// Unreported is the set of report parts that the worker hasn't sent since it first joined. It's cleared when the
+	// worker becomes ready.
 	Unreported ReportParts `cbor:"6,keyasint,omitempty"`
 }
 
-// AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.
+// AutoAccept says when workers' hardware can be used without a cluster admin accepting it.
 type AutoAccept string
 
 // The values of AutoAccept. The empty value means AutoAcceptJoining. berthd creates clusters with AutoAcceptNever.
 const (
-	AutoAcceptJoining AutoAccept = "joining" // the hardware that a worker reports first, right after its join
+	AutoAcceptJoining AutoAccept = "joining" // only the hardware that a worker first reports, right after joining
 	AutoAcceptAlways  AutoAccept = "always"
 	AutoAcceptNever   AutoAccept = "never"
 )
 
-// JoiningTime is how long after its join the first reports of a worker count for AutoAcceptJoining.
+// JoiningTime is how long after joining a worker's first reports qualify for AutoAcceptJoining.
 const JoiningTime = time.Hour
 
 // ReportParts is a set of the parts of a Report that contain offers.
 type ReportParts uint8
 
-// The parts of a Report with offers.
+// The parts of a Report that contain offers.
 const (
 	PartFacts ReportParts = 1 << iota
 	PartDevices
@@ -96,7 +104,7 @@ const (
 	AllReportParts = PartFacts | PartDevices | PartShares
 )
 
-// Part returns the part of a Report from which offers of this kind come.
+// Part returns the part of a Report that offers of this kind come from.
 func (k OfferKind) Part() ReportParts {
 	switch k {
 	case OfferGPU, OfferSlices:
@@ -107,7 +115,7 @@ func (k OfferKind) Part() ReportParts {
 	return PartFacts
 }
 
-// Parts returns the parts with offers that the report contains.
+// Parts returns which of the ReportParts are present in the report.
 func (r *Report) Parts() (parts ReportParts) {
 	if r.Facts != nil {
 		parts |= PartFacts
@@ -121,13 +129,13 @@ func (r *Report) Parts() (parts ReportParts) {
 	return parts
 }
 
-// WaitingHardware is the new or changed hardware of a worker, which gets no runs until a cluster admin accepts it.
+// WaitingHardware is a worker's new or changed hardware, which isn't used until a cluster admin accepts it.
 type WaitingHardware struct {
 	Items []string `json:"items,omitempty" doc:"human-readable list of GPUs, capacity, shares and settings; visible only to cluster admins"`
 	Index uint64   `json:"index" doc:"version number of the list; changes whenever the list does"`
 }
 
-// WaitingHardware returns the offers of the node that wait for acceptance; nil: none.
+// WaitingHardware returns the node's offers that are waiting to be accepted, or nil if there are none.
 func (n *Node) WaitingHardware() *WaitingHardware {
 	if !n.HasWaitingHardware() {
 		return nil
@@ -135,10 +143,10 @@ func (n *Node) WaitingHardware() *WaitingHardware {
 	return &WaitingHardware{Items: DescribeOffers(n.Offers.Waiting), Index: n.Offers.WaitingIndex}
 }
 
-// HasWaitingHardware reports whether offers of the node wait for acceptance.
+// HasWaitingHardware reports whether any of the node's offers are waiting to be accepted.
 func (n *Node) HasWaitingHardware() bool { return n.Offers != nil && len(n.Offers.Waiting) > 0 }
 
-// DescribeOffers returns a text for each offer.
+// DescribeOffers returns a description of each offer.
 func DescribeOffers(offers []Offer) (texts []string) {
 	for _, o := range offers {
 		texts = append(texts, o.String())
@@ -146,7 +154,7 @@ func DescribeOffers(offers []Offer) (texts []string) {
 	return texts
 }
 
-// AcceptNodeRequest accepts the waiting hardware of a node.
+// AcceptNodeRequest accepts a node's waiting hardware.
 type AcceptNodeRequest struct {
 	Index uint64 `json:"index,omitempty" doc:"expected value of the node's waiting_hardware.index; the request fails if it doesn't match. Omit to accept any pending hardware"`
 }
