@@ -123,27 +123,30 @@ func NewArray(s *ArraySpec) *Array {
 
 // Clone returns a copy of the array that is safe to modify.
 func (a *Array) Clone() *Array {
-	n := *a
-	n.States = slices.Clone(a.States)
-	return &n
+	clone := *a
+	clone.States = slices.Clone(a.States)
+	return &clone
 }
 
 // MaxParallel returns the concurrency limit that follows the % in Indexes. It returns 0 if there is none or a is nil.
-func (a *Array) MaxParallel() (n int) {
-	if a != nil {
-		_, limit, _ := strings.Cut(a.Indexes, "%")
-		n, _ = strconv.Atoi(limit)
+func (a *Array) MaxParallel() int {
+	if a == nil {
+		return 0
 	}
+
+	_, limit, _ := strings.Cut(a.Indexes, "%")
+	n, _ := strconv.Atoi(limit) // A missing limit parses as 0.
 	return n
 }
 
 // WithMaxParallel returns a copy of the array with a new concurrency limit in Indexes. Passing 0 removes the limit.
 func (a *Array) WithMaxParallel(tasks int) *Array {
-	n := *a
-	if n.Indexes, _, _ = strings.Cut(a.Indexes, "%"); tasks != 0 {
-		n.Indexes += "%" + strconv.Itoa(tasks)
+	updated := *a
+	updated.Indexes, _, _ = strings.Cut(a.Indexes, "%")
+	if tasks != 0 {
+		updated.Indexes += "%" + strconv.Itoa(tasks)
 	}
-	return &n
+	return &updated
 }
 
 // Count sets Counts from States. running is the number of tasks on nodes.
@@ -167,22 +170,30 @@ func (a *Array) WithStop(reason, message, by string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
 	}
-	n := *a
-	n.StopReason = reason
-	n.StopMessage = message
-	n.WaitReason = ""
-	n.WaitMessage = ""
-	n.StoppedBy = by
-	return &n
+
+	stopped := *a
+	stopped.StopReason = reason
+	stopped.StopMessage = message
+	stopped.StoppedBy = by
+	stopped.WaitReason = ""
+	stopped.WaitMessage = ""
+	return &stopped
 }
 
 // String returns a summary such as "5 of 100 succeeded, 2 failed, 10 running, 83 pending".
 func (c TaskCounts) String() string {
-	text := fmt.Sprintf("%d of %d succeeded", c.Succeeded, c.Total)
-	for _, part := range []struct {
+	parts := []struct {
 		count int
 		word  string
-	}{{c.Failed, "failed"}, {c.Cancelled, "canceled"}, {c.Running, "running"}, {c.Waiting, "pending"}} {
+	}{
+		{c.Failed, "failed"},
+		{c.Cancelled, "canceled"},
+		{c.Running, "running"},
+		{c.Waiting, "pending"},
+	}
+
+	text := fmt.Sprintf("%d of %d succeeded", c.Succeeded, c.Total)
+	for _, part := range parts {
 		if part.count > 0 {
 			text += fmt.Sprintf(", %d %s", part.count, part.word)
 		}
@@ -208,18 +219,24 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusPending, a.WaitReason, a.WaitMessage
 	case a.Counts.Waiting > 0:
 		return StatusPending, ReasonWaitingForPlacement, message
+	}
+
+	// Every task has ended.
+	nothingFailed := a.StopReason != ReasonTaskRefused && a.Counts.Failed == 0
+	switch {
 	case a.Counts.Succeeded == a.Counts.Total:
 		return StatusStopped, ReasonExited, a.Counts.String()
 	case a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != "":
 		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
-	case a.StopReason == ReasonStopRequested, a.StopReason != ReasonTaskRefused && a.Counts.Failed == 0:
+	case a.StopReason == ReasonStopRequested || nothingFailed:
 		return StatusStopped, cmp.Or(a.StopReason, ReasonStopRequested), message
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}
 
 	return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
-		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)", message, i.Name)
+		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)",
+		message, i.Name)
 }
 
 // textSize returns the size in bytes of the array's variable-length fields, or 0 if a is nil.
@@ -232,16 +249,19 @@ func (a *Array) textSize() int {
 
 // validateArray checks the fields that make an instance an array.
 func (i *Instance) validateArray() error {
-	l, err := i.JobArray.ArraySpec.Layout()
+	layout, err := i.JobArray.ArraySpec.Layout()
 	if err != nil {
 		return err
 	}
-	last := TaskRef(i.Name, l.Number(l.Size-1))
+
+	// The last task has the longest name.
+	last := TaskRef(i.Name, layout.Number(layout.Size-1))
 	if i.Size > 0 {
 		last = RankRef(last, i.Size-1)
 	}
 	if len(last) > maxTaskName {
-		return InvalidField("name", "task name %s would be too long (%d characters, max %d)", last, len(last), maxTaskName)
+		return InvalidField("name", "task name %s would be too long (%d characters, max %d)",
+			last, len(last), maxTaskName)
 	}
 
 	// The spec must stay valid when every parameter is replaced with its longest value.

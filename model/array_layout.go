@@ -26,13 +26,17 @@ var (
 )
 
 func tooLargeError() error {
-	return InvalidField("job_array", "too many tasks (max %d)", MaxArraySize).Advise("Split the work into several arrays")
+	return InvalidField("job_array", "too many tasks (max %d)", MaxArraySize).
+		Advise("Split the work into several arrays")
 }
 
 // Layout parses and validates the spec.
 func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	const field = "job_array.indexes"
-	if err := cmp.Or(validateName(field, s.Indexes, MaxText), validateSweep(s.Sweep)); err != nil {
+	if err := validateName(field, s.Indexes, MaxText); err != nil {
+		return nil, err
+	}
+	if err := validateSweep(s.Sweep); err != nil {
 		return nil, err
 	}
 
@@ -41,18 +45,20 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	if hasLimit {
 		n, err := strconv.Atoi(limit)
 		if err != nil || n < 1 {
-			return nil, InvalidField(field, "invalid concurrency limit in %.40q: expected a positive number after %%, e.g. 0-99%%10", s.Indexes)
+			return nil, InvalidField(field,
+				"invalid concurrency limit in %.40q: expected a positive number after %%, e.g. 0-99%%10", s.Indexes)
 		}
 		l.MaxActive = n
 	}
 
 	// Indexes are optional if there is a sweep.
 	if list != "" || len(s.Sweep) == 0 {
-		var err error
-		if l.indexes, err = parseIndexes(field, list); err != nil {
+		indexes, err := parseIndexes(field, list)
+		if err != nil {
 			return nil, err
 		}
-		l.Size = len(l.indexes)
+		l.indexes = indexes
+		l.Size = len(indexes)
 	}
 
 	for _, p := range s.Sweep {
@@ -69,7 +75,8 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		m := indexRange.FindStringSubmatch(item)
 		if m == nil {
-			return nil, InvalidField(field, "invalid index %.40q: expected numbers or ranges, e.g. 0-99, 1,3,7 or 0-20:5", item)
+			return nil, InvalidField(field,
+				"invalid index %.40q: expected numbers or ranges, e.g. 0-99, 1,3,7 or 0-20:5", item)
 		}
 
 		// Atoi can't fail, because the pattern only matches short numbers.
@@ -96,30 +103,37 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 
 func validateSweep(sweep []SweepParameter) error {
 	const field = "job_array.sweep"
-	err := validateCount(field, len(sweep), MaxSweepNames)
-	for i := 0; i < len(sweep) && err == nil; i++ {
-		p := sweep[i]
+	if err := validateCount(field, len(sweep), MaxSweepNames); err != nil {
+		return err
+	}
+
+	for i, p := range sweep {
+		sameVariable := func(other SweepParameter) bool { return SweepVariable(other.Name) == SweepVariable(p.Name) }
 		switch {
 		case !sweepName.MatchString(p.Name):
-			return InvalidField(field, "invalid parameter name %.40q: must start with a letter and contain only letters, digits, '_', '.' and '-'",
+			return InvalidField(field,
+				"invalid parameter name %.40q: must start with a letter and contain only letters, digits, '_', '.' and '-'",
 				p.Name)
 		case p.Name == indexParameter:
 			return InvalidField(field, "{index} is reserved for the task index")
-		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return SweepVariable(o.Name) == SweepVariable(p.Name) }):
-			return InvalidField(field, "duplicate parameter %s", p.Name).Advise("Combine the parameter's values into one list")
+		case slices.ContainsFunc(sweep[:i], sameVariable):
+			return InvalidField(field, "duplicate parameter %s", p.Name).
+				Advise("Combine the parameter's values into one list")
 		case len(p.Values) == 0:
 			return InvalidField(field, "parameter %s has no values", p.Name)
 		}
 
 		for _, value := range p.Values {
-			err = cmp.Or(err, validateName(field+"."+p.Name, value, MaxSweepValue))
+			if err := validateName(field+"."+p.Name, value, MaxSweepValue); err != nil {
+				return err
+			}
 		}
 	}
 
-	if size := sweepSize(sweep); err == nil && size > maxSweepSize {
+	if size := sweepSize(sweep); size > maxSweepSize {
 		return InvalidField(field, "values are too large (%d bytes, max %d)", size, maxSweepSize)
 	}
-	return err
+	return nil
 }
 
 func sweepSize(sweep []SweepParameter) (n int) {
@@ -142,8 +156,11 @@ func (l *ArrayLayout) Number(position int) int {
 // Position returns the position of the task with the given name or ID.
 func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
 	_, number, ok := SplitTaskRef(ref)
-	if !ok || len(l.sweep) > 0 {
-		return number, ok && number < l.Size
+	if !ok {
+		return number, false
+	}
+	if len(l.sweep) > 0 {
+		return number, number < l.Size
 	}
 	return slices.BinarySearch(l.indexes, number)
 }

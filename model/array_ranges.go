@@ -42,10 +42,13 @@ func expandRanges(values []string) (all []string, err error) {
 
 		numbers, ok := numbersOfRange(m[1], m[2], m[3])
 		if !ok {
-			return nil, InvalidField("job_array.sweep", "invalid range %.40q: must expand to between 1 and %d values", value, MaxArraySize).
+			return nil, InvalidField("job_array.sweep",
+				"invalid range %.40q: must expand to between 1 and %d values", value, MaxArraySize).
 				Advise("Use integers (1..5), a step (0..1:0.25) or a factor (1e-5..1e-2:x10)")
 		}
-		if all = append(all, numbers...); len(all) > MaxArraySize {
+
+		all = append(all, numbers...)
+		if len(all) > MaxArraySize {
 			return nil, tooLargeError()
 		}
 	}
@@ -55,17 +58,23 @@ func expandRanges(values []string) (all []string, err error) {
 // numbersOfRange expands the range FIRST..LAST:STEP, where a step such as x10 multiplies instead of adding. It uses
 // exact fractions, so that three steps of 0.1 give 0.3. ok is false if the range is invalid, empty or too long.
 func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
-	stepText, isFactor := strings.CutPrefix(stepText, "x")
 	n := decimal(firstText)
 	last := decimal(lastText)
-	step := decimal(stepText)
-	if n != nil && last != nil && n.IsInt() && last.IsInt() && stepText == "" && !isFactor {
-		step = big.NewRat(1, 1)
-	}
-	if n == nil || last == nil || step == nil {
+	if n == nil || last == nil {
 		return nil, false
 	}
 
+	// The step may be omitted between integers.
+	if stepText == "" && n.IsInt() && last.IsInt() {
+		stepText = "1"
+	}
+	stepText, multiply := strings.CutPrefix(stepText, "x")
+	step := decimal(stepText)
+	if step == nil {
+		return nil, false
+	}
+
+	// A leading zero, as in 00..15, pads all numbers to the same width.
 	width := 0
 	if len(firstText) > 1 && firstText[0] == '0' && !strings.ContainsAny(firstText, ".eE") {
 		width = len(firstText)
@@ -73,12 +82,14 @@ func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok 
 
 	for n.Cmp(last) <= 0 {
 		digits, _ := n.FloatPrec()
-		if numbers = append(numbers, fmt.Sprintf("%0*s", width, n.FloatString(digits))); len(numbers) > MaxArraySize || digits > maxDecimals {
+		text := fmt.Sprintf("%0*s", width, n.FloatString(digits))
+		numbers = append(numbers, text)
+		if len(numbers) > MaxArraySize || digits > maxDecimals {
 			return nil, false
 		}
 
 		before := new(big.Rat).Set(n)
-		if isFactor {
+		if multiply {
 			n.Mul(n, step)
 		} else {
 			n.Add(n, step)

@@ -127,7 +127,8 @@ func validateHeredocs(script string, sweep []SweepParameter, sample map[string]s
 
 		// Find the text before and after the placeholder on its line.
 		p := found[i]
-		before := script[strings.LastIndexByte(script[:p.start], '\n')+1 : p.start]
+		lineStart := strings.LastIndexByte(script[:p.start], '\n') + 1
+		before := script[lineStart:p.start]
 		if context.stripsTabs {
 			before = strings.TrimLeft(before, "\t")
 		}

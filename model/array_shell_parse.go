@@ -239,8 +239,9 @@ type quoteScanner struct {
 // quotingAt returns the quoting at an offset. Offsets must not decrease between calls.
 func (s *quoteScanner) quotingAt(offset int) quoting {
 	for ; s.at < offset; s.at++ {
+		c := s.script[s.at]
 		startsWord := s.at == 0 || strings.ContainsRune(" \t\n", rune(s.script[s.at-1]))
-		switch c := s.script[s.at]; {
+		switch {
 		case c == '\\' && s.quote != '\'':
 			s.at++
 		case s.quote == 0 && c == '#' && startsWord:

@@ -38,42 +38,52 @@ func (a *Array) ValuesOf(ref string) map[string]string {
 // Task returns the array's task at the given position, without a run. Use TaskSpec to fill in its placeholders.
 func (i *Instance) Task(l *ArrayLayout, position int) *Instance {
 	number := l.Number(position)
-	m := i.newPart(TaskRef(i.ID, number), TaskRef(i.Name, number))
-	m.Array = i.ID
-	m.StoragePolicy = "delete"
-	return m
+	task := i.newPart(TaskRef(i.ID, number), TaskRef(i.Name, number))
+	task.Array = i.ID
+	task.StoragePolicy = "delete"
+	return task
 }
 
 // TaskSpec returns the spec for one of the array's tasks. It substitutes values for the placeholders, and also exposes
 // them as environment variables.
 func (i *Instance) TaskSpec(values map[string]string) RunSpec {
-	s := i.Spec
-	s.Entrypoint, s.Command = replaceInCommand(nil, s.Entrypoint, values), replaceInCommand(s.Entrypoint, s.Command, values)
-	s.Env = slices.Clone(s.Env)
-	for at := range s.Env {
-		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
+	spec := i.Spec
+	spec.Entrypoint = replaceInCommand(nil, i.Spec.Entrypoint, values)
+	spec.Command = replaceInCommand(i.Spec.Entrypoint, i.Spec.Command, values)
+	spec.Env = slices.Clone(spec.Env)
+	for at := range spec.Env {
+		spec.Env[at].Value = replacePlaceholders(spec.Env[at].Value, values)
 	}
 
+	// Add berth's own variables.
+	array := i.JobArray
 	index := values[indexParameter]
-	size := strconv.Itoa(len(i.JobArray.States))
-	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
-		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: index}, process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: size})
-
-	for _, p := range i.JobArray.Sweep {
-		s.Env = append(s.Env, process.EnvVar{Name: SweepVariable(p.Name), Value: values[p.Name]})
+	size := strconv.Itoa(len(array.States))
+	spec.Env = append(spec.Env,
+		process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
+		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: index},
+		process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: size},
+	)
+	for _, p := range array.Sweep {
+		spec.Env = append(spec.Env, process.EnvVar{Name: SweepVariable(p.Name), Value: values[p.Name]})
 	}
 
-	// Without these variables, all tasks of a script from Slurm would do the same work. Libraries look for Slurm by others.
-	if l := i.JobArray; len(l.Sweep) > 0 && !strings.HasPrefix(l.Indexes, "%") && l.Indexes != "" { // each combination has all indexes
-		size = strconv.Itoa(len(l.Layout().indexes))
+	// Each combination in a sweep runs all of the indexes, so Slurm's task count is the number of indexes.
+	slurmSize := size
+	hasIndexes := array.Indexes != "" && !strings.HasPrefix(array.Indexes, "%")
+	if len(array.Sweep) > 0 && hasIndexes {
+		slurmSize = strconv.Itoa(len(array.Layout().indexes))
 	}
 
-	for _, v := range []process.EnvVar{{Name: SlurmIndexVariable, Value: index}, {Name: SlurmSizeVariable, Value: size}} {
-		if !slices.ContainsFunc(s.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
-			s.Env = append(s.Env, v)
+	// Without Slurm's variables, every task of a script written for Slurm would do the same work. Setting them doesn't
+	// make libraries think they're running under Slurm, because they check other variables.
+	slurmVars := []process.EnvVar{{Name: SlurmIndexVariable, Value: index}, {Name: SlurmSizeVariable, Value: slurmSize}}
+	for _, v := range slurmVars {
+		if !slices.ContainsFunc(spec.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
+			spec.Env = append(spec.Env, v)
 		}
 	}
-	return s
+	return spec
 }
 
 // Slurm environment variables that are set for array tasks.
@@ -84,7 +94,9 @@ const (
 
 // NoContainerError returns an error explaining that an array or gang has no container of its own. The error suggests
 // running command, with %s replaced by the name of the first task or rank.
-func (i *Instance) NoContainerError(command string) error { return i.askForPart("container", command) }
+func (i *Instance) NoContainerError(command string) error {
+	return i.askForPart("container", command)
+}
 
 // NoVolumeError is like NoContainerError, for commands that need a single volume.
 func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
@@ -95,13 +107,17 @@ func (i *Instance) askForPart(what, command string) error {
 	part := "task"
 	first := i.Name
 	if i.JobArray != nil {
-		kind, first = "an array", TaskRef(first, i.JobArray.Layout().Number(0))
+		kind = "an array"
+		first = TaskRef(first, i.JobArray.Layout().Number(0))
 	}
 	if i.Size > 0 {
-		part, first = "rank", RankRef(first, 0)
+		part = "rank"
+		first = RankRef(first, 0)
 	}
+
+	example := strings.Replace(command, "%s", first, 1)
 	return Errorf(CodeConflict, "%s is %s with one %s per %s", i.Name, kind, what, part).
-		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, strings.Replace(command, "%s", first, 1), i.Name)
+		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, example, i.Name)
 }
 
 // TaskTableName is the name of the file that holds TaskTable. It's stored next to the tasks' result directories.
@@ -113,25 +129,28 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 	metrics := jobmetrics.Names(reports)
 	summaries := jobmetrics.ByInstance(reports)
 	for i := range tasks {
-		m := &tasks[i]
-		names := slices.Sorted(maps.Keys(m.Values))
+		task := &tasks[i]
+		names := slices.Sorted(maps.Keys(task.Values))
 		if i == 0 {
-			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
+			header := slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics)
+			rows = append(rows, header)
 		}
 
-		row := []string{m.PartNumber(), m.JobStatus(), ""}
-		summary := summaries[m.ID]
-		if ofTask, ok := summaries[m.Group]; ok && m.Rank == 0 { // rank 0 reports for a task
-			summary = ofTask
-		}
-		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
-			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
+		exitCode := ""
+		if task.LatestRun != nil && task.LatestRun.ExitCode != nil {
+			exitCode = strconv.Itoa(*task.LatestRun.ExitCode)
 		}
 
+		// When a task is a gang, rank 0 reports its metrics.
+		summary := summaries[task.ID]
+		if gangSummary, ok := summaries[task.Group]; ok && task.Rank == 0 {
+			summary = gangSummary
+		}
+
+		row := []string{task.PartNumber(), task.JobStatus(), exitCode}
 		for _, name := range names {
-			row = append(row, m.Values[name])
+			row = append(row, task.Values[name])
 		}
-
 		for _, name := range metrics {
 			row = append(row, summary.Format(name, -1))
 		}

@@ -22,9 +22,10 @@ type sweepPlaceholder struct {
 func findPlaceholders(text string, values map[string]string) []sweepPlaceholder {
 	var found []sweepPlaceholder
 	for _, at := range bracedName.FindAllStringIndex(text, -1) {
-		name, _, _ := strings.Cut(text[at[0]+1:at[1]], "}")
+		start, end := at[0], at[1]
+		name, _, _ := strings.Cut(text[start+1:end], "}")
 		if _, known := values[name]; known {
-			found = append(found, sweepPlaceholder{name: name, start: at[0], end: at[0] + len(name) + len("{}")})
+			found = append(found, sweepPlaceholder{name: name, start: start, end: start + len(name) + len("{}")})
 		}
 	}
 	return found
@@ -60,7 +61,9 @@ func replaceInCommand(entrypoint, command []string, values map[string]string) (o
 		if isShellLineNext(slices.Concat(entrypoint, command[:at])) {
 			replace = replaceInScript
 		}
-		if replaced := replace(word, values); replaced != "" || word == "" {
+
+		replaced := replace(word, values)
+		if replaced != "" || word == "" {
 			out = append(out, replaced)
 		}
 	}
@@ -87,5 +90,6 @@ func isShellLineNext(words []string) bool {
 
 // SweepVariable returns the name of the environment variable for a sweep parameter, such as BERTH_SWEEP_MODEL_LR.
 func SweepVariable(name string) string {
-	return "BERTH_SWEEP_" + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(name))
+	name = strings.NewReplacer(".", "_", "-", "_").Replace(name)
+	return "BERTH_SWEEP_" + strings.ToUpper(name)
 }

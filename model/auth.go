@@ -52,11 +52,18 @@ const (
 )
 
 // SortedUsers returns the users sorted and without duplicates, as Instance.WebUsers stores them.
-func SortedUsers(users []string) []string { return slices.Compact(slices.Sorted(slices.Values(users))) }
+func SortedUsers(users []string) []string {
+	sorted := slices.Sorted(slices.Values(users))
+	return slices.Compact(sorted)
+}
 
 // MayLogLogins reports whether the instance's log might contain a token that would let other people in. Servers such
 // as Jupyter print their tokens, and berth only recognizes the ones it generated itself.
 func (i *Instance) MayLogLogins() bool {
+	if i.Kind != KindJob {
+		return true
+	}
+
 	sharesWebApps := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
-	return i.Kind != KindJob || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesWebApps || p.IsPublished() })
+	return slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesWebApps || p.IsPublished() })
 }

@@ -69,12 +69,12 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 
 	// Search breadth-first, using family as the queue.
 	family := []*Key{k}
-	isSeen := map[string]bool{k.ID: true}
+	seen := map[string]bool{k.ID: true}
 	for i := 0; i < len(family); i++ {
 		for _, other := range issued[family[i].ID] {
-			if !isSeen[other.ID] {
+			if !seen[other.ID] {
 				family = append(family, other)
-				isSeen[other.ID] = true
+				seen[other.ID] = true
 			}
 		}
 	}
@@ -126,7 +126,8 @@ func HashKey(secret string) string {
 
 // LoginAdvice tells a user how to get access when they aren't allowed to use a node's control socket.
 func LoginAdvice(user string) string {
-	return `Ask an admin to create an API key with "berth member add ` + ShellWord(user) + ` --key", then run berth login`
+	return `Ask an admin to create an API key with "berth member add ` + ShellWord(user) +
+		` --key", then run berth login`
 }
 
 // LoginCode is a one-time code that a browser exchanges for a session.

@@ -21,19 +21,19 @@ type Restrictions struct {
 }
 
 // IsEmpty reports whether the credential has no limits and doesn't depend on any API key.
-func (b *Restrictions) IsEmpty() bool { return !b.HasLimits() && len(b.IssuedWith) == 0 }
+func (r *Restrictions) IsEmpty() bool { return !r.HasLimits() && len(r.IssuedWith) == 0 }
 
 // HasLimits reports whether the credential expires or is limited to certain client addresses.
-func (b *Restrictions) HasLimits() bool { return !b.ExpiresAt.IsZero() || len(b.AllowedIPs) > 0 }
+func (r *Restrictions) HasLimits() bool { return !r.ExpiresAt.IsZero() || len(r.AllowedIPs) > 0 }
 
 // HasExpired reports whether the credential has expired as of now.
-func (b *Restrictions) HasExpired(now time.Time) bool {
-	return !b.ExpiresAt.IsZero() && !b.ExpiresAt.After(now)
+func (r *Restrictions) HasExpired(now time.Time) bool {
+	return !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(now)
 }
 
 // Outlasts reports whether the credential expires later than other. One that never expires outlasts any that does.
-func (b *Restrictions) Outlasts(other *Restrictions) bool {
-	return !other.ExpiresAt.IsZero() && !b.HasExpired(other.ExpiresAt)
+func (r *Restrictions) Outlasts(other *Restrictions) bool {
+	return !other.ExpiresAt.IsZero() && !r.HasExpired(other.ExpiresAt)
 }
 
 // ClientIP extracts the IP address from a connection's remote address, for comparison with Restrictions.AllowedIPs.
@@ -47,13 +47,13 @@ func ClientIP(remoteAddress string) string {
 }
 
 // AuthorizedLine returns an authorized_keys line for publicKey, with the restrictions expressed as OpenSSH options.
-func (b *Restrictions) AuthorizedLine(publicKey string) string {
+func (r *Restrictions) AuthorizedLine(publicKey string) string {
 	var options []string
-	if !b.ExpiresAt.IsZero() {
-		options = append(options, `expiry-time="`+b.ExpiresAt.UTC().Format("20060102150405")+`Z"`)
+	if !r.ExpiresAt.IsZero() {
+		options = append(options, `expiry-time="`+r.ExpiresAt.UTC().Format("20060102150405")+`Z"`)
 	}
-	if len(b.AllowedIPs) > 0 {
-		options = append(options, `from="`+strings.Join(b.AllowedIPs, ",")+`"`)
+	if len(r.AllowedIPs) > 0 {
+		options = append(options, `from="`+strings.Join(r.AllowedIPs, ",")+`"`)
 	}
 	return strings.TrimSpace(strings.Join(options, ",") + " " + publicKey)
 }
@@ -97,19 +97,30 @@ func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 
 // Covers reports whether the credential can be used from every address in networks. An empty list stands for all
 // addresses.
-func (b *Restrictions) Covers(networks []string) bool {
-	if len(b.AllowedIPs) == 0 {
+func (r *Restrictions) Covers(networks []string) bool {
+	if len(r.AllowedIPs) == 0 {
 		return true
+	}
+	if len(networks) == 0 {
+		return false
 	}
 
 	for _, text := range networks {
 		network, err := parseNetwork(text)
-		if err != nil || !slices.ContainsFunc(b.AllowedIPs, func(allowed string) bool {
-			outer, err := parseNetwork(allowed)
-			return err == nil && outer.Bits() <= network.Bits() && outer.Contains(network.Addr())
-		}) {
+		if err != nil || !r.allowsNetwork(network) {
 			return false
 		}
 	}
-	return len(networks) > 0
+	return true
+}
+
+// allowsNetwork reports whether one of the entries in AllowedIPs contains all of network.
+func (r *Restrictions) allowsNetwork(network netip.Prefix) bool {
+	for _, text := range r.AllowedIPs {
+		allowed, err := parseNetwork(text)
+		if err == nil && allowed.Bits() <= network.Bits() && allowed.Contains(network.Addr()) {
+			return true
+		}
+	}
+	return false
 }

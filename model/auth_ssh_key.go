@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"regexp"
@@ -37,7 +36,14 @@ var publicKeyForm = regexp.MustCompile(`^(ssh|ecdsa|sk)-[a-zA-Z0-9@.-]+ [A-Za-z0
 
 // Validate checks the key's name and format.
 func (k *SSHKey) Validate() error {
-	if err := cmp.Or(validateRequiredName("name", k.Name), validateNotID("name", k.Name), validateText("public_key", k.PublicKey, MaxText)); err != nil {
+	if err := validateRequiredName("name", k.Name); err != nil {
+		return err
+	}
+	if err := validateNotID("name", k.Name); err != nil {
+		return err
+	}
+
+	if err := validateText("public_key", k.PublicKey, MaxText); err != nil {
 		return err
 	}
 	if !publicKeyForm.MatchString(k.PublicKey) {
@@ -56,8 +62,8 @@ func (k *SSHKey) Fingerprint() string {
 
 // TextSize returns the total size of the keys' strings in bytes.
 func (a *AuthorizedKeys) TextSize() (n int) {
-	for i := range a.Keys {
-		n += len(a.Keys[i].ID) + len(a.Keys[i].Name) + len(a.Keys[i].AuthorizedLine(a.Keys[i].PublicKey))
+	for _, key := range a.Keys {
+		n += len(key.ID) + len(key.Name) + len(key.AuthorizedLine(key.PublicKey))
 	}
 	return n
 }

@@ -111,15 +111,15 @@ const (
 )
 
 // IsUsable reports whether the backup is complete, not withdrawn, and without known damage.
-func (c *Backup) IsUsable() bool {
-	return c.Phase == BackupComplete && c.Problem == "" && !c.IsWithdrawn
+func (b *Backup) IsUsable() bool {
+	return b.Phase == BackupComplete && b.Problem == "" && !b.IsWithdrawn
 }
 
 // HasData reports whether the backup is complete and not empty.
-func (c *Backup) HasData() bool { return c.Phase == BackupComplete && c.Head != "" }
+func (b *Backup) HasData() bool { return b.Phase == BackupComplete && b.Head != "" }
 
 // ReadsDisk reports whether an open backup reads the volume on its node, rather than copying another backup.
-func (c *Backup) ReadsDisk() bool { return c.Subject.IsDisk() && c.From == "" }
+func (b *Backup) ReadsDisk() bool { return b.Subject.IsDisk() && b.From == "" }
 
 const (
 	DefaultBackupInterval = time.Hour
@@ -193,17 +193,29 @@ type BucketRequest struct {
 
 // ParseBucketURL splits Bucket.URL into its parts. prefix has no leading or trailing slash, and may be empty.
 func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err error) {
-	u, err := url.Parse(text)
-	if err == nil && len(text) <= MaxText && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil && u.RawQuery == "" {
-		if bucket, prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); bucket != "" {
-			return &url.URL{Scheme: u.Scheme, Host: u.Host}, bucket, prefix, nil
-		}
-	}
 	if strings.HasPrefix(text, "/") {
-		return nil, "", "", InvalidField("bucket", "must be a URL. To back up to a directory, set backups.dir in berthd.toml")
+		return nil, "", "", InvalidField("bucket",
+			"must be a URL. To back up to a directory, set backups.dir in berthd.toml")
 	}
-	// The text isn't repeated, because it may contain a password.
-	return nil, "", "", InvalidField("bucket", "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without credentials")
+
+	// The error doesn't quote the URL, because it may contain a password.
+	invalid := InvalidField("bucket", "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without credentials")
+
+	u, err := url.Parse(text)
+	if err != nil || len(text) > MaxText {
+		return nil, "", "", invalid
+	}
+
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	if !isHTTP || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		return nil, "", "", invalid
+	}
+
+	bucket, prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/")
+	if bucket == "" {
+		return nil, "", "", invalid
+	}
+	return &url.URL{Scheme: u.Scheme, Host: u.Host}, bucket, prefix, nil
 }
 
 // StorageForRuns returns how much of a node's free disk space is offered to runs, in MiB. The remaining tenth is

@@ -55,4 +55,7 @@ func ParseDay(field, text string) (Day, error) {
 }
 
 // Month returns the UTC month as year × 100 + month, such as 202601.
-func Month(t time.Time) int { y, m, _ := t.UTC().Date(); return y*100 + int(m) }
+func Month(t time.Time) int {
+	year, month, _ := t.UTC().Date()
+	return year*100 + int(month)
+}

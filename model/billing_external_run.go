@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"time"
 )
 
@@ -47,11 +46,13 @@ type ModelPrice struct {
 
 // Validate checks the name and the amounts.
 func (p *ModelPrice) Validate() error {
-	return cmp.Or(
-		ValidateModelName(p.Model),
-		ValidateRange("input_micro_usd_per_million_tokens", p.Input, 0, MaxTokenPrice),
-		ValidateRange("output_micro_usd_per_million_tokens", p.Output, 0, MaxTokenPrice),
-	)
+	if err := ValidateModelName(p.Model); err != nil {
+		return err
+	}
+	if err := ValidateRange("input_micro_usd_per_million_tokens", p.Input, 0, MaxTokenPrice); err != nil {
+		return err
+	}
+	return ValidateRange("output_micro_usd_per_million_tokens", p.Output, 0, MaxTokenPrice)
 }
 
 // ValidateModelName checks the name of a language model or a tool.
@@ -64,5 +65,6 @@ func ValidateModelName(name string) error {
 
 // Cost returns the cost of a call in micro-USD. It rounds up, so that a priced call is never free.
 func (p *ModelPrice) Cost(promptTokens, completionTokens int64) int64 {
-	return (promptTokens*p.Input + completionTokens*p.Output + tokensPerPrice - 1) / tokensPerPrice
+	total := promptTokens*p.Input + completionTokens*p.Output
+	return (total + tokensPerPrice - 1) / tokensPerPrice
 }

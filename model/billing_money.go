@@ -20,6 +20,8 @@ const (
 
 	microUSD  = 1_000_000
 	msPerHour = 3_600_000
+
+	usdDecimals = 6 // decimal places needed to express micro-USD
 )
 
 // Cost returns the cost of ms milliseconds at a rate in micro-USD per hour: ⌊rate × ms / 3600000⌋. Each charge of a run
@@ -72,11 +74,13 @@ func ParseUSD(field, text string) (micro int64, err error) {
 	}
 
 	whole, frac, hasPoint := strings.Cut(number, ".")
-	if !isDigits(whole) || hasPoint && !isDigits(frac) || len(frac) > 6 {
+	validFrac := !hasPoint || isDigits(frac)
+	if !isDigits(whole) || !validFrac || len(frac) > usdDecimals {
 		return 0, InvalidField(field, "must be a USD amount with up to 6 decimal places, e.g. 12.50 (got %.40q)", text)
 	}
 
-	micro, err = strconv.ParseInt(whole+frac+strings.Repeat("0", 6-len(frac)), 10, 64)
+	padding := strings.Repeat("0", usdDecimals-len(frac))
+	micro, err = strconv.ParseInt(whole+frac+padding, 10, 64)
 	if err != nil || micro > MaxMoney {
 		return 0, InvalidField(field, "must be at most %s (got %.40q)", words.Money(MaxMoney), text)
 	}

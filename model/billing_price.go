@@ -32,8 +32,9 @@ func (p *Price) Label() string {
 func (p *Price) Validate() error {
 	switch p.Resource {
 	case "gpu":
-		if gpu.TypeName(p.GPUType) == "" || strings.ContainsAny(p.GPUType, "|,") || strings.ContainsFunc(p.GPUType, unicode.IsControl) || len(p.GPUType) > MaxSlug {
-			return InvalidField("gpu_type", "must be a single GPU type, e.g. a100 or 'RTX 4090', or * for all (got %.40q)", p.GPUType)
+		if !isSingleGPUType(p.GPUType) {
+			return InvalidField("gpu_type",
+				"must be a single GPU type, e.g. a100 or 'RTX 4090', or * for all (got %.40q)", p.GPUType)
 		}
 	case "cpu", "memory":
 		if p.GPUType != "" {
@@ -43,6 +44,14 @@ func (p *Price) Validate() error {
 		return InvalidField("resource", "must be gpu, cpu or memory (got %.40q)", p.Resource)
 	}
 	return ValidateRange("amount_micro_usd_per_hour", p.Amount, 0, MaxRate)
+}
+
+// isSingleGPUType reports whether s is a well-formed GPU type, rather than a list of alternatives.
+func isSingleGPUType(s string) bool {
+	return gpu.TypeName(s) != "" &&
+		len(s) <= MaxSlug &&
+		!strings.ContainsAny(s, "|,") &&
+		!strings.ContainsFunc(s, unicode.IsControl)
 }
 
 // PriceBook lists all prices, ordered by resource, GPU type and node.

@@ -25,5 +25,6 @@ func (s *RunSpec) StartupLimit(pulledMiB int64) time.Duration {
 
 // TransferTime returns the extra startup time allowed for fetching mib of image or input data.
 func TransferTime(mib int64) time.Duration {
-	return time.Duration(min(max(mib, 0), maxPulledMiB)) * startupTimePerMiB
+	mib = min(max(mib, 0), maxPulledMiB)
+	return time.Duration(mib) * startupTimePerMiB
 }

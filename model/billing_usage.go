@@ -96,7 +96,10 @@ type UsageQuery struct {
 
 // HasWorkspace reports whether the query selects the workspace with the given ID.
 func (q *UsageQuery) HasWorkspace(id string) bool {
-	return (q.Workspace == "" || q.Workspace == id) && (q.Includes == nil || q.Includes(id))
+	if q.Workspace != "" && q.Workspace != id {
+		return false
+	}
+	return q.Includes == nil || q.Includes(id)
 }
 
 // UsageDimensions are the dimensions by which usage can be grouped.

@@ -49,6 +49,7 @@ func (g RaftGroup) HasReplaced(other RaftGroup) bool { return slices.Contains(g.
 const (
 	maxServerAddresses = 16
 	defaultServerPort  = "7181"
+	maxServerHostLen   = 253 // the longest possible DNS name
 )
 
 // dnsName matches a hostname whose last label isn't a number, so that a mistyped IP address doesn't pass as a name.
@@ -71,10 +72,10 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 		}
 
 		host = strings.ToLower(host)
-		ip, ipErr := netip.ParseAddr(host)
-		isHost := ipErr == nil && !ip.IsUnspecified() && ip.Zone() == "" || dnsName.MatchString(host)
-		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
-			return nil, InvalidField(field, "must be a DNS name or IP address, e.g. berth.example.org or 10.0.0.1:7181 (got %.80q)", address)
+		portNumber, err := strconv.ParseUint(port, 10, 16)
+		if err != nil || portNumber == 0 || !isValidServerHost(host) {
+			return nil, InvalidField(field,
+				"must be a DNS name or IP address, e.g. berth.example.org or 10.0.0.1:7181 (got %.80q)", address)
 		}
 
 		address = net.JoinHostPort(host, port)
@@ -83,4 +84,17 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 		}
 	}
 	return all, nil
+}
+
+// isValidServerHost reports whether host is a DNS name, or an IP address that other nodes could connect to.
+func isValidServerHost(host string) bool {
+	if len(host) > maxServerHostLen {
+		return false
+	}
+	if dnsName.MatchString(host) {
+		return true
+	}
+
+	ip, err := netip.ParseAddr(host)
+	return err == nil && !ip.IsUnspecified() && ip.Zone() == ""
 }

@@ -30,10 +30,13 @@ type AuditRecord struct {
 
 // ChainHash computes the hash that the record must have, given the hash of the previous record.
 func (r *AuditRecord) ChainHash(previousHash string) string {
-	text := make([]byte, 0, 512)
-	parts := []string{previousHash, strconv.FormatUint(r.Number, 10), strconv.FormatUint(r.Index, 10), strconv.FormatInt(r.At.UnixMicro(), 10),
-		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID}
-
+	parts := []string{
+		previousHash,
+		strconv.FormatUint(r.Number, 10),
+		strconv.FormatUint(r.Index, 10),
+		strconv.FormatInt(r.At.UnixMicro(), 10),
+		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID,
+	}
 	if r.Count != 0 {
 		parts = append(parts, strconv.FormatUint(r.Count, 10))
 	}
@@ -41,8 +44,11 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 		parts = append(parts, "instance "+r.Instance)
 	}
 
+	// Prefix each part with its length, so that the boundaries between parts are unambiguous.
+	text := make([]byte, 0, 512)
 	for _, part := range parts {
-		text = append(strconv.AppendInt(text, int64(len(part)), 10), ':')
+		text = strconv.AppendInt(text, int64(len(part)), 10)
+		text = append(text, ':')
 		text = append(text, part...)
 	}
 
@@ -59,36 +65,43 @@ type AuditVerifier struct {
 
 // Verify checks the next record in the sequence. It returns an error if the record was modified after it was written,
 // or if it neither follows the latest record nor repeats an earlier one.
-func (c *AuditVerifier) Verify(r *AuditRecord) error {
-	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash))) // covers all fields
+func (v *AuditVerifier) Verify(r *AuditRecord) error {
+	// Chaining the record to its own hash gives a digest that covers every field, including Hash.
+	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash)))
+
 	switch {
 	case r.Number == 0:
 		return fmt.Errorf("audit record has no sequence number: it was inserted or modified")
-	case c.first == nil && r.Number == 1 && r.Hash != r.ChainHash(""):
-		return fmt.Errorf("audit record 1 was modified after it was written")
-	case c.first == nil:
-		c.first = r
-	case r.Number < c.first.Number:
-		return fmt.Errorf("audit record %d follows record %d: it was inserted, or earlier records were removed", r.Number, c.latest.Number)
-	case r.Number <= c.latest.Number && digest != c.digests[r.Number-c.first.Number]:
-		return fmt.Errorf("two different audit records are numbered %d: one was inserted or modified", r.Number)
-	case r.Number <= c.latest.Number:
+	case v.first == nil:
+		// The first record's hash can only be checked if it's the start of the chain.
+		if r.Number == 1 && r.Hash != r.ChainHash("") {
+			return fmt.Errorf("audit record 1 was modified after it was written")
+		}
+		v.first = r
+	case r.Number < v.first.Number:
+		return fmt.Errorf("audit record %d follows record %d: it was inserted, or earlier records were removed",
+			r.Number, v.latest.Number)
+	case r.Number <= v.latest.Number:
+		// A repeated record must be identical to the original.
+		if digest != v.digests[r.Number-v.first.Number] {
+			return fmt.Errorf("two different audit records are numbered %d: one was inserted or modified", r.Number)
+		}
 		return nil
-	case r.Number != c.latest.Number+1:
-		return fmt.Errorf("audit records are missing between %d and %d", c.latest.Number, r.Number)
-	case r.Hash != r.ChainHash(c.latest.Hash):
+	case r.Number != v.latest.Number+1:
+		return fmt.Errorf("audit records are missing between %d and %d", v.latest.Number, r.Number)
+	case r.Hash != r.ChainHash(v.latest.Hash):
 		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
 	}
 
-	c.latest = r
-	c.digests = append(c.digests, digest)
+	v.latest = r
+	v.digests = append(v.digests, digest)
 	return nil
 }
 
 // Verified returns how many distinct records Verify has accepted, and the sequence number of the latest one.
-func (c *AuditVerifier) Verified() (count int, latest uint64) {
-	if c.latest == nil {
+func (v *AuditVerifier) Verified() (count int, latest uint64) {
+	if v.latest == nil {
 		return 0, 0
 	}
-	return len(c.digests), c.latest.Number
+	return len(v.digests), v.latest.Number
 }

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -51,12 +50,15 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyFailed, false, "a run failed, or your work won't finish and you didn't stop it"},
 	{NotifyEndsSoon, false, "a run will be stopped soon, or an instance or volume will be deleted soon"},
 	{NotifyBudget, false, "a run was or will be stopped because a budget ran out"},
-	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle, or a job's GPUs have been idle for hours"},
+	{NotifyIdle, false,
+		"a run was or will be stopped because its GPUs are idle, or a job's GPUs have been idle for hours"},
 	{NotifyStarted, false, "a queued run started"},
 	{NotifyInTheWay, false, "your run is blocking a queued run"},
-	{NotifyProblem, false, "a GPU fault, low memory or disk space, a lost volume, overdue backups, a withdrawn image, or stale inputs"},
+	{NotifyProblem, false,
+		"a GPU fault, low memory or disk space, a lost volume, overdue backups, a withdrawn image, or stale inputs"},
 	{NotifyTransferred, false, "an instance or volume was transferred to you"},
-	{NotifyReservation, false, "your or your workspace's reservation was created, started or deleted, or is short of GPUs"},
+	{NotifyReservation, false,
+		"your or your workspace's reservation was created, started or deleted, or is short of GPUs"},
 	{NotifyHosts, true, "a node joined, became unreachable or not ready, or recovered"},
 	{NotifyGPUs, true, "a GPU failed, went missing or recovered"},
 	{NotifyDisks, true, "a node's disk is full or nearly full, or has free space again"},
@@ -68,12 +70,15 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 	var names []string
 	for _, info := range NotificationKinds {
 		names = append(names, string(info.Kind))
-		isWanted := slices.Contains(wanted, info.Kind)
+
+		requested := slices.Contains(wanted, info.Kind)
 		allowed := isAdmin || !info.IsForAdmins
-		if isWanted && !allowed {
+		if requested && !allowed {
 			return nil, Errorf(CodeDenied, "notifications about %s require cluster admin rights", info.Kind)
 		}
-		if isWanted || len(wanted) == 0 && allowed {
+
+		byDefault := len(wanted) == 0 && allowed
+		if requested || byDefault {
 			chosen = append(chosen, info.Kind)
 		}
 	}
@@ -131,12 +136,20 @@ type Destination struct {
 
 // Validate checks the target's name and the sizes of its fields.
 func (t *NotificationTarget) Validate() error {
-	for _, s := range []*SealedSecret{&t.URL, t.SigningSecret} {
-		if s != nil && (len(s.Ciphertext) == 0 || len(s.KeyID)+len(s.Nonce)+len(s.Ciphertext) > MaxTargetURL+sealedSecretExcess) {
+	for _, secret := range []*SealedSecret{&t.URL, t.SigningSecret} {
+		if secret == nil {
+			continue
+		}
+		size := len(secret.KeyID) + len(secret.Nonce) + len(secret.Ciphertext)
+		if len(secret.Ciphertext) == 0 || size > MaxTargetURL+sealedSecretExcess {
 			return InvalidField("url", "must be 1 to %d bytes long", MaxTargetURL)
 		}
 	}
-	return cmp.Or(ValidateLabel("name", t.Name, MaxSlug), validateText("url", t.Service+t.Address+t.Fingerprint, MaxText))
+
+	if err := ValidateLabel("name", t.Name, MaxSlug); err != nil {
+		return err
+	}
+	return validateText("url", t.Service+t.Address+t.Fingerprint, MaxText)
 }
 
 // AddTargetRequest adds a notification target for the caller.

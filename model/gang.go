@@ -42,8 +42,13 @@ const (
 func (g Gang) Env() []process.EnvVar {
 	rank := strconv.Itoa(g.Rank)
 	size := strconv.Itoa(g.Size)
-	return []process.EnvVar{{Name: "BERTH_GROUP", Value: g.Group}, {Name: "BERTH_RANK", Value: rank},
-		{Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
+	return []process.EnvVar{
+		{Name: "BERTH_GROUP", Value: g.Group},
+		{Name: "BERTH_RANK", Value: rank},
+		{Name: "BERTH_SIZE", Value: size},
+		{Name: "RANK", Value: rank},
+		{Name: "WORLD_SIZE", Value: size},
+	}
 }
 
 // RankSummary summarizes one rank in the description of a gang.
@@ -62,15 +67,18 @@ func RankRef(gang string, rank int) string { return gang + "-" + strconv.Itoa(ra
 
 // NewRank returns one of the gang's ranks, without a run.
 func (i *Instance) NewRank(rank int) *Instance {
-	m := i.newPart(RankRef(i.ID, rank), RankRef(i.Name, rank))
-	m.Group = i.ID
-	m.Rank = rank
-	m.Template = i.Template
-	m.ToBeDeletedAt = i.ToBeDeletedAt
-	m.Warning = i.Warning
-	m.EndedAt = i.EndedAt
-	spec := Spec{Env: m.Gang.Env()}
+	part := i.newPart(RankRef(i.ID, rank), RankRef(i.Name, rank))
+	part.Group = i.ID
+	part.Rank = rank
+	part.Template = i.Template
+	part.ToBeDeletedAt = i.ToBeDeletedAt
+	part.Warning = i.Warning
+	part.EndedAt = i.EndedAt
+
+	// The job's own variables override the gang's.
+	spec := Spec{Env: part.Gang.Env()}
 	Overlay(&spec, &Spec{Env: i.Spec.Env})
-	m.Spec.Env = spec.Env
-	return m
+	part.Spec.Env = spec.Env
+
+	return part
 }

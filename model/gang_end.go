@@ -25,7 +25,11 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		return 0
 	}
 
-	first := slices.MinFunc(runs, func(a, b *Run) int { return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended)) })
+	first := slices.MinFunc(runs, func(a, b *Run) int {
+		return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended))
+	})
+
+	// If a process failed and another run was lost with its node, the loss probably caused the failure.
 	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost })
 	if lost >= 0 && first.Phase == PhaseFailed && IsProcessFailure(first.Reason) {
 		return runs[lost]

@@ -41,6 +41,7 @@ const (
 // inheritOnFault applies the workspace's fault policy to a run that doesn't have its own.
 func (r *Run) inheritOnFault(w *Workspace) {
 	if r.InheritsOnFault || r.Spec.OnFault == "" {
-		r.Spec.OnFault, r.InheritsOnFault = w.OnFault, w.OnFault != ""
+		r.Spec.OnFault = w.OnFault
+		r.InheritsOnFault = w.OnFault != ""
 	}
 }

@@ -54,7 +54,10 @@ func (a DeviceAllocation) FractionMiB(d *gpu.Info) int64 {
 // IsExceededBy reports whether usedMiB is more than a fractional allocation of d allows. It's always false for a whole
 // device, or if the device's size is unknown.
 func (a DeviceAllocation) IsExceededBy(usedMiB int64, d *gpu.Info) bool {
-	return a.Milli < gpu.MilliPerDevice && d.MemoryMiB > 0 && usedMiB > a.FractionMiB(d)+gpuFractionToleranceMiB
+	if a.Milli >= gpu.MilliPerDevice || d.MemoryMiB <= 0 {
+		return false
+	}
+	return usedMiB > a.FractionMiB(d)+gpuFractionToleranceMiB
 }
 
 // RunGPUMemory reports how much GPU memory a run's processes are using.
@@ -71,17 +74,25 @@ type RunGPUMemory struct {
 // Check returns a warning if the run is over a limit, and nil otherwise. name is the name of the run's instance. The
 // caller must fill in the warning's time.
 func (m *RunGPUMemory) Check(name string, limitMiB int64, a DeviceAllocation, d *gpu.Info) *Warning {
-	switch total := m.UsedMiB + m.ContainerMiB; {
-	case a.IsExceededBy(m.UsedMiB, d):
+	if a.IsExceededBy(m.UsedMiB, d) {
 		used, allowed := words.Sizes(m.UsedMiB, a.FractionMiB(d))
-		text := message.New("using %s of GPU memory, but a %s GPU fraction allows only %s", used, words.Percent(int64(a.Milli)), allowed).
-			Advise("Request a larger fraction (`berth set %s --gpu-fraction %d%%`)", name, min(100, (m.UsedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
+		milli := int64(a.Milli)
+		usedPercent := (m.UsedMiB*100 + d.MemoryMiB - 1) / d.MemoryMiB // rounded up
+
+		text := message.New("using %s of GPU memory, but a %s GPU fraction allows only %s",
+			used, words.Percent(milli), allowed).
+			Advise("Request a larger fraction (`berth set %s --gpu-fraction %d%%`)", name, min(100, usedPercent)).
 			Advise("Or cap memory use with torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
-				"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(a.Milli)))
+				"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow",
+				words.Milli(milli))
 		return &Warning{Reason: ReasonOverGPUFraction, Text: text}
-	case d.UnifiedMemory && total > limitMiB:
+	}
+
+	total := m.UsedMiB + m.ContainerMiB
+	if d.UnifiedMemory && total > limitMiB {
 		used, allowed := words.Sizes(total, limitMiB)
-		text := message.New("using %s of memory, including %s on a GPU with unified memory, but the limit is %s", used, words.Size(m.UsedMiB), allowed).
+		text := message.New("using %s of memory, including %s on a GPU with unified memory, but the limit is %s",
+			used, words.Size(m.UsedMiB), allowed).
 			Advise("Request more with --memory, or cap your framework's GPU memory")
 		return &Warning{Reason: ReasonOverMemoryLimit, Text: text}
 	}
@@ -98,7 +109,8 @@ type Overuse struct {
 
 // Advance returns the overuse as of a new measurement. wasOver says whether the previous measurement was over a limit.
 func (o Overuse) Advance(wasOver bool, at time.Time) Overuse {
-	switch elapsed := max(0, at.Sub(o.ReportedAt)); {
+	elapsed := max(0, at.Sub(o.ReportedAt))
+	switch {
 	case wasOver:
 		o.TotalMS += min(elapsed, maxOveruseStep).Milliseconds()
 	case elapsed >= overuseResetTime:

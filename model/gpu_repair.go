@@ -1,8 +1,6 @@
 package model
 
 import (
-	"cmp"
-
 	"berth/gpu"
 )
 
@@ -18,9 +16,16 @@ type RepairDeviceRequest struct {
 func (r *RepairDeviceRequest) Validate() error {
 	for _, name := range r.StopServices {
 		if name != gpu.AllServices && !gpu.IsServiceName(name) {
-			return InvalidField("stop_services", "must be a service name, e.g. dcgm.service, or \"all\" (got %.60q)", name)
+			return InvalidField("stop_services",
+				"must be a service name, e.g. dcgm.service, or \"all\" (got %.60q)", name)
 		}
 	}
-	return cmp.Or(validateCount("stop_services", len(r.StopServices), MaxReportChanges),
-		ValidateRange("deadline_seconds", *cmp.Or(r.DeadlineSeconds, new(int64)), 0, int64(MaxDrainTimeout.Seconds())))
+	if err := validateCount("stop_services", len(r.StopServices), MaxReportChanges); err != nil {
+		return err
+	}
+
+	if r.DeadlineSeconds == nil {
+		return nil
+	}
+	return ValidateRange("deadline_seconds", *r.DeadlineSeconds, 0, int64(MaxDrainTimeout.Seconds()))
 }

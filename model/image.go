@@ -46,9 +46,15 @@ func (i *NodeImage) CanBeCopied(owner oci.Scope, reference, digest string) bool 
 
 // isSameRepository reports whether a and b are valid image references in the same repository.
 func isSameRepository(a, b string) bool {
-	parsed, err := oci.ParseReference(a)
-	other, otherErr := oci.ParseReference(b)
-	return err == nil && otherErr == nil && parsed.Repository() == other.Repository()
+	refA, err := oci.ParseReference(a)
+	if err != nil {
+		return false
+	}
+	refB, err := oci.ParseReference(b)
+	if err != nil {
+		return false
+	}
+	return refA.Repository() == refB.Repository()
 }
 
 // CanShareImage reports whether runs of these specs get the same image from the same repository.
@@ -106,7 +112,10 @@ type ImageBlob struct {
 	Bytes  int64  `cbor:"2,keyasint"`
 }
 
-func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
+// Ownership implements Owned.
+func (n *ImageName) Ownership() Ownership {
+	return Ownership{n.Workspace, n.Owner, "the image"}
+}
 
 // PinnedImage describes the image that all runs of an instance use until its owner updates it.
 type PinnedImage struct {

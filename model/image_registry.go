@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"time"
 
 	"berth/model/oci"
@@ -27,12 +26,18 @@ type RegistryLogin struct {
 
 // Validate checks the host and username. The host must be in the form that oci.ParseRegistry returns.
 func (r *Registry) Validate() error {
-	if host, err := oci.ParseRegistry(r.Host); err != nil {
+	host, err := oci.ParseRegistry(r.Host)
+	if err != nil {
 		return InvalidField("host", "%v", err)
-	} else if host != r.Host {
+	}
+	if host != r.Host {
 		return InvalidField("host", "%.80q must be written as %s", r.Host, host)
 	}
-	return cmp.Or(validateRequiredName("username", r.Username), validateName("host", r.Host, MaxName))
+
+	if err := validateRequiredName("username", r.Username); err != nil {
+		return err
+	}
+	return validateName("host", r.Host, MaxName)
 }
 
 // SetRegistryLoginRequest sets the credentials for an image registry.

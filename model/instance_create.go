@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -56,7 +55,9 @@ type InstancePlan struct {
 
 // Render applies the request's options on top of the template's, and substitutes values for the template's variables.
 // public and secrets hold the values of the plain and secret variables, respectively.
-func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
+func (r *CreateInstanceRequest) Render(
+	t *Template, random func() string,
+) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
 	if err := r.validateRequest(); err != nil {
 		return spec, nil, nil, err
 	}
@@ -71,22 +72,26 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	if r.Image != "" && isVariable(t.Image) {
 		name := placeholderNames(t.Image)[0]
 		if other := values[name]; other != "" && other != r.Image {
-			return spec, nil, nil, InvalidField("image", "%s conflicts with %s, set by variable %q of template %s", r.Image, other, name, t.Name).
+			return spec, nil, nil, InvalidField("image", "%s conflicts with %s, set by variable %q of template %s",
+				r.Image, other, name, t.Name).
 				Advise("Specify only one of them")
 		}
-		requested.Image, values[name] = "", r.Image
+		requested.Image = ""
+		values[name] = r.Image
 	}
 
 	merged := *t
 	merged.Probe = t.probeWithPortName()
 	Overlay(&merged.Spec, &requested)
-	before := t.variableUses()
-	now := merged.variableUses()
-	isNoLongerUsed := func(v Variable) bool {
+
+	// A variable doesn't need a value if the request overrides every option that used it.
+	usesBefore := t.variableUses()
+	usesAfter := merged.variableUses()
+	noLongerUsed := func(v Variable) bool {
 		isUse := func(use variableUse) bool { return use.name == v.Name }
-		return slices.ContainsFunc(before, isUse) && !slices.ContainsFunc(now, isUse)
+		return slices.ContainsFunc(usesBefore, isUse) && !slices.ContainsFunc(usesAfter, isUse)
 	}
-	return merged.withOptionalVariables(isNoLongerUsed).Render(values, random)
+	return merged.withOptionalVariables(noLongerUsed).Render(values, random)
 }
 
 // isVariable reports whether text consists of a single variable, such as "${image}".
@@ -98,8 +103,16 @@ func isVariable(text string) bool {
 // validateRequest checks the rules that apply to requests but not to templates. RunSpec.Validate checks the other
 // rules after rendering.
 func (s *Spec) validateRequest() error {
-	if err := cmp.Or(s.checkLayer("request"), validateEnvTexts(s.Env),
-		validateRequestPorts(s.Ports), validateCount("secrets", len(s.Secrets), MaxSecretsPerSpec)); err != nil {
+	if err := s.checkLayer("request"); err != nil {
+		return err
+	}
+	if err := validateEnvTexts(s.Env); err != nil {
+		return err
+	}
+	if err := validateRequestPorts(s.Ports); err != nil {
+		return err
+	}
+	if err := validateCount("secrets", len(s.Secrets), MaxSecretsPerSpec); err != nil {
 		return err
 	}
 

@@ -53,46 +53,49 @@ func (r *CreateInstanceRequest) AsOverrides() *Overrides {
 
 // WithoutSecrets returns a copy that keeps the names of the template's secret variables, but not their values.
 func (o *Overrides) WithoutSecrets(t *Template) *Overrides {
-	n := *o
-	n.Variables = nil
-	n.SecretVariables = nil
+	redacted := *o
+	redacted.Variables = nil
+	redacted.SecretVariables = nil
 
 	for _, v := range t.Variables {
 		value, given := o.Variables[v.Name]
-		switch {
-		case !given:
-		case v.Type == VarSecret:
-			n.SecretVariables = append(n.SecretVariables, v.Name)
-		default:
-			n.Variables = mergeStrings(n.Variables, map[string]string{v.Name: value})
+		if !given {
+			continue
+		}
+
+		if v.Type == VarSecret {
+			redacted.SecretVariables = append(redacted.SecretVariables, v.Name)
+		} else {
+			redacted.Variables = mergeStrings(redacted.Variables, map[string]string{v.Name: value})
 		}
 	}
-	return &n
+	return &redacted
 }
 
 // With returns a copy of o with newer applied on top. Older settings that conflict with the newer ones are dropped.
 func (o *Overrides) With(newer *Overrides) *Overrides {
-	n := *o
-	n.Template = cmp.Or(newer.Template, o.Template)
-	n.Variables = mergeStrings(o.Variables, newer.Variables)
-	n.PortAccess = mergeStrings(o.PortAccess, newer.PortAccess)
+	merged := *o
+	merged.Template = cmp.Or(newer.Template, o.Template)
+	merged.Variables = mergeStrings(o.Variables, newer.Variables)
+	merged.PortAccess = mergeStrings(o.PortAccess, newer.PortAccess)
 
 	// Only a single GPU can be shared, and only services have an idle timeout without GPUs.
 	if gpus := newer.Resources.GPUCount; gpus != nil && *gpus != 1 {
-		n.Resources.GPUFraction = nil
+		merged.Resources.GPUFraction = nil
 		if *gpus == 0 && o.Spec.Serve == nil {
-			n.Spec.IdleTimeout = nil
+			merged.Spec.IdleTimeout = nil
 		}
 	}
-	Overlay(&n.Spec, &newer.Spec)
-	Overlay(&n.Policies, &newer.Policies)
-	Overlay(&n.Resources, &newer.Resources)
 
-	n.HasWebAccess = o.HasWebAccess || newer.HasWebAccess
-	n.HasDescription = o.HasDescription || newer.HasDescription
-	n.HasProject = o.HasProject || newer.HasProject
-	n.HasLifetime = o.HasLifetime || newer.HasLifetime
-	return &n
+	Overlay(&merged.Spec, &newer.Spec)
+	Overlay(&merged.Policies, &newer.Policies)
+	Overlay(&merged.Resources, &newer.Resources)
+
+	merged.HasWebAccess = o.HasWebAccess || newer.HasWebAccess
+	merged.HasDescription = o.HasDescription || newer.HasDescription
+	merged.HasProject = o.HasProject || newer.HasProject
+	merged.HasLifetime = o.HasLifetime || newer.HasLifetime
+	return &merged
 }
 
 // mergeStrings returns the union of two maps, preferring newer's values. It doesn't modify either map.
@@ -130,8 +133,11 @@ func (o *Overrides) Flags() []string {
 		"project":     o.HasProject,
 		"lifetime":    o.HasLifetime,
 	}
-	for _, option := range slices.Concat(OptionsOf(&o.Spec), OptionsOf(&o.Policies), OptionsOf(&o.Resources)) {
-		isSet[option.Flag] = !isUnset(reflect.ValueOf(option.Value).Elem())
+
+	options := slices.Concat(OptionsOf(&o.Spec), OptionsOf(&o.Policies), OptionsOf(&o.Resources))
+	for _, option := range options {
+		value := reflect.ValueOf(option.Value).Elem()
+		isSet[option.Flag] = !isUnset(value)
 	}
 
 	var flags []string

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -60,8 +59,20 @@ func (i *Instance) IsSleeping() bool { return i.Reason == ReasonSleeping && i.St
 // LeavesServiceAsleep reports whether the run belongs to a service and was ended by the cluster, for example because
 // it was idle, preempted or over budget. A service that failed stays off, so that requests can't cause a crash loop.
 func (r *Run) LeavesServiceAsleep() bool {
-	hasTimedOut := r.Reason == ReasonStartTimeout || r.Reason == ReasonMaxDuration && !r.Times.Running.IsZero()
-	return r.Spec.IsService() && (r.Phase == PhaseStopped || r.Phase == PhaseFailed && hasTimedOut)
+	if !r.Spec.IsService() {
+		return false
+	}
+
+	switch r.Phase {
+	case PhaseStopped:
+		return true
+	case PhaseFailed:
+		// Running out of time doesn't count as the service's own failure.
+		ranTooLong := r.Reason == ReasonMaxDuration && !r.Times.Running.IsZero()
+		return r.Reason == ReasonStartTimeout || ranTooLong
+	default:
+		return false
+	}
 }
 
 // IsIdleService reports whether the run belongs to a service that has been unused for ServiceIdleAfter.
@@ -77,10 +88,11 @@ func (s *RunSpec) addServiceDefaults(layer *Spec) {
 	number := strconv.FormatInt(s.Serve, 10)
 	port := Port{Name: number, Number: number, Protocol: "HTTP"}
 	if at := slices.IndexFunc(s.Ports, s.Serves); at >= 0 {
-		port, s.Ports = s.Ports[at], slices.Concat(s.Ports[:at], s.Ports[at+1:])
+		port = s.Ports[at]
+		s.Ports = slices.Concat(s.Ports[:at], s.Ports[at+1:])
 	}
-
 	s.Ports = slices.Concat([]Port{port}, s.Ports)
+
 	if s.Probe == nil || s.Probe.Port != number {
 		s.Probe = &Probe{HTTPPath: "/health", Port: number, Timeout: serviceProbeTimeout}
 	}
@@ -107,9 +119,13 @@ func (i *Instance) validateService() error {
 		return InvalidField("models", "names can't be empty")
 	}
 
-	err := validateCount("models", len(s.Models), maxModels)
-	for _, name := range s.Models {
-		err = cmp.Or(err, validateName("models", name, maxModelName))
+	if err := validateCount("models", len(s.Models), maxModels); err != nil {
+		return err
 	}
-	return err
+	for _, name := range s.Models {
+		if err := validateName("models", name, maxModelName); err != nil {
+			return err
+		}
+	}
+	return nil
 }

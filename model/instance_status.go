@@ -66,7 +66,9 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
 		return text
 	}
-	if (i.Reason == ReasonStopRequested || text == "is stopping") && i.JobArray == nil {
+
+	stopRequested := i.Reason == ReasonStopRequested || text == "is stopping"
+	if stopRequested && i.JobArray == nil {
 		return text + " (" + i.Message + ")"
 	}
 	return text + ": " + i.Message
@@ -78,10 +80,12 @@ func (i *Instance) CheckContainer(run *Run) error {
 	case i.JobArray != nil:
 		return i.NoContainerError("berth shell %s")
 	case i.Status != StatusPending && (run == nil || run.Phase.IsTerminal()):
-		return Errorf(CodeConflict, "instance %s %s", i.Name, i.DescribeStatus(run.Summary())).
+		status := i.DescribeStatus(run.Summary())
+		return Errorf(CodeConflict, "instance %s %s", i.Name, status).
 			Advise("To start it: `berth start %s`", i.Name)
 	case run == nil || run.Phase.CanBecome(PhaseStarting):
-		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, i.DescribeStatus(run.Summary())).
+		status := i.DescribeStatus(run.Summary())
+		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, status).
 			Advise("To wait for it: `berth wait %s`", i.Name)
 	}
 	return nil

@@ -61,7 +61,10 @@ func (t *Template) RenderForNewOwner(
 
 // isForSSHKey reports whether a variable holds a public key, judging by its type or by how the template uses it.
 func (t *Template) isForSSHKey(v *Variable) bool {
-	return v.Type == VarPublicKey || slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
+	if v.Type == VarPublicKey {
+		return true
+	}
+	return slices.ContainsFunc(t.Env, func(e process.EnvVar) bool {
 		return e.Name == sshKeyVariable && slices.Contains(placeholderNames(e.Value), v.Name)
 	})
 }

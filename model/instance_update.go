@@ -64,16 +64,24 @@ type InstanceField struct {
 }
 
 // InstanceFields lists the fields of an UpdateInstanceRequest, including all options.
-var InstanceFields = func() (fields []InstanceField) {
+var InstanceFields = listInstanceFields()
+
+func listInstanceFields() (fields []InstanceField) {
 	for _, layer := range []any{UpdateInstanceRequest{}, Spec{}, PolicyRequest{}} {
 		for _, o := range readTags(layer)[reflect.TypeOf(layer)] {
-			if o.Name != "" { // embedded structs have no name
-				fields = append(fields, InstanceField{o.Name, o.Flag, o.change != "", o.change == "start"})
+			if o.Name == "" {
+				continue // It's an embedded struct.
 			}
+			fields = append(fields, InstanceField{
+				Name:       o.Name,
+				Flag:       o.Flag,
+				CanChange:  o.change != "",
+				NeedsStart: o.change == "start",
+			})
 		}
 	}
 	return fields
-}()
+}
 
 // ChangedFields returns the InstanceFields that differ between two versions of an instance.
 func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
@@ -94,15 +102,17 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		have := reflect.ValueOf(pair[0])
 		want := reflect.ValueOf(pair[1])
 		for at, o := range layerTypes[have.Type()] {
-			a := have.Field(at)
-			b := want.Field(at)
-			differs[o.Name] = (!isUnset(a) || !isUnset(b)) && !reflect.DeepEqual(a.Interface(), b.Interface())
+			before := have.Field(at)
+			after := want.Field(at)
+			bothUnset := isUnset(before) && isUnset(after)
+			differs[o.Name] = !bothUnset && !reflect.DeepEqual(before.Interface(), after.Interface())
 		}
 	}
 
 	// Changing only who can reach the ports has its own field.
 	if differs["ports"] && equalExceptAccess(i.Spec.Ports, next.Spec.Ports) {
-		differs["ports"], differs["port_access"] = false, true
+		differs["ports"] = false
+		differs["port_access"] = true
 	}
 
 	for _, field := range InstanceFields {
@@ -116,7 +126,8 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 // RenderChange validates the environment and secrets in an update request. It returns the requested options with their
 // values escaped the way a RunSpec stores them.
 func (i *Instance) RenderChange(requested Spec) (Spec, error) {
-	if err := (&Spec{Env: requested.Env, Secrets: requested.Secrets}).validateRequest(); err != nil {
+	envAndSecrets := Spec{Env: requested.Env, Secrets: requested.Secrets}
+	if err := envAndSecrets.validateRequest(); err != nil {
 		return requested, err
 	}
 
@@ -138,7 +149,7 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 	source := reflect.ValueOf(from).Elem()
 	target := reflect.ValueOf(s).Elem()
 	for at, o := range layerTypes[source.Type()] {
-		if o.change == "always" || o.change != "" && withStart {
+		if o.change == "always" || (withStart && o.change != "") {
 			target.Field(at).Set(source.Field(at))
 		}
 	}
@@ -151,22 +162,22 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 // WithSettingsOf returns a copy of the run with its instance's current settings. A pending run gets all of them, an
 // active run gets those that don't require a restart, and a stopping run only gets WebAccess.
 func (r *Run) WithSettingsOf(i *Instance) *Run {
-	n := *r
-	pending := r.Phase == PhasePending
+	updated := *r
 	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
-		n.Spec.WebAccess = i.Spec.WebAccess
-		return &n
+		updated.Spec.WebAccess = i.Spec.WebAccess
+		return &updated
 	}
 
-	n.Spec.CopyChangeable(&i.Spec, pending)
-	n.Priority = i.Priority
-	n.Preemptible = i.Preemptible
+	pending := r.Phase == PhasePending
+	updated.Spec.CopyChangeable(&i.Spec, pending)
+	updated.Priority = i.Priority
+	updated.Preemptible = i.Preemptible
 	if pending {
-		n.Resources = i.Resources
-		n.Project = i.Project
-		n.InheritsOnFault = false
+		updated.Resources = i.Resources
+		updated.Project = i.Project
+		updated.InheritsOnFault = false
 	}
-	return &n
+	return &updated
 }
 
 // ChangesSince returns the settings that have changed since the instance's active run started. failoverAfter is the

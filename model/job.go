@@ -8,7 +8,10 @@ const (
 
 // IsCurrent reports whether the instance is pending, running, sleeping, or has failed and needs attention.
 func (i *Instance) IsCurrent() bool {
-	return i.Status == StatusPending || i.Status == StatusRunning || i.IsSleeping() || i.Status == StatusFailed && i.Kind != KindJob
+	if i.Status == StatusFailed {
+		return i.Kind != KindJob // A failed job is simply over.
+	}
+	return i.Status == StatusPending || i.Status == StatusRunning || i.IsSleeping()
 }
 
 // IsPendingJob reports whether the instance is a job that isn't running yet. These are the only current instances that
@@ -33,9 +36,10 @@ func (i *Instance) JobStatus() string {
 		return ServiceSleeping
 	case i.Kind != KindJob || i.Status != StatusStopped || !countsAsStarted:
 		return string(i.Status)
-	// ReasonLauncherEnded: in a gang, the one member that runs the command (such as mpirun) has succeeded.
-	case i.Reason == ReasonExited, i.Reason == ReasonLauncherEnded:
+	case i.Reason == ReasonExited:
 		return JobSucceeded
+	case i.Reason == ReasonLauncherEnded:
+		return JobSucceeded // The rank that ran the gang's command, such as mpirun, succeeded.
 	}
 	return JobCancelled
 }

@@ -16,14 +16,23 @@ const (
 // CacheScope says which of its owner's jobs share a cache with the instance. It's empty if the instance gets no cache.
 func (i *Instance) CacheScope() string {
 	switch {
-	case i.Kind != KindJob || i.Spec.Cache == NoCache || setupcache.IsCommand(i.Spec.Command): // what a setup downloads belongs in its image
+	case i.Kind != KindJob:
+		return "" // Other instances keep their home directory anyway.
+	case i.Spec.Cache == NoCache:
 		return ""
+	case setupcache.IsCommand(i.Spec.Command):
+		return "" // Whatever a setup downloads belongs in its image.
 	case i.Spec.Cache != "":
 		return "name " + i.Spec.Cache
 	case i.LocalFolder.Repository == "":
 		return ""
-	case i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0 || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Publish }):
-		return "" // a web app may give its visitors a shell
+	}
+
+	// A job that other people can reach doesn't get the repository's cache, because a web app might give them a shell.
+	sharesWebApps := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
+	publishesPort := slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Publish })
+	if sharesWebApps || publishesPort {
+		return ""
 	}
 	return "repository " + i.LocalFolder.Repository
 }

@@ -93,7 +93,8 @@ func (d Dependency) String() string {
 // afterok:JOB and afterany:JOB are also accepted, and can list more jobs separated by colons.
 func ParseDependencies(text string) (all []Dependency, err error) {
 	if strings.Contains(text, "?") {
-		return nil, fmt.Errorf("invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)
+		return nil, fmt.Errorf(
+			"invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)
 	}
 
 	for item := range strings.SplitSeq(text, ",") {
@@ -121,9 +122,12 @@ func parseDependency(item string) (jobs []string, condition DependencyCondition,
 	case condition == AfterOK || condition == AfterAny:
 		return []string{first}, condition, nil
 	case first == "afterok" || first == "afterany":
-		return strings.Split(rest, ":"), DependencyCondition(strings.TrimPrefix(first, "after")), nil
+		condition = DependencyCondition(strings.TrimPrefix(first, "after"))
+		return strings.Split(rest, ":"), condition, nil
 	case first == "after" || first == "afternotok" || first == "aftercorr":
-		return nil, "", fmt.Errorf("dependency type %s isn't supported: use JOB:ok (after success) or JOB:any (after any exit)", first)
+		return nil, "", fmt.Errorf(
+			"dependency type %s isn't supported: use JOB:ok (after success) or JOB:any (after any exit)", first)
 	}
-	return nil, "", fmt.Errorf("invalid dependency %q: expected JOB, JOB:ok (after success) or JOB:any (after any exit)", item)
+	return nil, "", fmt.Errorf(
+		"invalid dependency %q: expected JOB, JOB:ok (after success) or JOB:any (after any exit)", item)
 }

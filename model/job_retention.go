@@ -28,7 +28,14 @@ const (
 
 // Validate checks that the retention is between one hour and maxDays.
 func (r Retention) Validate(maxDays int) error {
-	highest := map[RetentionUnit]int{RetentionHours: 24 * maxDays, RetentionDays: maxDays}[r.Unit]
+	var highest int
+	switch r.Unit {
+	case RetentionHours:
+		highest = 24 * maxDays
+	case RetentionDays:
+		highest = maxDays
+	}
+
 	if highest == 0 {
 		return InvalidField("data_retention.unit", "must be hours or days (got %q)", r.Unit)
 	}

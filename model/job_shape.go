@@ -66,7 +66,8 @@ func (i *Instance) TaskName() string {
 
 // PartNumber returns the suffix that follows the job's name in a part's name, such as "3" or "3-1".
 func (i *Instance) PartNumber() string {
-	return strings.TrimLeft(strings.TrimPrefix(i.Name, i.JobName()), "_-")
+	suffix := strings.TrimPrefix(i.Name, i.JobName())
+	return strings.TrimLeft(suffix, "_-")
 }
 
 // JobID returns the ID of the run's whole job, or "" if it doesn't belong to a job.
@@ -87,7 +88,7 @@ func (r *Run) BudgetID() string {
 
 // newPart returns a new task or rank, with everything that it inherits from i.
 func (i *Instance) newPart(id, name string) *Instance {
-	m := &Instance{
+	part := &Instance{
 		ID:                 id,
 		Name:               name,
 		Array:              i.Array,
@@ -108,9 +109,9 @@ func (i *Instance) newPart(id, name string) *Instance {
 		ModifyIndex:        i.ModifyIndex,
 	}
 
-	m.LocalFolder = LocalFolder{Repository: i.LocalFolder.Repository, Scope: i.LocalFolder.Scope}
-	m.copySettings(i)
-	return m
+	part.LocalFolder = LocalFolder{Repository: i.LocalFolder.Repository, Scope: i.LocalFolder.Scope}
+	part.copySettings(i)
+	return part
 }
 
 // copySettings copies the settings that a task or rank keeps in sync with its job.
@@ -137,14 +138,14 @@ func (i *Instance) UpdatedPart(old *Instance) *Instance {
 		fresh.Spec = i.TaskSpec(layout.Values(position))
 	}
 
-	n := *old
-	n.copySettings(fresh)
-	n.Spec.CopyChangeable(&fresh.Spec, true)
-	n.Name = fresh.Name
-	n.ToBeDeletedAt = fresh.ToBeDeletedAt
-	n.Warning = fresh.Warning
-	n.EndedAt = fresh.EndedAt
-	return &n
+	updated := *old
+	updated.copySettings(fresh)
+	updated.Spec.CopyChangeable(&fresh.Spec, true)
+	updated.Name = fresh.Name
+	updated.ToBeDeletedAt = fresh.ToBeDeletedAt
+	updated.Warning = fresh.Warning
+	updated.EndedAt = fresh.EndedAt
+	return &updated
 }
 
 // validateShape checks the fields that only jobs can have.
@@ -153,7 +154,8 @@ func (i *Instance) validateShape() error {
 		return InvalidField(field, "only applies to jobs, but template %s is interactive", i.Template.Name)
 	}
 
-	switch isJob := i.Kind == KindJob; {
+	isJob := i.Kind == KindJob
+	switch {
 	case !isJob && i.JobArray != nil:
 		return onlyJobs("job_array")
 	case !isJob && i.Size != 0:

@@ -19,8 +19,16 @@ const (
 	MaxUploadChunk = 1 << 20
 )
 
-// Upload is a directory that a user has uploaded for an instance: a compressed tar archive on a server.
-// The other servers copy the archive. Each node that starts the instance on a new disk fetches the archive.
+// An upload ID has the form UPLOADER-DIGEST, in hex. These are the lengths of its parts.
+const (
+	uploadGroupLen   = 8  // prefix of UPLOADER that UploadGroup returns
+	uploadAccountLen = 16 // prefix of UPLOADER that UploadAccount returns
+	uploaderLen      = 24
+	uploadDigestLen  = 64
+)
+
+// Upload is a directory that a user uploaded for an instance, stored as a compressed tar archive on a server. The other
+// servers replicate it, and a node fetches it whenever it starts the instance on a new volume.
 type Upload struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Size int64  `json:"size_bytes" cbor:"2,keyasint"`
@@ -48,15 +56,20 @@ func InsideUploaderID(uploader, instance string) string {
 
 // UploadAccount returns the prefix of an UploaderID that's common to a user and their instances, which all share
 // MaxUploadsOfUser.
-func UploadAccount(uploader string) string { return uploader[:min(len(uploader), 16)] }
+func UploadAccount(uploader string) string {
+	return uploader[:min(len(uploader), uploadAccountLen)]
+}
 
 // UploadGroup returns the prefix of an UploaderID that's common to all uploaders who share MaxUploadsTogether.
-func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
+func UploadGroup(uploader string) string {
+	return uploader[:min(len(uploader), uploadGroupLen)]
+}
 
 // IsUploadID reports whether id is a well-formed upload ID: an UploaderID followed by the archive's SHA-256.
 func IsUploadID(id string) bool {
 	uploader, digest, _ := strings.Cut(id, "-")
-	return len(uploader) == 24 && len(digest) == 64 && strings.Trim(uploader+digest, "0123456789abcdef") == ""
+	isHex := strings.Trim(uploader+digest, "0123456789abcdef") == ""
+	return isHex && len(uploader) == uploaderLen && len(digest) == uploadDigestLen
 }
 
 // Validate checks the fields. A nil upload is valid.

@@ -168,7 +168,8 @@ var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 func ValidateNodeName(field, name string) error {
 	if len(name) > MaxName || !hostName.MatchString(name) {
 		return InvalidField(field, "invalid node name %.80q", name).
-			Advise("Use up to %d letters, digits, hyphens, dots and underscores, starting with a letter or digit", MaxName)
+			Advise("Use up to %d letters, digits, hyphens, dots and underscores, starting with a letter or digit",
+				MaxName)
 	}
 	return nil
 }

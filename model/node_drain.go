@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"time"
 
 	"berth/internal/words"
@@ -46,16 +45,30 @@ const maxDrainReason = 200
 
 // Validate checks the request. now is the time at which it's being applied.
 func (r *DrainDeviceRequest) Validate(now time.Time) error {
-	switch {
-	case r.Until.IsZero():
-	case r.DurationSeconds != 0:
-		return InvalidField("until", "can't be combined with a duration")
-	case !r.Until.After(now) || r.Until.After(now.Add(MaxDrainDuration)):
-		return InvalidField("until", "must be between now and %s (got %s)", words.Time(now.Add(MaxDrainDuration)), words.Time(r.Until))
+	if !r.Until.IsZero() {
+		if r.DurationSeconds != 0 {
+			return InvalidField("until", "can't be combined with a duration")
+		}
+		latest := now.Add(MaxDrainDuration)
+		if !r.Until.After(now) || r.Until.After(latest) {
+			return InvalidField("until", "must be between now and %s (got %s)", words.Time(latest), words.Time(r.Until))
+		}
 	}
-	return cmp.Or(validateName("reason", r.Reason, maxDrainReason), validateName("source", r.Source, MaxName),
-		ValidateRange("deadline_seconds", *cmp.Or(r.DeadlineSeconds, new(int64)), 0, int64(MaxDrainTimeout.Seconds())),
-		ValidateRange("duration_seconds", r.DurationSeconds, 0, int64(MaxDrainDuration.Seconds())))
+
+	if err := validateName("reason", r.Reason, maxDrainReason); err != nil {
+		return err
+	}
+	if err := validateName("source", r.Source, MaxName); err != nil {
+		return err
+	}
+
+	if r.DeadlineSeconds != nil {
+		maxDeadline := int64(MaxDrainTimeout.Seconds())
+		if err := ValidateRange("deadline_seconds", *r.DeadlineSeconds, 0, maxDeadline); err != nil {
+			return err
+		}
+	}
+	return ValidateRange("duration_seconds", r.DurationSeconds, 0, int64(MaxDrainDuration.Seconds()))
 }
 
 // EnableDeviceRequest ends the caller's drain of a GPU.

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"time"
 )
 
@@ -33,14 +32,22 @@ type RunLifetime struct {
 }
 
 // Validate checks the number of runs and the length of each ID.
-func (b *Heartbeat) Validate() error {
-	err := cmp.Or(
-		validateText("stamp.boot_id", b.Stamp.BootID, MaxNodeID),
-		validateCount("runs", len(b.Runs), MaxNodeRuns),
-		ValidateRange("stamp.boottime_ms", b.Stamp.BoottimeMS, 0, maxNodeCapacity),
-	)
-	for i := range b.Runs {
-		err = cmp.Or(err, validateText("runs", b.Runs[i].Run, MaxNodeID))
+func (h *Heartbeat) Validate() error {
+	// The boot ID needs a limit because it's written to the Raft log each time the leader extends a run's lease.
+	if err := validateText("stamp.boot_id", h.Stamp.BootID, MaxNodeID); err != nil {
+		return err
 	}
-	return err
+	if err := validateCount("runs", len(h.Runs), MaxNodeRuns); err != nil {
+		return err
+	}
+	if err := ValidateRange("stamp.boottime_ms", h.Stamp.BoottimeMS, 0, maxNodeCapacity); err != nil {
+		return err
+	}
+
+	for i := range h.Runs {
+		if err := validateText("runs", h.Runs[i].Run, MaxNodeID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
