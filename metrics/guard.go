@@ -15,7 +15,7 @@ type Guard struct {
 // guardStatus is the result of polling the guard. Guard is only meaningful if the guard responded.
 type guardStatus struct {
 	Guard
-	isUp bool
+	up bool
 }
 
 var (
@@ -27,7 +27,7 @@ var (
 // readGuard polls the guard. It never returns an error, because an unresponsive guard is a result worth exporting.
 func (m *Metrics) readGuard(ctx context.Context) (*guardStatus, error) {
 	g, err := m.Guard(ctx)
-	return &guardStatus{Guard: g, isUp: err == nil}, nil
+	return &guardStatus{Guard: g, up: err == nil}, nil
 }
 
 // collectGuard sends the guard's status. It sends nothing until the guard has been polled.
@@ -37,8 +37,8 @@ func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
 		return
 	}
 
-	guardUp.send(ch, boolValue(g.isUp))
-	if g.isUp {
+	guardUp.send(ch, boolValue(g.up))
+	if g.up {
 		guardDeadlines.send(ch, float64(g.Entries))
 		guardHasErrors.send(ch, boolValue(g.HasError))
 	}

@@ -11,7 +11,7 @@ import (
 // collectDevices sends the latest samples from this node's devices.
 func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 	for _, sample := range m.gpuSamples.get(maxSampleAge) {
-		collectSample(ch, sample)
+		sendSample(ch, sample)
 	}
 }
 
@@ -93,7 +93,7 @@ var throttleReasons = []struct {
 	{gpu.ThrottledByPowerSupply, "power_brake"},
 }
 
-func collectSample(ch chan<- prometheus.Metric, sample gpu.Sample) {
+func sendSample(ch chan<- prometheus.Metric, sample gpu.Sample) {
 	for _, q := range quantityFamilies {
 		value, ok := sample.Values[q.quantity]
 		if !ok {

@@ -39,12 +39,12 @@ type ServerConfig struct {
 
 // The server is reachable from other machines, so it limits the time and size of each request.
 const (
-	headerTimeout  = 5 * time.Second
-	requestTimeout = 10 * time.Second
-	answerTimeout  = 30 * time.Second
-	idleTimeout    = 2 * time.Minute
-	maxHeaderBytes = 16 << 10
-	maxTokenBytes  = 4 << 10
+	headerTimeout   = 5 * time.Second
+	requestTimeout  = 10 * time.Second
+	responseTimeout = 30 * time.Second
+	idleTimeout     = 2 * time.Minute
+	maxHeaderBytes  = 16 << 10
+	maxTokenBytes   = 4 << 10
 )
 
 // Listen starts listening on c.Address. Call Serve to handle requests.
@@ -82,7 +82,7 @@ func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 		Handler:           s.authorize(scrape),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       requestTimeout,
-		WriteTimeout:      answerTimeout,
+		WriteTimeout:      responseTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var hostWarning = gauge("node_warning",
+var nodeWarning = gauge("node_warning",
 	"1 for each problem this node has detected, such as a failed doctor check. Run 'berth status' for details.",
 	"code", "reason", "severity")
 
@@ -21,7 +21,7 @@ func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {
 		labels := [3]string{w.Code, reason, string(w.Severity)}
 		if !sent[labels] {
 			sent[labels] = true
-			hostWarning.send(ch, 1, labels[:]...)
+			nodeWarning.send(ch, 1, labels[:]...)
 		}
 	}
 }
