@@ -5,79 +5,85 @@ import (
 	"berth/internal/message"
 )
 
-// Report is a batch of changes that an agent has observed since its last report. A nil field
-// means no change.
+// Report is a batch of changes that an agent has observed since its last report. A nil field means no change.
+// Images, Orphans, Shares and Lifetimes are complete lists instead of changes.
 type Report struct {
 	Node     string          `json:"node" cbor:"1,keyasint"`
 	Stamp    BootTimestamp   `json:"stamp" cbor:"2,keyasint"`
 	Facts    *NodeFacts      `json:"facts,omitempty" cbor:"3,keyasint,omitempty"`
 	Devices  *gpu.Inventory  `json:"inventory,omitempty" cbor:"4,keyasint,omitempty"`
-	Images   *[]NodeImage    `json:"images,omitempty" cbor:"5,keyasint,omitempty" max:"images"` // the complete list
+	Images   *[]NodeImage    `json:"images,omitempty" cbor:"5,keyasint,omitempty" max:"images"`
 	Ready    *Readiness      `json:"ready,omitempty" cbor:"6,keyasint,omitempty"`
 	Runs     []RunReport     `json:"runs,omitempty" cbor:"7,keyasint,omitempty"`
 	Released []DeviceRelease `json:"released,omitempty" cbor:"8,keyasint,omitempty"`
-	Orphans  *[]Orphan       `json:"orphans,omitempty" cbor:"9,keyasint,omitempty" max:"orphans"` // the complete list
+	Orphans  *[]Orphan       `json:"orphans,omitempty" cbor:"9,keyasint,omitempty" max:"orphans"`
 	Health   []DeviceHealth  `json:"health,omitempty" cbor:"10,keyasint,omitempty"`
 	Volumes  []VolumeReport  `json:"volumes,omitempty" cbor:"11,keyasint,omitempty"`
-	Expired  []string        `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`             // ids of the runs whose logs were deleted as ordered
-	Shares   *[]Share        `json:"shares,omitempty" cbor:"20,keyasint,omitempty" max:"shares"` // the complete list
-	// RDMAWorkspaces is the value for Node.RDMAWorkspaces. It is sent together with Facts: if Facts is set, nil means an
-	// empty list.
+	// Expired lists the IDs of the runs whose logs the node has deleted at the cluster's request.
+	Expired []string `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`
+	Shares  *[]Share `json:"shares,omitempty" cbor:"20,keyasint,omitempty" max:"shares"`
+	// RDMAWorkspaces is the new value of Node.RDMAWorkspaces. It's always sent along with Facts, so if Facts is set,
+	// nil means an empty list.
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
-	// Idle has the runs whose Assignment.IsIdle is out of date.
+	// Idle lists the runs whose Assignment.IsIdle is out of date.
 	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"changes"`
-	// GPUMemory has the runs that are above their GPU fraction, and the runs that are warned of this.
+	// GPUMemory lists the runs that use more GPU memory than their fraction allows, or have been warned about it.
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
-	// ProgramErrors has errors of programs on GPUs.
+	// ProgramErrors lists the GPU errors that were caused by users' programs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
-	// Lifetimes has the final run times for NodeOrders.UnsettledRuns, and for runs that were interrupted by a reboot.
-	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"` // the complete list
-	// BasicFacts stands in for Facts while the container runtime or the GPU driver doesn't answer: an upgrade must know
-	// the version of every node, and messages need the node's name.
+	// Lifetimes holds the final run times of NodeOrders.UnsettledRuns and of runs that a reboot interrupted.
+	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"`
+	// BasicFacts is sent instead of Facts while the container runtime or the GPU driver isn't responding. Upgrades
+	// still need to know every node's version, and messages need its name.
 	BasicFacts *BasicFacts `json:"basic_facts,omitempty" cbor:"490,keyasint,omitempty"`
 }
 
-// BasicFacts are the fields of NodeFacts with the same names.
+// BasicFacts is the subset of NodeFacts that a node can always report.
 type BasicFacts struct {
 	Version        string `json:"version" cbor:"1,keyasint"`
 	ClusterVersion uint64 `json:"cluster_version" cbor:"2,keyasint"`
 	Name           string `json:"name" cbor:"3,keyasint"`
 }
 
-// VolumeReport is a change of a volume on its node.
+// VolumeReport describes a change to a volume on its node.
 type VolumeReport struct {
-	ID      string `json:"id" cbor:"1,keyasint"`
-	OnDisk  bool   `json:"on_disk,omitempty" cbor:"2,keyasint,omitempty"`                 // the volume was created on the disk
-	Deleted bool   `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`                 // the volume is gone: as ordered by PurgeVolumes, otherwise lost
-	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`   // why the volume can't be deleted yet
-	IdleMiB int64  `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"` // space on the disk after the volume was unmounted; 0: unchanged
-	// TrimIndex confirms the TrimOrder (an order to delete unneeded files of the volume) with this Index. IsEmpty adds
-	// that the volume has no files left.
+	ID string `json:"id" cbor:"1,keyasint"`
+	// OnDisk reports that the volume has been created on disk.
+	OnDisk bool `json:"on_disk,omitempty" cbor:"2,keyasint,omitempty"`
+	// Deleted reports that the volume is gone. Unless PurgeVolumes asked for that, the volume has been lost.
+	Deleted bool `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`
+	// Message says why the volume can't be deleted yet.
+	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
+	// IdleMiB is the disk space that the volume uses now that it's unmounted, or 0 if that hasn't changed.
+	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"`
+	// TrimIndex confirms that the node has deleted the unneeded files named by the TrimOrder with this Index.
+	// IsEmpty is also set if that left no files on the volume.
 	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
 	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
-	// Found describes a volume from before a restore, which the cluster may not know.
+	// Found describes a volume that predates a cluster restore, so the cluster may not know about it.
 	Found *VolumeLabel `json:"found,omitempty" cbor:"630,keyasint,omitempty"`
 }
 
-// VolumeLabel says whose run has mounted a volume last. The node of the volume stores the label.
+// VolumeLabel records which instance last mounted a volume. It's stored on the volume's node.
 type VolumeLabel struct {
-	Workspace   string `json:"workspace" cbor:"1,keyasint"`
-	Instance    string `json:"instance" cbor:"2,keyasint"`
-	Name        string `json:"name" cbor:"3,keyasint" max:"name"` // of the instance
-	Owner       string `json:"owner" cbor:"4,keyasint" max:"name"`
-	SizeMiB     int64  `json:"size_mib" cbor:"5,keyasint" max:"capacity"`
-	Incarnation uint64 `json:"incarnation" cbor:"6,keyasint"` // of the cluster; rises with each restore from a backup
+	Workspace string `json:"workspace" cbor:"1,keyasint"`
+	Instance  string `json:"instance" cbor:"2,keyasint"`
+	Name      string `json:"name" cbor:"3,keyasint" max:"name"` // instance name
+	Owner     string `json:"owner" cbor:"4,keyasint" max:"name"`
+	SizeMiB   int64  `json:"size_mib" cbor:"5,keyasint" max:"capacity"`
+	// Incarnation is the cluster's incarnation, which increases each time the cluster is restored from a backup.
+	Incarnation uint64 `json:"incarnation" cbor:"6,keyasint"`
 }
 
-// Readiness reports whether a node accepts runs, and why not.
+// Readiness says whether a node can accept runs and, if it can't, why.
 type Readiness struct {
 	Ready        bool   `json:"ready" cbor:"1,keyasint"`
 	Reason       string `json:"reason,omitempty" cbor:"2,keyasint,omitempty"`
 	message.Text `cbor:"3,keyasint,omitzero"`
 }
 
-// RunReport reports that a run has reached a phase. Epoch identifies the log entry that placed the run. The cluster
-// ignores a report from another node, with another epoch, or of an earlier phase.
+// RunReport tells the cluster that a run has reached a phase. Epoch identifies the log entry that placed the run. The
+// cluster ignores reports that come from the wrong node, carry the wrong epoch, or name an earlier phase.
 type RunReport struct {
 	Run      string       `json:"run" cbor:"1,keyasint"`
 	Epoch    gpu.Epoch    `json:"epoch" cbor:"2,keyasint"`
@@ -87,14 +93,16 @@ type RunReport struct {
 	ExitCode *int         `json:"exit_code,omitempty" cbor:"6,keyasint,omitempty"`
 	OOM      bool         `json:"oom_killed,omitempty" cbor:"7,keyasint,omitempty"`
 	Access   []AccessInfo `json:"access_information,omitempty" cbor:"8,keyasint,omitempty" max:"ports"`
-	LivedMS  int64        `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"` // age of the process at the time of Report.Stamp, in milliseconds
-	// Unused has the parts of LivedMS in which GPUs of the run were broken or idle, and the start-up before LivedMS.
+	// LivedMS is how long the process had been running as of Report.Stamp.
+	LivedMS int64 `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"`
+	// Unused says for how much of LivedMS the run's GPUs were broken or idle. It also holds the startup time, which
+	// comes before LivedMS.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
-	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
+	// HasNoVolume reports that the run ended before the node created its new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
-	// UnreachableRanks has the gang ranks that haven't answered the pings, with ReasonGangUnreachable.
+	// UnreachableRanks lists the gang ranks that didn't answer pings, if Reason is ReasonGangUnreachable.
 	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"ranks"`
-	// DroppedMTU is set if UnreachableRanks answered small pings, but no pings of this size.
+	// DroppedMTU is set if UnreachableRanks answered small pings but not pings of this size.
 	DroppedMTU int `json:"dropped_mtu,omitempty" cbor:"331,keyasint,omitempty" max:"capacity"`
 
 	LocalRestarts LocalRestarts `json:"local_restarts,omitzero" cbor:"850,keyasint,omitzero"`
@@ -102,8 +110,8 @@ type RunReport struct {
 	IsFromEarlierBoot bool `json:"is_from_earlier_boot,omitempty" cbor:"851,keyasint,omitempty"`
 }
 
-// DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses
-// the device. Stuck reports that the node can't confirm so.
+// DeviceRelease confirms that a run's cgroup is empty and that none of its processes still uses the device. If the
+// node can't confirm that, it sets Stuck.
 type DeviceRelease struct {
 	Device       string    `json:"device" cbor:"1,keyasint"`
 	Run          string    `json:"run" cbor:"2,keyasint"`
@@ -112,24 +120,24 @@ type DeviceRelease struct {
 	message.Text `cbor:"5,keyasint,omitzero"`
 }
 
-// DeviceHealth is a change in the health of a device.
+// DeviceHealth describes a change in a device's health.
 type DeviceHealth struct {
 	Device       string     `json:"device" cbor:"1,keyasint"`
 	Health       gpu.Health `json:"health" cbor:"2,keyasint"`
 	Reason       string     `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
 	message.Text `cbor:"4,keyasint,omitzero"`
-	// Severity of the fault with Reason.
+	// Severity says how serious the fault in Reason is.
 	Severity gpu.Severity `json:"severity,omitempty" cbor:"5,keyasint,omitempty"`
-	// RepairResult is the result of a step of a repair that has just ended; nil: none has.
+	// RepairResult is set if a repair step has just finished.
 	RepairResult *gpu.RepairResult `json:"repair_result,omitempty" cbor:"460,keyasint,omitempty"`
-	// HealthCheck is the result of a test that has just ended; nil: none has. The state sets the time.
+	// HealthCheck is set if a health check has just finished. The cluster fills in its time.
 	HealthCheck *gpu.HealthCheck `json:"health_check,omitempty" cbor:"6,keyasint,omitempty"`
-	// Repair ends the fault with Reason.
+	// Repair is the kind of repair that would fix the fault.
 	Repair gpu.Repair `json:"repair,omitempty" cbor:"7,keyasint,omitempty"`
-	// CanClear reports that "berth admin device clear" ends the fault with Reason.
+	// CanClear reports whether "berth admin device clear" can clear the fault.
 	CanClear bool `json:"can_clear,omitempty" cbor:"9,keyasint,omitempty"`
-	// Notices is the complete list.
+	// Notices lists all of the device's notices, not just the new ones.
 	Notices []gpu.Notice `json:"notices,omitempty" cbor:"8,keyasint,omitempty" max:"notices"`
-	// Tolerated has the names of the processes of the host that use the device and keep no run away.
+	// Tolerated names the host processes that use the device but don't keep runs from being placed on it.
 	Tolerated []string `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" max:"tolerated"`
 }

@@ -14,27 +14,26 @@ import (
 	"berth/gpu"
 )
 
-// Largest parts of a Report. Each report is an entry in the Raft log of all servers, and its
-// content stays in the state, so no node may send as much as it likes.
+// Limits on what a node can report. Every report becomes an entry in each server's Raft log and its contents stay in
+// the cluster state, so a node can't be allowed to send as much as it likes.
 const (
-	MaxReportBytes   = 4800 << 10 // of a whole report as JSON: enough for all parts at their limits
-	MaxReportChanges = 32         // runs, releases, health changes, volumes and deleted results, each
-	MaxReportText    = 1024       // bytes of a message
-	MaxNodeID        = 128        // bytes of an id
+	MaxReportBytes   = 4800 << 10 // a whole report as JSON, with every part at its limit
+	MaxReportChanges = 32         // entries in each list of changes: runs, releases, health, volumes and expired logs
+	MaxReportText    = 1024       // bytes in a message
+	MaxNodeID        = 128        // bytes in an ID
 	MaxNodeDevices   = 1024       // GPUs and MIG slices
-	MaxNodeLinks     = 2016       // between 64 GPUs
+	MaxNodeLinks     = 2016       // one link for each pair of 64 GPUs
 	MaxNodeImages    = 1000       // stored images
-	MaxNodeOrphans   = 100        // quarantined containers: they have no run, and wait for an operator
-	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
+	MaxNodeOrphans   = 100        // quarantined containers, which have no run and wait for an operator
+	MaxNodeRuns      = 4096       // live runs in a heartbeat (a Linux bridge connects only 1023 containers)
 	maxLifetimes     = 256        // final run times in a report
-	maxSerialText    = 30         // bytes of a serial number
-	maxNodeCapacity  = 1 << 40    // of each resource: a sum over all nodes can't overflow
+	maxSerialText    = 30         // bytes in a serial number
+	maxNodeCapacity  = 1 << 40    // any one resource, small enough that a sum over all nodes can't overflow
 )
 
-// reportLimits maps each value of the struct tag max, on the fields of a Report, to a limit. The limit applies to the
-// bytes of a string, the length of a list, or the value of a number. Without the tag, a string has at most MaxNodeID
-// bytes, a list has at most MaxReportChanges entries, and a number isn't checked. A number with a limit can't be
-// negative.
+// reportLimits maps the values of the "max" struct tag on Report's fields to limits. A limit applies to the length of
+// a string or slice, or to the value of a number, which then can't be negative either. Without the tag, strings are
+// limited to MaxNodeID bytes, slices to MaxReportChanges entries, and numbers aren't checked.
 var reportLimits = map[string]int{
 	"message":    MaxReportText,
 	"name":       MaxName,
@@ -60,7 +59,7 @@ var reportLimits = map[string]int{
 	"lifetimes":  maxLifetimes,
 }
 
-// reportPart describes a field of a Report, at any depth, or the entries of a list.
+// reportPart describes the limits on one field of a Report, at any depth, or on the elements of a slice.
 type reportPart struct {
 	index int // of the field in its struct
 	name  string
@@ -68,7 +67,7 @@ type reportPart struct {
 	parts []reportPart // the fields of a struct, or one part for the entries of a list
 }
 
-// wholeReport is made once, because reading the tags for each report is slow.
+// wholeReport describes Report itself. It's cached because reading the struct tags for every report is slow.
 var wholeReport = sync.OnceValue(func() reportPart { return describeReportPart(reflect.TypeFor[Report](), "", "") })
 
 func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {
@@ -89,7 +88,7 @@ func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) repo
 			p.parts = append(p.parts, field)
 		}
 	case reflect.Slice:
-		// In a list of ints, the tag limits each number too. In other lists, it limits only the length.
+		// On a slice of ints, the tag also limits each number. On other slices, it limits only the length.
 		if t.Elem().Kind() != reflect.Int {
 			tag = ""
 		}
@@ -98,7 +97,8 @@ func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) repo
 	return p
 }
 
-// eachPart calls visit for each text, list and number with a limit. For a list without the tag max, most is 0.
+// eachPart calls visit for every string and slice in the report, and for every number that has a limit. For a slice
+// without a "max" tag, limit is 0.
 func (r *Report) eachPart(visit func(field string, v reflect.Value, most int)) {
 	whole := wholeReport()
 	whole.walk(reflect.ValueOf(r), visit)
@@ -107,7 +107,7 @@ func (r *Report) eachPart(visit func(field string, v reflect.Value, most int)) {
 func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, most int)) {
 	switch v.Kind() {
 	case reflect.Pointer:
-		p.walk(v.Elem(), visit) // nil has no parts
+		p.walk(v.Elem(), visit) // does nothing for a nil pointer
 	case reflect.Struct:
 		for i := range p.parts {
 			p.parts[i].walk(v.Field(p.parts[i].index), visit)
@@ -126,12 +126,12 @@ func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Va
 	}
 }
 
-// plainID matches the ids that need no quotes in a shell, also after cutText. Messages put the ids of GPUs and containers
-// into commands that administrators paste.
+// plainID matches IDs that are safe to use unquoted in a shell, including ones that cutText has truncated. Messages
+// put GPU and container IDs into commands that admins copy and paste.
 var plainID = regexp.MustCompile(`^([\pL\w][\pL\w.:/…-]*)?$`)
 
-// Validate checks the length of all texts and lists, and the range of all numbers that are
-// added up. The agent makes its reports fit: see WithinLimits.
+// Validate checks the length of every string and slice, and the range of every number that the cluster adds up.
+// Agents call WithinLimits to make their reports pass.
 func (r *Report) Validate() (err error) {
 	access := 0
 	for i := range r.Runs {
@@ -181,10 +181,10 @@ func validateGangAddress(text string) error {
 	return InvalidField("facts.gang_address", "must be a node IP address in canonical form, e.g. 10.0.0.5 (got %.60q)", text)
 }
 
-// WithinLimits changes what Validate would refuse. WithinLimits shortens long texts, and the complete lists of GPUs,
-// links, images and quarantined containers; moves numbers into their range; and leaves out GPUs with an invalid
-// id. Lists of changes stay as they are, because no change
-// may be lost: the package agent/reports divides them among several reports.
+// WithinLimits returns the report with the parts that Validate would reject cut down to size. It truncates long
+// strings and the complete lists of GPUs, links, images and quarantined containers, clamps numbers to their range, and
+// drops GPUs with invalid IDs. Lists of changes are left alone, because no change may be lost. Package agent/reports
+// splits those across several reports instead.
 func (r Report) WithinLimits() Report {
 	if r.Validate() == nil {
 		return r
@@ -212,7 +212,7 @@ func (r Report) WithinLimits() Report {
 	return short
 }
 
-// cutText returns a text of at most the given number of bytes. A text that was cut ends with an ellipsis.
+// cutText truncates text to at most limit bytes. If anything was cut off, the result ends with an ellipsis.
 func cutText(text string, most int) string {
 	const ellipsis = "…"
 	if len(text) <= most {
@@ -225,12 +225,16 @@ func cutText(text string, most int) string {
 	return text[:end] + ellipsis
 }
 
-// DivideReport returns the changes that fit into one report, and the rest. Releases, volumes and expired results wait
-// until all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
+// DivideReport splits all into the changes that fit in one report and the rest. complete is true if nothing is left
+// over. Releases, volumes and expired logs are held back until all run changes fit, because the cluster ignores the
+// release of a device whose run hasn't finished.
 func DivideReport(all Report) (next, rest Report, complete bool) {
 	next = all
-	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors) // like Health, program errors don't wait for the runs
+
+	// Program errors and health changes don't have to wait for the runs.
+	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors)
 	next.Health, rest.Health = cutChanges(all.Health)
+
 	n := countFittingRuns(all.Runs)
 	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]
 	if len(rest.Runs) > 0 {
@@ -249,7 +253,7 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 	return next, rest, len(rest.Released)+len(rest.Health)+len(rest.Volumes)+len(rest.Expired)+len(rest.ProgramErrors) == 0
 }
 
-// countFittingRuns returns how many of the runs fit into one report.
+// countFittingRuns returns how many of the runs fit in one report. The first one is always included.
 func countFittingRuns(runs []RunReport) int {
 	access := 0
 	for i := range runs {

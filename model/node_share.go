@@ -6,17 +6,16 @@ import (
 	"strings"
 )
 
-// MaxShares limits the shared directories of a node or a run. MaxShareWorkspaces limits Share.Workspaces.
 const (
-	MaxShares          = 32
-	MaxShareWorkspaces = 64
+	MaxShares          = 32 // shares per node or run
+	MaxShareWorkspaces = 64 // entries in Share.Workspaces
 )
 
-// shareDir is the directory in a container below which shared directories are mounted by default.
+// shareDir is the container directory under which shares are mounted by default.
 const shareDir = "/shares"
 
-// Share is a directory of a node that the containers of several instances can use. Name, Path, ReadOnly
-// and Workspaces come from the configuration of the node.
+// Share is a directory on a node that several instances can mount. Name, Path, ReadOnly and Workspaces come from the
+// node's configuration.
 type Share struct {
 	Name       string   `json:"name" cbor:"1,keyasint" max:"slug"`
 	Path       string   `json:"path,omitempty" cbor:"2,keyasint" doc:"directory on the node; visible only to cluster admins" max:"text"`
@@ -28,19 +27,19 @@ type Share struct {
 	FreeMiB    int64    `json:"free_mib,omitempty" cbor:"8,keyasint,omitempty" doc:"free space, rounded down"`
 }
 
-// Allows reports whether the runs of a workspace may use the share.
+// Allows reports whether runs in workspace w can use the share.
 func (s *Share) Allows(w *Workspace) bool {
 	return len(s.Workspaces) == 0 || w.IsNamedIn(s.Workspaces)
 }
 
-// ShareOnNode is a share together with the node that has it.
+// ShareOnNode is a share along with the node that offers it.
 type ShareOnNode struct {
 	Node     string `json:"node" doc:"node ID"`
 	NodeName string `json:"node_name"`
 	Share
 }
 
-// ShareMount is the use of a share by a run. People and JSON write NAME or NAME:/TARGET.
+// ShareMount mounts a share in a run's container. Its text form, also used in JSON, is NAME or NAME:/TARGET.
 type ShareMount struct {
 	Name   string `cbor:"1,keyasint"`
 	Target string `cbor:"2,keyasint"` // directory in the container
@@ -49,8 +48,8 @@ type ShareMount struct {
 // MarshalText returns NAME:/TARGET.
 func (m ShareMount) MarshalText() ([]byte, error) { return []byte(m.Name + ":" + m.Target), nil }
 
-// UnmarshalText reads NAME or NAME:/TARGET. Without a target, the share is in a directory with its name below /shares.
-// Validate finds errors.
+// UnmarshalText parses NAME or NAME:/TARGET. The target defaults to /shares/NAME. It never fails, so call Validate to
+// check the result.
 func (m *ShareMount) UnmarshalText(text []byte) error {
 	name, target, hasTarget := strings.Cut(string(text), ":")
 	if !hasTarget {
@@ -71,8 +70,8 @@ func (m ShareMount) Validate() error {
 	return nil
 }
 
-// validateShares checks that the targets of the shares and the data directory aren't inside each other:
-// otherwise mount points would have to be created in a share or in the data directory.
+// validateShares checks each mount, and makes sure that the targets and the data directory aren't nested in one
+// another. Nesting would mean creating a mount point inside a share or the data directory.
 func (s *RunSpec) validateShares() error {
 	if err := validateCount("shares", len(s.Shares), MaxShares); err != nil {
 		return err
@@ -100,5 +99,5 @@ func (s *RunSpec) validateShares() error {
 	return nil
 }
 
-// containsPath reports whether the clean path name equals dir or lies below dir.
+// containsPath reports whether name, which must be a clean path, is dir or is inside dir.
 func containsPath(dir, name string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }

@@ -2,7 +2,7 @@ package model
 
 import "time"
 
-// FairShare says whose turn is next in the queue, and why. docs/internals/scheduling.md has the rules.
+// FairShare explains whose run is next in the queue, and why. The rules are in docs/internals/scheduling.md.
 type FairShare struct {
 	At      time.Time       `json:"at"`
 	Summary string          `json:"summary" doc:"one-sentence summary of whose run is next in the queue"`
@@ -10,8 +10,8 @@ type FairShare struct {
 	Items   []FairShareUser `json:"items" doc:"users with queued runs, in queue order, followed by other recently active users, lowest score first"`
 }
 
-// FairShareUser is the fair share of a user in one workspace. The use is the sum over all workspaces, of the user and
-// of the service keys that count for the user (Key.Sponsor).
+// FairShareUser is a user's fair share standing in one workspace. Usage is summed over all workspaces, and includes
+// the service keys that the user sponsors (see Key.Sponsor).
 type FairShareUser struct {
 	Workspace     string `json:"workspace"`
 	User          string `json:"user"`

@@ -6,24 +6,25 @@ import (
 	"berth/gpu"
 )
 
-// A guarantee is a number of GPUs that a workspace owns (docs/internals/scheduling.md). GPUs that runs have beyond the guarantee
-// of their workspace are borrowed. A waiting run within a guarantee reclaims borrowed GPUs: the runs that have these GPUs get a
-// warning, and are stopped PreemptWarningTime later. See Ground for the other cases in which runs make room.
+// A guarantee is the number of GPUs that a workspace is entitled to. Any GPUs that it uses beyond that are borrowed. A
+// queued run that's within its workspace's guarantee preempts runs on borrowed GPUs. PreemptReason lists the other
+// kinds of preemption, and docs/internals/scheduling.md has the full rules.
 const (
+	// PreemptWarningTime is how long after its warning a preempted run is stopped.
 	PreemptWarningTime = time.Minute
-	// ReasonGPUsReclaimed is the reason of the warning and of the stop of a run on borrowed GPUs.
+	// ReasonGPUsReclaimed is the reason given when a run on borrowed GPUs is warned and then stopped.
 	ReasonGPUsReclaimed = "gpus_reclaimed"
-	// ReasonWaitingForBorrowedGPUs is the reason of a pending run that reclaims GPUs.
+	// ReasonWaitingForBorrowedGPUs means that a pending run is waiting for the runs it has preempted to stop.
 	ReasonWaitingForBorrowedGPUs = "waiting_for_borrowed_gpus"
 )
 
-// GuaranteeUsage says how many GPUs of a workspace's active runs are guaranteed, and how many are borrowed.
+// GuaranteeUsage splits the GPUs used by a workspace's active runs into guaranteed and borrowed.
 type GuaranteeUsage struct {
 	GuaranteedMilli int64 `json:"guaranteed_gpu_milli" doc:"guaranteed GPUs in use by active runs, in thousandths"`
 	BorrowedMilli   int64 `json:"borrowed_gpu_milli" doc:"borrowed GPUs in use by active runs, in thousandths; reclaimed when another workspace needs its guaranteed GPUs"`
 }
 
-// GuaranteedMilli returns the guarantee of a workspace in thousandths of a GPU. w may be nil.
+// GuaranteedMilli returns the workspace's guarantee in thousandths of a GPU. w may be nil.
 func (w *Workspace) GuaranteedMilli() int64 {
 	if w == nil || w.IsArchived() || w.Limits.GuaranteedGPUs == nil {
 		return 0
@@ -31,22 +32,23 @@ func (w *Workspace) GuaranteedMilli() int64 {
 	return *w.Limits.GuaranteedGPUs * gpu.MilliPerDevice
 }
 
-// GPUMilli returns the thousandths of all GPUs of a run. A MIG slice counts as a whole GPU.
+// GPUMilli returns the total requested GPUs, in thousandths. A MIG slice counts as a whole GPU.
 func (r *Resources) GPUMilli() int64 { return int64(r.GPUCount) * int64(r.MilliPerGPU()) }
 
-// MustYieldGPUsTo reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
+// MustYieldGPUsTo reports whether r can be preempted to free its GPUs for the given workspace's guarantee.
 func (r *Run) MustYieldGPUsTo(workspace string) bool {
 	return r.Resources.GPUCount > 0 && r.yieldsToGuaranteeOf(workspace)
 }
 
-// yieldsToGuaranteeOf also covers runs without GPUs, which only give way under a cluster limit.
+// yieldsToGuaranteeOf is like MustYieldGPUsTo but includes runs without GPUs, which are preempted only when a cluster
+// limit has been reached.
 func (r *Run) yieldsToGuaranteeOf(workspace string) bool {
 	return r.Workspace != workspace && r.isStoppableBy(workspace)
 }
 
-// MayStopAll reports whether a run with these resources may stop all these runs (victims) on its node. It may stop at
-// most one victim for each GPU that it needs. A victim with a part of a GPU counts as that part: a run that needs one GPU
-// may stop four victims with 25 % each.
+// MayStopAll reports whether a run with these resources can preempt all of the given victims on its node. It's allowed
+// one victim for each GPU that it needs. A victim with a GPU fraction counts as that fraction, so a run that needs one
+// GPU can stop four victims that use 25% each.
 func (r *Resources) MayStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {
@@ -54,5 +56,7 @@ func (r *Resources) MayStopAll(victims []*Run) bool {
 		sum = sum + milli
 		largest = max(largest, milli)
 	}
+
+	// Leaving out the largest victim lets the total go over the request by less than one victim.
 	return sum-largest < r.GPUMilli()
 }

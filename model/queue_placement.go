@@ -2,19 +2,19 @@ package model
 
 import "time"
 
-// Place is a node with the GPUs that a run would get there.
+// Place is a node and the GPUs that a run would get on it.
 type Place struct {
 	Node    string             `json:"node" doc:"node ID"`
 	Devices []DeviceAllocation `json:"devices,omitempty"`
 }
 
-// ExpectedPlace is the node and the GPUs that a waiting run will probably get.
+// ExpectedPlace is where a queued run will probably be placed.
 type ExpectedPlace struct {
 	Place
 	StartsBy time.Time `json:"starts_by,omitzero" doc:"latest expected start time, which can slip if a run ahead in the queue takes the same resources; omitted if unknown"`
 }
 
-// Placement is the node that a run would get now, or the reason why no node fits.
+// Placement says where a run would be placed right now, or why it doesn't fit on any node.
 type Placement struct {
 	Fits       bool               `json:"fits"`
 	Node       string             `json:"node,omitempty" doc:"node ID"`
@@ -28,7 +28,7 @@ type Placement struct {
 	Price      *RunPrice          `json:"price,omitempty" doc:"price at the current or expected placement; omitted if free or if no placement is known"`
 }
 
-// Explanation explains the status of an instance.
+// Explanation says why an instance is in its current status.
 type Explanation struct {
 	Instance  string     `json:"instance"`
 	Workspace string     `json:"workspace" doc:"workspace ID"`

@@ -2,26 +2,38 @@ package model
 
 import "time"
 
-// PreemptReason is why a waiting run may stop active runs, its victims. The scheduler tries the grounds in this order.
+// PreemptReason is why a queued run is allowed to stop active runs, which are called its victims. The scheduler tries
+// the reasons in the order in which they're declared.
 type PreemptReason uint8
 
 const (
-	PreemptForGuarantee PreemptReason = iota + 1 // the run is within its workspace's GPU guarantee
-	PreemptForPriority                           // the victims are preemptible and have a lower priority
-	PreemptOvertakers                            // the run is overdue or has a high priority, and the victims overtook it
-	PreemptOwnArray                              // a limit holds back an interactive run, and the victims are its user's array tasks
+	// PreemptForGuarantee applies when the run is within its workspace's GPU guarantee.
+	PreemptForGuarantee PreemptReason = iota + 1
+	// PreemptForPriority applies when the victims are preemptible and have a lower priority.
+	PreemptForPriority
+	// PreemptOvertakers applies when the run is overdue or has a high priority, and the victims overtook it.
+	PreemptOvertakers
+	// PreemptOwnArray applies when a limit holds back an interactive run, and the victims are the same user's array
+	// tasks.
+	PreemptOwnArray
 )
 
-// PreemptRule holds everything that differs between grounds. Both the scheduler and the state read it.
+// PreemptRule describes how preemption works for one PreemptReason. The scheduler and the state machine share these
+// rules.
 type PreemptRule struct {
+	// covers reports whether the rule allows waiting to stop victim.
 	covers func(victim, waiting *Run) bool
-	// Includes is an earlier ground whose victims may be stopped too, because neither kind may be enough on its own.
-	Includes    PreemptReason
-	WarningTime time.Duration // 0: the entry that tells the owner also stops the run
+	// Includes is an earlier reason whose victims can be stopped too, because neither kind of victim may free enough
+	// resources on its own.
+	Includes PreemptReason
+	// WarningTime is how much notice a victim's owner gets. If it's 0, the victim is stopped right away.
+	WarningTime time.Duration
 	StopReason  string
-	StopMessage string // for the victim's owner; {run} is the waiting run's name
-	Victims     string // for the waiting run's owner
-	// FollowsQueue gives the waiting run no advantage over the runs ahead of it, and stops the lowest priority first.
+	// StopMessage is shown to the victim's owner, with {run} replaced by the name of the queued run.
+	StopMessage string
+	// Victims describes the victims to the owner of the queued run.
+	Victims string
+	// FollowsQueue gives the queued run no advantage over the runs ahead of it, and stops the lowest priority first.
 	FollowsQueue bool
 	// StopsNotebooks leaves interactive victims stopped by default. All other victims are requeued.
 	StopsNotebooks bool
@@ -50,10 +62,10 @@ var preemptRules = [...]PreemptRule{
 	},
 }
 
-// IsValid reports whether g is one of the grounds.
+// IsValid reports whether p is one of the declared reasons.
 func (p PreemptReason) IsValid() bool { return p > 0 && int(p) < len(preemptRules) }
 
-// Rule returns the ground's rule, which is empty for an invalid ground.
+// Rule returns the rule for p, or an empty rule if p is invalid.
 func (p PreemptReason) Rule() *PreemptRule {
 	if !p.IsValid() {
 		p = 0
@@ -61,7 +73,8 @@ func (p PreemptReason) Rule() *PreemptRule {
 	return &preemptRules[p]
 }
 
-// Against returns the ground, g or one that it includes, on which waiting may stop victim, or 0 if there is none.
+// Against returns the reason that allows waiting to stop victim: either p or a reason that p includes. It returns 0
+// if none of them applies.
 func (p PreemptReason) Against(victim, waiting *Run) PreemptReason {
 	for ; p.IsValid(); p = p.Rule().Includes {
 		if p.Rule().covers(victim, waiting) {
@@ -71,12 +84,12 @@ func (p PreemptReason) Against(victim, waiting *Run) PreemptReason {
 	return 0
 }
 
-// Requeues reports whether a victim's instance goes back to the queue.
+// Requeues reports whether a victim's instance goes back in the queue, as opposed to staying stopped.
 func (r *PreemptRule) Requeues(inst *Instance) bool {
 	return !r.StopsNotebooks || inst.Kind == KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
 }
 
-// ActivePreemptReason returns the ground on which other runs are making room for a pending run, or 0 if none are.
+// ActivePreemptReason returns why a pending run is preempting other runs, or 0 if it isn't.
 func (r *Run) ActivePreemptReason() PreemptReason {
 	if !r.IsPreempting() {
 		return 0

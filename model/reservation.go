@@ -9,13 +9,13 @@ import (
 	"berth/internal/words"
 )
 
-// Reservation keeps GPUs, with their part of the cores and memory of their hosts, for a period. The holder of a
-// reservation is one user in a workspace, or the whole workspace.
+// Reservation sets aside GPUs for a period of time, along with their share of their nodes' CPUs and memory. It's held
+// either by one user in a workspace or by the whole workspace.
 type Reservation struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Name string `json:"name" cbor:"2,keyasint"`
-	// A user is the holder only within Workspace, because the admins of any other workspace can issue API keys in the
-	// user's name.
+	// A user holds the reservation only within Workspace, because the admins of any other workspace could issue API
+	// keys in that user's name.
 	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"ID of the holder's workspace; omitted if you can't see it"`
 	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted if the reservation is for the whole workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
@@ -25,7 +25,7 @@ type Reservation struct {
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"whether the reservation has started"`
 	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"reserved GPUs by node; may change if a GPU or node fails"`
-	// The API fills Note and InTheWay in answers.
+	// Note and InTheWay aren't stored. The API fills them in for responses.
 	Note        string        `json:"note,omitempty" cbor:"-" doc:"why the holder can't use the full reservation, e.g. insufficient budget"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that will be stopped for the reservation, excluding those in workspaces you can't see"`
 	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why fewer GPUs are available than reserved; omitted if all are usable"`
@@ -43,7 +43,7 @@ type ReservedHost struct {
 	MemoryMiB int64    `json:"memory_mib" cbor:"5,keyasint"`
 }
 
-// RunInTheWay is a run that is stopped for a reservation.
+// RunInTheWay is a run that will be stopped to free GPUs for a reservation.
 type RunInTheWay struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`
@@ -69,7 +69,7 @@ type CreateReservationRequest struct {
 	DryRun          bool      `json:"dry_run,omitempty" doc:"return the reservation that would be created without creating it"`
 }
 
-// UpdateReservationRequest changes a reservation. Absent fields stay as they are.
+// UpdateReservationRequest changes a reservation. Omitted fields are left unchanged.
 type UpdateReservationRequest struct {
 	Workspace       string    `json:"workspace,omitempty" doc:"ID or slug of the holder's workspace"`
 	User            *string   `json:"user,omitempty" doc:"user who holds the reservation; empty to reserve for the whole workspace"`
@@ -81,22 +81,22 @@ type UpdateReservationRequest struct {
 	DryRun          bool      `json:"dry_run,omitempty" writeOnly:"true" doc:"return the updated reservation without saving it"`
 }
 
-// Bounds of reservations.
+// Limits on reservations.
 const (
 	MaxReservations = 200
 	MaxReservedGPUs = 1024
-	// MaxReservationPeriod limits both the length of a reservation and the time until its start.
+	// MaxReservationPeriod limits both how long a reservation lasts and how far in the future it starts.
 	MaxReservationPeriod = 366 * 24 * time.Hour
 )
 
-// ReasonReserved is the reason of the warning and of the stop of a run that is in the way of a reservation.
+// ReasonReserved is the reason given when a run is warned and then stopped to free GPUs for a reservation.
 const ReasonReserved = "reservation"
 
-// ReasonWaitingForReservation is the reason of a run that waits because it would overlap a reservation.
+// ReasonWaitingForReservation means that a run is queued because it would overlap a reservation.
 const ReasonWaitingForReservation = "waiting_for_reservation"
 
-// Validate checks the fields that a request sets. now is the time of the request. old is the reservation before a change;
-// nil: the reservation is new.
+// Validate checks the fields that a request can set. now is the time of the request, and old is the reservation before
+// the change, or nil if it's new.
 func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
 	switch {
@@ -117,25 +117,26 @@ func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	)
 }
 
-// IsHeldBy reports whether the runs of a user in a workspace may use the reservation.
+// IsHeldBy reports whether the given user's runs in the given workspace can use the reservation.
 func (r *Reservation) IsHeldBy(workspace, user string) bool {
 	return r.Workspace == workspace && (r.User == "" || r.User == user)
 }
 
-// Ownership implements Owned. The reservation of a whole workspace has no owner.
+// Ownership implements Owned. A reservation for a whole workspace has no owner.
 func (r *Reservation) Ownership() Ownership {
 	return Ownership{r.Workspace, r.User, "reservation " + r.Name}
 }
 
-// Covers reports whether a time is within the period.
+// Covers reports whether at falls within the reserved period.
 func (r *Reservation) Covers(at time.Time) bool { return !at.Before(r.From) && at.Before(r.Until) }
 
-// Overlaps reports whether two reservations have a common time.
+// Overlaps reports whether the periods of two reservations overlap.
 func (r *Reservation) Overlaps(other *Reservation) bool {
 	return r.From.Before(other.Until) && other.From.Before(r.Until)
 }
 
-// Size returns the GPUs in the syntax of `berth admin reservation create`, such as "8xH100", or "8" for GPUs of any type.
+// Size formats the reserved GPUs the way `berth admin reservation create` accepts them, such as "8xH100", or "8" for
+// GPUs of any type.
 func (r *Reservation) Size() string {
 	if r.GPUType == "" {
 		return strconv.Itoa(r.GPUCount)
@@ -143,7 +144,7 @@ func (r *Reservation) Size() string {
 	return fmt.Sprintf("%dx%s", r.GPUCount, r.GPUType)
 }
 
-// Period returns the start and the end for messages.
+// Period formats the start and end times for use in messages.
 func (r *Reservation) Period() string {
 	return "from " + words.Time(r.From) + " to " + words.Time(r.Until)
 }

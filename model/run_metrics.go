@@ -6,18 +6,18 @@ import (
 	"berth/gpu"
 )
 
-// Quantities of a run, in base units. Samples of GPUs have the quantities of package gpu.
+// The quantities that are measured for a run, in base units. Package gpu defines those measured for a GPU.
 const (
 	RunCPU            gpu.Quantity = "cpu"              // cores in use
-	RunMemoryUsed     gpu.Quantity = "memory_used"      // bytes, without page cache that the kernel can drop
+	RunMemoryUsed     gpu.Quantity = "memory_used"      // bytes, excluding page cache that the kernel can drop
 	RunMemoryLimit    gpu.Quantity = "memory_limit"     // bytes
-	RunGPUUtilization gpu.Quantity = "gpu_utilization"  // mean of the run's GPUs, 0 to 1
-	RunGPUMemoryUsed  gpu.Quantity = "gpu_memory_used"  // bytes of all GPUs of the run
-	RunGPUMemoryTotal gpu.Quantity = "gpu_memory_total" // bytes of all GPUs of the run
+	RunGPUUtilization gpu.Quantity = "gpu_utilization"  // mean across the run's GPUs, from 0 to 1
+	RunGPUMemoryUsed  gpu.Quantity = "gpu_memory_used"  // bytes, summed across the run's GPUs
+	RunGPUMemoryTotal gpu.Quantity = "gpu_memory_total" // bytes, summed across the run's GPUs
 )
 
-// RunSample has the measurements of a run's container at one time. Quantities that can't be
-// measured are missing.
+// RunSample holds the measurements of a run's container at one point in time. Quantities that can't be measured are
+// omitted.
 type RunSample struct {
 	Run      string                   `json:"run"`
 	Instance string                   `json:"instance"`
@@ -33,33 +33,32 @@ type IdleSample struct {
 	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"when the idle timer started; omitted while the run is in use"`
 }
 
-// RunUse is a use of a run besides that of its GPUs.
+// RunUse is a kind of activity, other than GPU use, that keeps a run from being idle.
 type RunUse string
 
 const (
 	UseOfCores       RunUse = "cores"
 	UseOfConnections RunUse = "connections"
-	UseOfWrites      RunUse = "writes" // to files or to the log; counts only for jobs
+	UseOfWrites      RunUse = "writes" // writes to files or the log, which count only for jobs
 )
 
-// RunMetrics has the current measurements of several runs.
+// RunMetrics holds the current measurements of several runs.
 type RunMetrics struct {
 	Items            []RunSample `json:"items"`
 	UnavailableNodes []string    `json:"unavailable_nodes" doc:"IDs of nodes that didn't respond; metrics for their runs are missing"`
 }
 
-// MetricSeries has the values of each quantity at the times of a MetricsHistory. A nil value is
-// unknown.
+// MetricSeries holds each quantity's values, one for each entry in MetricsHistory.Times. Unknown values are nil.
 type MetricSeries map[gpu.Quantity][]*float32
 
-// MetricsHistory has the measurements of a run or a GPU in the last hour.
+// MetricsHistory holds the last hour of measurements for a run or a GPU.
 type MetricsHistory struct {
 	Times  []int64         `json:"times" doc:"Unix timestamps in seconds, ascending; each series has one value per timestamp"`
 	Values MetricSeries    `json:"values" doc:"series keyed by metric name; unknown values are null"`
 	GPUs   []DeviceHistory `json:"gpus,omitempty" doc:"per-GPU history, for a run"`
 }
 
-// DeviceHistory has the measurements of a GPU while a run used the GPU.
+// DeviceHistory holds the measurements of a GPU for the time that a run was using it.
 type DeviceHistory struct {
 	UUID   string       `json:"uuid"`
 	Values MetricSeries `json:"values" doc:"series keyed by metric name; unknown values are null"`

@@ -2,11 +2,11 @@ package model
 
 import "slices"
 
-// Phase is the phase of a run. Phases only move forward.
+// Phase is a stage in a run's lifecycle. A run only ever moves forward through the phases.
 type Phase string
 
-// The phases in order. The cluster sets pending, assigned and lost, and the final phase of a
-// run without a container. The agent of the node reports all other phases.
+// The phases, in order. The cluster sets pending, assigned and lost, as well as the final phase of a run that has no
+// container. The node's agent reports all the others.
 const (
 	PhasePending   Phase = "pending"
 	PhaseAssigned  Phase = "assigned"
@@ -33,20 +33,20 @@ var phaseOrder = map[Phase]int{
 	PhaseLost:      7,
 }
 
-// IsTerminal reports whether the run has ended.
+// IsTerminal reports whether a run in this phase has finished.
 func (p Phase) IsTerminal() bool { return phaseOrder[p] == phaseOrder[PhaseLost] }
 
-// IsActive reports whether the run is assigned to a node and counts for concurrency limits: all
-// phases from assigned to stopping.
+// IsActive reports whether a run in this phase is on a node and counts toward concurrency limits. That's true of every
+// phase from assigned through stopping.
 func (p Phase) IsActive() bool { return PhasePending.CanBecome(p) && !p.IsTerminal() }
 
-// CanBecome reports whether a run may change from phase p to next. Only later phases are
-// allowed, and none after a terminal phase.
+// CanBecome reports whether a run can move from phase p to next. It can only move to a later phase, and never leaves
+// a terminal one.
 func (p Phase) CanBecome(next Phase) bool {
 	return phaseOrder[next] > phaseOrder[p]
 }
 
-// IsReportedByAgent reports whether the agent of a node may set the phase.
+// IsReportedByAgent reports whether a node's agent is allowed to set the phase.
 func (p Phase) IsReportedByAgent() bool {
 	return slices.Contains([]Phase{PhasePulling, PhaseStarting, PhaseRunning, PhaseStopping,
 		PhaseSucceeded, PhaseFailed, PhaseStopped}, p)

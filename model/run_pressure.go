@@ -2,23 +2,23 @@ package model
 
 import "slices"
 
-// Reasons of a run whose container has used up a resource. While the run continues, such a reason is called resource pressure.
-// The node of the run sets and clears the reason.
+// These reasons mean that a run's container has run out of a resource. As long as the run keeps going, that's called
+// resource pressure. The run's node sets and clears the reason.
 const (
-	ReasonChildOOM    = "child_oom_killed" // a process was killed for lack of memory, but not the main process
-	ReasonStorageFull = "storage_full"     // the disk of the run has no free bytes or no free inodes
+	ReasonChildOOM    = "child_oom_killed" // the OOM killer killed a process other than the main one
+	ReasonStorageFull = "storage_full"     // the run's disk is out of space or inodes
 	ReasonShmFull     = "shm_full"
 )
 
-// ReasonOOM is the reason of a run whose main process was killed for lack of memory.
+// ReasonOOM means that the OOM killer killed the run's main process.
 const ReasonOOM = "oom_killed"
 
-// isPressure reports whether the reason of a running run says that its container lacks a resource.
+// isPressure reports whether reason means that a running container is short of a resource.
 func isPressure(reason string) bool {
 	return slices.Contains([]string{ReasonChildOOM, ReasonStorageFull, ReasonShmFull, ReasonPidsLimit}, reason)
 }
 
-// ResourcePressure returns the reason of a running run whose container lacks a resource; otherwise "".
+// ResourcePressure returns the run's reason if it's running and short of a resource, and "" otherwise.
 func (r *Run) ResourcePressure() string {
 	if r.Phase != PhaseRunning || !isPressure(r.Reason) {
 		return ""
@@ -26,7 +26,7 @@ func (r *Run) ResourcePressure() string {
 	return r.Reason
 }
 
-// ResourcePressure returns the reason of a running instance whose container lacks a resource; otherwise "".
+// ResourcePressure returns the instance's reason if it's running and short of a resource, and "" otherwise.
 func (i *Instance) ResourcePressure() string {
 	if i.Status != StatusRunning || !isPressure(i.Reason) {
 		return ""

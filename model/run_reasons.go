@@ -2,45 +2,45 @@ package model
 
 import "slices"
 
-// ReasonMaxDuration is the reason of a run that failed because its process exceeded the maximum
-// duration. Such a run is not restarted: the next run would take as long.
+// ReasonMaxDuration means that a run failed because it exceeded its max duration. The restart policy doesn't restart
+// such a run, because the next one would take just as long.
 const ReasonMaxDuration = "max_duration"
 
-// ReasonPidsLimit is the reason of a run that failed after it had reached its limit of processes and threads.
+// ReasonPidsLimit means that a run failed after reaching its limit on processes and threads.
 const ReasonPidsLimit = "pids_limit_reached"
 
-// ReasonImageMissing is the reason of a run that failed because neither a node nor the registry has its image.
+// ReasonImageMissing means that a run failed because its image isn't on any node or in the registry.
 const ReasonImageMissing = "image_missing"
 
-// ReasonImageWithdrawn is the stop reason of a run that can't start, because a cluster admin has withdrawn its image.
+// ReasonImageWithdrawn means that a run was stopped before it started, because a cluster admin withdrew its image.
 const ReasonImageWithdrawn = "image_withdrawn"
 
-// ReasonStartTimeout is the reason of a run that failed because it waited longer than StartTimeout.
+// ReasonStartTimeout means that a run failed because it waited longer than StartTimeout.
 const ReasonStartTimeout = "start_timeout"
 
-// ReasonLifetime is the reason of a warning that an instance will be deleted at ToBeDeletedAt.
+// ReasonLifetime marks the warning that an instance will be deleted at its ToBeDeletedAt time.
 const ReasonLifetime = "lifetime"
 
-// ReasonWaitingForPlacement is the reason of a pending run that the scheduler hasn't tried to place yet.
+// ReasonWaitingForPlacement means that the scheduler hasn't tried to place a pending run yet.
 const ReasonWaitingForPlacement = "waiting_for_placement"
 
-// ReasonRestartRequested is the stop reason of a run that a user has restarted.
+// ReasonRestartRequested means that a run was stopped because a user restarted its instance.
 const ReasonRestartRequested = "restart_requested"
 
-// ReasonWaitingForKeptPlace is the reason of a restart that gets the GPUs of the previous run, and waits until the node
-// reports that this run's processes are gone.
+// ReasonWaitingForKeptPlace means that a restart will reuse the previous run's GPUs, and is waiting for the node to
+// report that the previous run's processes are gone.
 const ReasonWaitingForKeptPlace = "restarting"
 
-// Reasons for the end of a run that agent, state and APIs share.
+// Reasons for a run to end that the agent, the state machine and the APIs all refer to.
 const (
 	ReasonLeaseExpired = "lease_expired"
 	ReasonNodeRebooted = "node_rebooted"
 	ReasonInputsFailed = "inputs_failed"
-	ReasonKillSwitch   = "kill_switch" // stop reason
-	ReasonPreempted    = "preempted"   // stop reason: a run with a higher priority needs the resources
+	ReasonKillSwitch   = "kill_switch" // stopped by a kill switch
+	ReasonPreempted    = "preempted"   // stopped to free resources for a higher-priority run
 )
 
-// Reasons for which a run fails when its process ends by itself.
+// Reasons for a run to fail when its process exits on its own or can't be started.
 const (
 	ReasonExited       = "exited"
 	ReasonExitUnknown  = "exit_unknown"
@@ -48,33 +48,38 @@ const (
 	ReasonStartFailed  = "start_failed"
 )
 
-// IsProcessFailure reports whether a run with this reason has failed because its process ended by itself, or couldn't
-// start. A broken GPU can be the cause.
+// IsProcessFailure reports whether reason means that a run's process exited on its own or couldn't be started. A
+// broken GPU can cause either.
 func IsProcessFailure(reason string) bool {
 	return slices.Contains([]string{ReasonExited, ReasonExitUnknown, ReasonCreateFailed, ReasonStartFailed}, reason)
 }
 
-// HostStartFailures are the reasons of a delayed or failed start that only the host or its network can cause.
+// HostStartFailures lists the reasons for a delayed or failed start that only the node or its network can cause.
 var HostStartFailures = []string{
 	"disk_full", "guard_unavailable", "node_not_ready", "network_failed", "no_address", "no_port", "no_space",
 	"pull_failed", "registry_unavailable", "share_unavailable", "unkillable", "volume_corrupt", "volume_failed",
 }
 
-// AmbiguousStartFailures are the reasons of a failed start that the host can cause, and also the image or the command.
+// AmbiguousStartFailures lists the reasons for a failed start where the node, the image or the command may be at fault.
 var AmbiguousStartFailures = []string{ReasonCreateFailed, ReasonImageMissing, ReasonStartFailed, "upload_failed"}
 
-// IsStartFailure reports whether a reason is among HostStartFailures or AmbiguousStartFailures.
+// IsStartFailure reports whether reason is in HostStartFailures or AmbiguousStartFailures.
 func IsStartFailure(reason string) bool {
 	return slices.Contains(HostStartFailures, reason) || slices.Contains(AmbiguousStartFailures, reason)
 }
 
-// Reasons that result from the condition of a node.
+// Reasons that come from the condition of a node.
 const (
-	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
-	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
-	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs new hardware, which a cluster admin must accept first
-	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
+	// ReasonNodeFenced means that a run is lost because its node was fenced.
+	ReasonNodeFenced = "node_fenced"
+	// ReasonNodeUnreachable means that an instance's node isn't responding.
+	ReasonNodeUnreachable = "node_unreachable"
+	// ReasonWaitingForAcceptance means that a run needs new hardware that a cluster admin hasn't accepted yet.
+	ReasonWaitingForAcceptance = "waiting_for_acceptance"
+	// ReasonDiskFull means that a node's containers are frozen, or soon will be, because its disk is full. It's set
+	// on the node and on its running instances.
+	ReasonDiskFull = "disk_full"
 )
 
-// ReasonStopRequested is the reason of a run or an array that a user has stopped.
+// ReasonStopRequested means that a user stopped the run or array.
 const ReasonStopRequested = "stop_requested"

@@ -7,7 +7,7 @@ import (
 	"berth/internal/words"
 )
 
-// Remedy is a larger value for the limit that a run has reached.
+// Remedy suggests a higher value for a limit that a run has hit.
 type Remedy struct {
 	Field   string `json:"field" doc:"update request field to change, e.g. resources.memory_mib"`
 	Value   int64  `json:"value"`
@@ -15,8 +15,8 @@ type Remedy struct {
 	Command string `json:"command" doc:"command that applies the change and restarts the instance"`
 }
 
-// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth, the node or
-// the workspace allows. The result is nil if the run has reached no limit, or if no larger value is possible.
+// RemedyFor suggests doubling the limit that the instance's latest run has hit, up to the most that berth, the node or
+// the workspace allows. It returns nil if the run hasn't hit a limit or the limit can't be raised.
 func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 	var r *Remedy
 	var flag string

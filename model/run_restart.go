@@ -8,40 +8,41 @@ import (
 	"berth/internal/words"
 )
 
-// RestartMode says after which ends of a run a new run is started. An instance that its owner
-// has stopped is never restarted.
+// RestartMode says when to start a new run after the previous one finishes. An instance that its owner stopped is
+// never restarted.
 type RestartMode string
 
-// The restart modes. Each mode includes the cases of the modes before.
+// The restart modes. Each one also covers the cases of the modes before it.
 const (
 	RestartNever     RestartMode = "never"
-	RestartOnLoss    RestartMode = "on-loss"    // the node rebooted or is lost
+	RestartOnLoss    RestartMode = "on-loss"    // the node rebooted or was lost
 	RestartOnFailure RestartMode = "on-failure" // the process failed
-	RestartAlways    RestartMode = "always"     // the process ended without an error
+	RestartAlways    RestartMode = "always"     // the process exited successfully
 )
 
-// RestartOptions say whether an instance starts again after the end of a run. The tags are those of Options.
+// RestartOptions say whether an instance is restarted when a run finishes. Options documents the struct tags.
 type RestartOptions[N any] struct {
 	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"when to restart: never, on-loss (node lost), on-failure or always (default: never for jobs without failover, otherwise on-loss)"`
-	// A run that lived for RestartCountResetAfter resets the count, except for a job.
+	// The restart count is reset when a run lasts for RestartCountResetAfter, unless the instance is a job.
 	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"max restarts (total for jobs, consecutive for other instances); 0 for no limit"`
 }
 
-// RestartPolicy is the policy of an instance. An empty Mode means on-loss for interactive instances and never for jobs.
+// RestartPolicy is an instance's restart policy. An empty Mode means on-loss for interactive instances and never for
+// jobs.
 type RestartPolicy RestartOptions[int]
 
-// RestartRequest is the restart policy of a request or a template, in which each field may be unset.
+// RestartRequest is the restart policy in a request or template, where any field may be unset.
 type RestartRequest RestartOptions[*int]
 
-// The parts of a description of restarts that follow the mode.
+// The keywords that can follow the mode in a --restart value.
 const (
-	RestartOnUnreachable = "on-unreachable" // with the failover time
-	RestartOnGPUFault    = "on-gpu-fault"   // the fault policy
-	RestartOnTimeout     = "on-timeout"     // with TimeoutRestarts
+	RestartOnUnreachable = "on-unreachable" // takes the failover time
+	RestartOnGPUFault    = "on-gpu-fault"   // sets the fault policy
+	RestartOnTimeout     = "on-timeout"     // takes the value of TimeoutRestarts
 )
 
-// DescribeRestart returns all settings that say when the instance starts again, as the value of the flag --restart, such
-// as "on-failure:3,on-unreachable:15m,on-gpu-fault".
+// DescribeRestart formats all of the instance's restart settings as a value for the --restart flag, such as
+// "on-failure:3,on-unreachable:15m,on-gpu-fault".
 func (i *Instance) DescribeRestart() string {
 	text := string(i.RestartPolicy.WithDefault(i.Kind).Mode)
 	if limit := i.RestartPolicy.MaxRestarts; limit > 0 && text != string(RestartNever) {
@@ -55,7 +56,7 @@ func (i *Instance) DescribeRestart() string {
 	}
 
 	onFault := i.Spec.OnFault
-	if i.ChangeableOptions != nil { // an answer of the API has no Spec
+	if i.ChangeableOptions != nil { // API responses carry the option here instead of in Spec
 		onFault = i.OnFault
 	}
 	if onFault != "" {
@@ -64,14 +65,14 @@ func (i *Instance) DescribeRestart() string {
 	return text
 }
 
-// The delay before a restart doubles with each restart in a row.
+// The restart delay doubles with each consecutive restart.
 const (
 	MinRestartDelay        = 5 * time.Second
 	MaxRestartDelay        = 5 * time.Minute
 	RestartCountResetAfter = 10 * time.Minute
 )
 
-// RestartDelay returns the delay before the n-th restart in a row, counted from 1.
+// RestartDelay returns the delay before the nth consecutive restart, counting from 1.
 func RestartDelay(n int) time.Duration {
 	d := MinRestartDelay
 	for ; n > 1 && d < MaxRestartDelay; n-- {
@@ -80,14 +81,14 @@ func RestartDelay(n int) time.Duration {
 	return min(d, MaxRestartDelay)
 }
 
-// ReasonRestartBackoff is the reason of a pending run that waits for its restart delay.
+// ReasonRestartBackoff means that a pending run is waiting out its restart delay.
 const ReasonRestartBackoff = "restart_backoff"
 
-// ReasonWaitingForOtherPlace is the reason of a restart that waits for another node or GPU, because the only free node
-// or GPU is the one on which the previous run has just failed.
+// ReasonWaitingForOtherPlace means that a restart is waiting for a different node or GPU, because the only free one
+// is where the previous run just failed.
 const ReasonWaitingForOtherPlace = "waiting_for_other_place"
 
-// ReasonCrashLoop is the reason of a run that could preempt others, but waits because its job keeps crashing.
+// ReasonCrashLoop means that a run could preempt others, but is waiting instead because its job keeps crashing.
 const ReasonCrashLoop = "crash_loop"
 
 // CrashLoop counts a job's consecutive runs that exited within RestartCountResetAfter without finishing their work.
@@ -98,13 +99,13 @@ type CrashLoop struct {
 	PreemptingSince time.Time `cbor:"3,keyasint,omitzero"`
 }
 
-// IsDelayed reports whether a restart waits on purpose: for its backoff, for another node or GPU, or to spare other
-// runs. A start request of a user ends such a wait.
+// IsDelayed reports whether a restart is being held back on purpose: for its backoff, for a different node or GPU, or
+// to avoid preempting other runs. A user can end the wait by starting the instance.
 func (r *Run) IsDelayed(at time.Time) bool {
 	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace || r.Reason == ReasonCrashLoop)
 }
 
-// WithDefault returns the policy with an empty mode replaced by the default of the kind of run.
+// WithDefault returns the policy with an empty mode replaced by the default for the given kind of run.
 func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	if p.Mode != "" {
 		return p
@@ -116,16 +117,17 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	return p
 }
 
-// The failover time of an instance says how long its node may be unreachable until the run ends, so that it can start
-// elsewhere. The node enforces the same time as a lease, which the leader renews.
+// An instance's failover time is how long its node can be unreachable before the run is stopped so that it can restart
+// elsewhere. The node enforces the same deadline through a lease, which the leader renews.
 
-// GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
-// The time can't be much shorter: during an upgrade the cluster may have no leader that renews leases, and the nodes would
-// stop healthy gangs. A lease is renewed after a quarter of its time, so gangs survive more than ten minutes without a leader.
+// GangFailoverAfter is a gang's default failover time, in seconds. Gangs get one by default because the remaining
+// ranks can't make progress without the lost one. It can't be much shorter: during an upgrade there may be no leader
+// to renew leases, and nodes would stop healthy gangs. A lease is renewed a quarter of the way through, so gangs
+// survive more than ten minutes without a leader.
 const GangFailoverAfter = 15 * 60
 
-// MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. Further
-// losses count, because the program may be the cause of the failures of the hosts.
+// MaxUncountedLosses is how many consecutive runs of a job can be lost with their nodes without using up a restart.
+// Further losses do count, because the job itself may be what's bringing the nodes down.
 const MaxUncountedLosses = 3
 
 // UsesGangFailover reports whether a request gets GangFailoverAfter by default.
@@ -133,8 +135,8 @@ func (t *Template) UsesGangFailover(r *CreateInstanceRequest) bool {
 	return r.Ranks > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil
 }
 
-// PoliciesOfNew returns the policies of the instance or gang that a request creates. A job with a failover time starts
-// again after the loss of its node, unless the request or the template has a restart mode.
+// PoliciesOfNew returns the policies for the instance or gang that r creates. A job with a failover time is restarted
+// when its node is lost, unless the request or the template sets a restart mode.
 func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	p := t.PoliciesFor(&r.PolicyRequest)
 	if t.UsesGangFailover(r) {
@@ -142,7 +144,7 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	}
 
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
-		// By default, the uncounted losses are followed by as many counted ones.
+		// By default, allow as many counted losses as uncounted ones.
 		p.RestartPolicy = RestartPolicy{
 			Mode:        RestartOnLoss,
 			MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses),
@@ -151,15 +153,15 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	return p
 }
 
-// HasFailover reports whether an instance is a job with a failover time. Such a job doesn't depend on its node.
+// HasFailover reports whether the instance is a job with a failover time. Such a job isn't tied to its node.
 func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAfter > 0 }
 
-// IsLostJobRun reports whether run belongs to a job with a failover time, and was lost with its node.
+// IsLostJobRun reports whether the instance is a job with a failover time and run was lost with its node.
 func (i *Instance) IsLostJobRun(run *Run) bool { return i.HasFailover() && run.Phase == PhaseLost }
 
-// CountRestart returns the number that the next restart has toward MaxRestarts, and its delay. restarts is the count so
-// far, and ranLong reports whether the process lasted RestartCountResetAfter. A job's count is never reset, or a
-// program that always fails after hours would spend money forever.
+// CountRestart returns the count toward MaxRestarts after one more restart, and the delay before that restart.
+// restarts is the count so far, and ranLong says whether the process lasted for RestartCountResetAfter. A job's count
+// is never reset, or a program that always fails after a few hours would spend money forever.
 func CountRestart(kind RunKind, restarts int, ranLong bool) (count int, delay time.Duration) {
 	switch {
 	case !ranLong:
@@ -170,7 +172,7 @@ func CountRestart(kind RunKind, restarts int, ranLong bool) (count int, delay ti
 	return 1, MinRestartDelay
 }
 
-// IsExceededBy reports whether the restart with this number is over the limit.
+// IsExceededBy reports whether count restarts are more than the policy allows.
 func (p RestartPolicy) IsExceededBy(count int) bool {
 	return p.MaxRestarts > 0 && count > p.MaxRestarts
 }
@@ -185,12 +187,12 @@ type LocalRestarts struct {
 	LastExit  string `json:"last_exit" cbor:"4,keyasint" max:"message"`
 }
 
-// AllowsRestart reports whether a new run follows if a run fails. restarts is Run.Restarts of the failing run.
+// AllowsRestart reports whether a run would be restarted if it failed. restarts is that run's Run.Restarts.
 func (p RestartPolicy) AllowsRestart(kind RunKind, restarts int) bool {
 	return p.WithDefault(kind).ShouldRestart(PhaseFailed) && !p.IsExceededBy(restarts+1)
 }
 
-// ShouldRestart reports whether a new run follows a run that ended in this phase.
+// ShouldRestart reports whether the mode calls for restarting a run that finished in the given phase.
 func (p RestartPolicy) ShouldRestart(end Phase) bool {
 	switch end {
 	case PhaseLost:

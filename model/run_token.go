@@ -8,14 +8,14 @@ import (
 	"berth/internal/keyset"
 )
 
-// Values of the option API, which says what a container may ask berth to do. Each includes the previous one.
+// Values of the API option, which says what a container can ask berth to do. Each level includes the one before it.
 const (
-	APINone     = "none" // empty in a RunSpec
+	APINone     = "none" // stored as "" in a RunSpec
 	APIServices = "services"
 	APIJobs     = "jobs"
 )
 
-// LesserAPI returns the level that allows less.
+// LesserAPI returns the more restrictive of two API levels, given in the form that a RunSpec stores.
 func LesserAPI(a, b string) string {
 	if a == APIJobs || b == "" {
 		return b
@@ -23,13 +23,13 @@ func LesserAPI(a, b string) string {
 	return a
 }
 
-// Where a container with the option API reaches berth.
+// The address at which a container can reach berth if its API option is set.
 const (
 	InsidePort = 7180
 	InsideHost = "127.0.0.1:7180"
 )
 
-// RunTokenKey is the key of the run token in Assignment.Secrets. No template variable has a space in its name.
+// RunTokenKey is the run token's key in Assignment.Secrets. The space keeps it from colliding with a template variable.
 const RunTokenKey = "run token" // #nosec G101 -- a name
 
 const (
@@ -59,10 +59,10 @@ func VerifyRunToken(keys keyset.Source, run, token string) error {
 	return keys.DeriveKeys(runTokenPurpose).Verify(run, signature)
 }
 
-// IsRunToken reports whether a credential looks like a result of RunToken.
+// IsRunToken reports whether text looks like a run token. It doesn't verify the token.
 func IsRunToken(text string) bool { return strings.HasPrefix(text, runTokenPrefix) }
 
-// InsideError is the refusal for something that a run token can't do. what is a verb phrase.
+// InsideError returns the error for an action that a run token isn't allowed to take. what is a verb phrase.
 func InsideError(what string) *Error {
 	return Errorf(CodeDenied, "can't %s from inside an instance", what).Advise("Run the command outside, with your own login")
 }
@@ -75,7 +75,7 @@ type CallingInstance struct {
 	Shares  []ShareMount `json:"shares,omitempty"`
 }
 
-// AdmitsOthers reports whether the instance has a web app or port that's open to more than its owner and admins.
+// AdmitsOthers reports whether the instance has a web app or port that's open to anyone besides its owner and admins.
 func (i *Instance) AdmitsOthers() bool {
 	return i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0 || len(i.Spec.PublicPorts()) > 0
 }

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// The data directory of an instance is the directory of its volume for the user's files. Uploads are unpacked there.
+// An instance's data directory is where the user's files are kept on its volume. Uploads are unpacked there.
 
-// DefaultDataDir is the data directory of an instance that has a working directory, but no volume_path from its template.
+// DefaultDataDir is the data directory of an instance that has a working directory but whose template doesn't set
+// volume_path.
 const DefaultDataDir = "/workspace"
 
-// DataDir returns the path in the container at which the data directory of the disk is mounted; empty: it
-// isn't mounted.
+// DataDir returns where the data directory is mounted in the container, or "" if it isn't mounted.
 func (s *RunSpec) DataDir() string {
 	if s.VolumePath == "" && s.WorkDir != "" {
 		return DefaultDataDir
@@ -21,20 +21,22 @@ func (s *RunSpec) DataDir() string {
 	return s.VolumePath
 }
 
-// StartDir returns the directory in which relative paths of berth cp and berth ls begin: the chosen working
-// directory, which is in the data directory, or else the data directory. The result is empty without a data directory.
+// StartDir returns the base for relative paths in berth cp and berth ls. That's the working directory if one was
+// chosen, and otherwise the data directory. It returns "" if there is no data directory.
 func (s *RunSpec) StartDir() string { return cmp.Or(s.WorkDir, s.VolumePath) }
 
-// SetWorkDir sets the working directory to dir, which is relative to the data directory. An empty dir changes
-// nothing.
+// SetWorkDir sets the working directory to dir, which is relative to the data directory. It does nothing if dir is
+// empty.
 func (s *RunSpec) SetWorkDir(dir string) error {
 	if dir == "" {
 		return nil
 	}
+
 	clean := path.Clean(dir)
 	if path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
 		return InvalidField("work_dir", "must be a relative path inside the data directory, e.g. train (got %.80q)", dir)
 	}
+
 	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
 	return validateName("work_dir", s.WorkDir, MaxText)
 }

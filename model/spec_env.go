@@ -9,12 +9,12 @@ import (
 	"berth/model/process"
 )
 
-// envName matches the names that containers accept. Shells can't set variables with dots in their names,
-// but some programs read such variables, for example discovery.type.
+// envName matches valid environment variable names. Shells can't set a variable with a dot in its name, but some
+// programs read such variables, for example discovery.type.
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 
-// ValidateEnvName refuses names that can't be an environment variable, and names that users can't
-// set. field is the field for the error.
+// ValidateEnvName checks that name is a valid environment variable name and that users are allowed to set it. Errors
+// are reported against field.
 func ValidateEnvName(field, name string) error {
 	if strings.HasPrefix(name, "BERTH_") {
 		return InvalidField(field, "can't set %.40s: the BERTH_ prefix is reserved", name)
@@ -22,8 +22,8 @@ func ValidateEnvName(field, name string) error {
 	return validateEnvName(field, name)
 }
 
-// validateEnvName is ValidateEnvName for templates: names that begin with BERTH_ are valid, because
-// built-in templates set such variables for berth-helper.
+// validateEnvName is like ValidateEnvName but allows the BERTH_ prefix, because built-in templates set such variables
+// for berth-helper.
 func validateEnvName(field, name string) error {
 	switch {
 	case len(name) > MaxName:

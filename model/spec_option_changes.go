@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// This file finds the settings that differ between two versions of an instance, by reflection. A "layer" is a struct
-// whose fields are options, such as ResourceRequest. Its struct tags, parsed into layerTypes, name the command-line flag
-// of each option.
+// This file uses reflection to find the settings that differ between two versions of an instance. A "layer" is a
+// struct whose fields are options, such as ResourceRequest. Its struct tags, which are parsed into layerTypes, give
+// each option's command-line flag.
 
 // Change is a difference in one option between an existing instance and a request.
 type Change struct {
@@ -21,8 +21,9 @@ type Change struct {
 	Wants any    `json:"wants,omitempty"`
 }
 
-// ChangesTo returns the options with a flag that differ. have and want are pointers to values of the same type. layer
-// points to the struct that has the tags for these fields, such as ResourceRequest for Resources.
+// ChangesTo returns the options that differ between have and want, which must point to values of the same type. Options
+// without a flag are ignored. layer points to the struct that carries the tags for those fields, such as a
+// ResourceRequest when comparing Resources.
 func ChangesTo(have, want, layer any) []Change {
 	return changes(reflect.ValueOf(have).Elem(), reflect.ValueOf(want).Elem(), reflect.TypeOf(layer).Elem())
 }
@@ -46,7 +47,7 @@ func changes(have, want reflect.Value, layer reflect.Type) (all []Change) {
 	return all
 }
 
-// ChangesTo compares the settings of an instance with the settings of its possible replacement, and returns the differences.
+// ChangesTo returns the settings that differ between the instance and next, its proposed replacement.
 func (i *Instance) ChangesTo(next *Instance) []Change {
 	all := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
 	if i.Template.Name == next.Template.Name {
@@ -58,6 +59,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 		}
 	}
 
+	// Normalize the GPU fractions, because both 0 and 1000 mean a whole GPU.
 	have := i.Resources
 	want := next.Resources
 	have.GPUFraction, want.GPUFraction = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
@@ -73,7 +75,8 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	return slices.DeleteFunc(all, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
 }
 
-// lifetime returns the time from the creation to the deletion in minutes, or an empty text.
+// lifetime formats the time from the instance's creation to its scheduled deletion, rounded to the minute. It returns
+// "" if no deletion is scheduled.
 func (i *Instance) lifetime() string {
 	if i.ToBeDeletedAt.IsZero() {
 		return ""
@@ -81,7 +84,7 @@ func (i *Instance) lifetime() string {
 	return i.ToBeDeletedAt.Sub(i.CreatedAt).Round(time.Minute).String()
 }
 
-// show returns the value of the option for people: an empty text or 0 becomes the word of the tag zero, such as "any".
+// show returns the option's value for display. A zero value is shown as the word in the "zero" tag, such as "any".
 func (o *Option) show(v reflect.Value) any {
 	if v.IsZero() && o.Zero != "" {
 		return o.Zero
@@ -89,7 +92,8 @@ func (o *Option) show(v reflect.Value) any {
 	return v.Interface()
 }
 
-// changedKeys returns the keys of the items that only one of the lists has. An item without a key is its own key.
+// changedKeys returns the keys of the items that appear in only one of the two slices. An item that has no key is used
+// as its own key.
 func changedKeys(a, b reflect.Value) (keys []string) {
 	for _, lists := range [][2]reflect.Value{{a, b}, {b, a}} {
 		for _, item := range lists[0].Seq2() {

@@ -7,13 +7,13 @@ import (
 	"berth/model/process"
 )
 
-// The options of an instance come from several sources, the layers: for example the template, and above it the request.
-// A higher layer overrides the options that it sets. The merge uses reflection, and layerTypes has the structs that it
-// merges field by field.
+// An instance's options come from several sources, called layers, such as the template and the request on top of it.
+// A higher layer overrides only the options that it sets. Merging uses reflection, and layerTypes lists the structs
+// that are merged field by field.
 
-// Overlay copies the options that a layer sets into below, which is another layer or the final options. Both arguments are
-// pointers to structs with the same fields in the same order, such as *RunSpec and *Spec. The lists and objects of below are
-// copied before a change, because they may belong to a row of the state.
+// Overlay copies the options that layer sets into below, which is either another layer or the final options. Both
+// arguments must point to structs with the same fields in the same order, such as *RunSpec and *Spec. Slices, maps and
+// nested objects in below are copied before they're changed, because they may be shared with the cluster state.
 func Overlay(below, layer any) { overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem()) }
 
 func overlay(below, layer reflect.Value) {
@@ -48,13 +48,13 @@ func overlay(below, layer reflect.Value) {
 	}
 }
 
-// keyed is an item of a list with unique keys. A higher layer adds its items to such a list, and replaces items with
-// the same key. Other lists are replaced as a whole.
+// keyed is the set of list items that have a unique key. A higher layer adds its items to a list of these, replacing
+// any that have the same key. All other lists are replaced as a whole.
 type keyed interface {
 	process.EnvVar | Port | SecretRef | ShareMount
 }
 
-// keyOf returns the key of a keyed item.
+// keyOf returns the item's key, or false if the item's type isn't keyed.
 func keyOf(item any) (key string, keyed bool) {
 	switch v := item.(type) {
 	case process.EnvVar:
@@ -74,13 +74,13 @@ func hasKeys(list reflect.Type) bool {
 	return keyed
 }
 
-// isUnset reports whether a layer doesn't set an option, so that the value of the layer below applies.
+// isUnset reports whether a layer leaves an option unset, so that the value from the layer below applies.
 func isUnset(v reflect.Value) bool {
 	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
 }
 
-// setFinalOption copies the value of a layer into a final option. zero is the value of the tag zero, such as "owner":
-// this word is stored as an empty string.
+// setFinalOption copies a layer's value into a final option. zero is the word in the option's "zero" tag, such as
+// "owner", which is stored as the empty string.
 func setFinalOption(to, from reflect.Value, zero string) {
 	if from.Kind() == reflect.String && from.String() == zero {
 		from = reflect.Zero(from.Type())
@@ -88,8 +88,8 @@ func setFinalOption(to, from reflect.Value, zero string) {
 	to.Set(from)
 }
 
-// removeReplaced removes the options from below that conflict with layer. A new entrypoint removes the command. A
-// secret removes the environment variable with the same name, and an environment variable removes such a secret.
+// removeReplaced removes the options in below that conflict with layer. A new entrypoint clears the command, and a
+// secret and an environment variable with the same name replace each other.
 func removeReplaced(below any, layer *Spec) {
 	var command *[]string
 	var env *[]process.EnvVar
@@ -111,6 +111,7 @@ func removeReplaced(below any, layer *Spec) {
 	*env, *secrets = withoutKeys(*env, layer.Secrets), withoutKeys(*secrets, layer.Env)
 }
 
+// withoutKeys returns a copy of items, leaving out those that have the same key as one of others.
 func withoutKeys[T, O keyed](items []T, others []O) []T {
 	replaced := map[string]bool{}
 	for _, other := range others {
@@ -123,9 +124,9 @@ func withoutKeys[T, O keyed](items []T, others []O) []T {
 	})
 }
 
-// mergeLists returns a new list with the items of both lists. An item of layer replaces the item with the same key at
-// its position: the order matters, because the first port serves the instance's web page. A port of layer without a
-// number only sets Publish on the port with the same name.
+// mergeLists returns a new slice with the items from both below and layer. An item in layer replaces the one with the
+// same key in place. The order matters, because the first port serves the instance's web app. A port in layer that has
+// no number only sets Publish on the port with the same name.
 func mergeLists(below, layer reflect.Value) reflect.Value {
 	merged := reflect.AppendSlice(reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len()), below)
 	indexByKey := map[string]int{} // a map, because the lists of a request can be long

@@ -9,27 +9,28 @@ import (
 	"berth/internal/words"
 )
 
-// This file, spec_option_overlay.go, spec_option_changes.go and instance_update.go find the options by reflection, so that no list can
-// forget a new option.
+// This file, spec_option_overlay.go, spec_option_changes.go and instance_update.go all find the options by reflection,
+// so there's no separate list that a new option could be left out of.
 
-// Option is a field of a layer, with its tags. A layer is the set of options from one source, such as a template or a
-// request; higher layers override lower layers. The comment of the type Options (spec.go) explains the tags.
+// Option describes one field of a layer, based on its struct tags. A layer is the set of options from one source, such
+// as a template or a request, and higher layers override lower ones. The Options type documents the tags.
 type Option struct {
-	Name  string // in requests, such as idle_timeout_seconds
-	Flag  string // on the command line and in berth.yaml, such as idle-timeout
+	Name  string // the name in requests, such as idle_timeout_seconds
+	Flag  string // the name on the command line and in berth.yaml, such as idle-timeout
 	Unit  string
 	Help  string
-	Words []string // allowed texts; empty: any
-	Zero  string   // the word that stands for an empty text or for 0, such as any
-	Value any      // pointer to the field of the layer, such as **int64
+	Words []string // the allowed strings, or nil if any string is allowed
+	Zero  string   // the word that stands for "" or 0, such as "any"
+	Value any      // a pointer to the layer's field, such as a **int64
 
-	// The tags with these names:
+	// These hold the tags of the same names.
 	see, in     string
 	change      string
 	least, most int64
 }
 
-// layerTypes has the fields of each layer type with their tags. A layer type has options, or contains structs with options.
+// layerTypes maps each layer type to its fields. A layer type is a struct that holds options, either directly or in
+// nested structs.
 var layerTypes = readTags(Spec{}, RunSpec{}, PolicyRequest{}, Policies{}, RestartRequest{}, RestartPolicy{}, ResourceRequest{}, Resources{},
 	CreateInstanceRequest{}, TemplateChoice{}, Probe{})
 
@@ -56,6 +57,7 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 				o.Words = strings.Split(words, ",")
 			}
 
+			// A missing tag fails to parse, which leaves the bound at 0.
 			o.least, _ = strconv.ParseInt(tag.Get("least"), 10, 64)
 			o.most, _ = strconv.ParseInt(tag.Get("most"), 10, 64)
 			all[t] = append(all[t], o)
@@ -64,7 +66,7 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 	return all
 }
 
-// OptionsOf returns the options with a flag. layer is a pointer to a layer, such as a *CreateInstanceRequest.
+// OptionsOf returns the options that have a flag. layer must point to a layer, such as a CreateInstanceRequest.
 func OptionsOf(layer any) (options []Option) {
 	v := reflect.ValueOf(layer).Elem()
 	for i, o := range layerTypes[v.Type()] {
@@ -79,7 +81,7 @@ func OptionsOf(layer any) (options []Option) {
 	return options
 }
 
-// ForMembers returns the options that all members of the workspace may read.
+// ForMembers returns a copy of the spec with only the options that every member of the workspace can read.
 func (s *RunSpec) ForMembers() (shown RunSpec) {
 	from := reflect.ValueOf(s).Elem()
 	to := reflect.ValueOf(&shown).Elem()
@@ -91,7 +93,7 @@ func (s *RunSpec) ForMembers() (shown RunSpec) {
 	return shown
 }
 
-// TextSize returns the number of bytes of all texts.
+// TextSize returns the total length in bytes of all the strings in the spec.
 func (s *RunSpec) TextSize() int { return textSize(reflect.ValueOf(s).Elem()) }
 
 func textSize(v reflect.Value) (n int) {
@@ -112,8 +114,8 @@ func textSize(v reflect.Value) (n int) {
 	return n
 }
 
-// checkOptions checks numbers against the tags least and most, and texts against the tag enum. options is a pointer to
-// a RunSpec or Policies.
+// checkOptions checks numbers against their "least" and "most" tags, and strings against their "enum" tag. options
+// must point to a RunSpec or Policies.
 func checkOptions(options any) error { return checkFields(reflect.ValueOf(options).Elem(), "") }
 
 func checkFields(v reflect.Value, prefix string) error {
@@ -133,7 +135,7 @@ func checkFields(v reflect.Value, prefix string) error {
 	return nil
 }
 
-// checkKeys refuses a list in which a key stands twice.
+// checkKeys returns an error if two items have the same key.
 func checkKeys[T keyed](field string, items []T) error {
 	seen := map[string]bool{}
 	for _, item := range items {
@@ -146,7 +148,7 @@ func checkKeys[T keyed](field string, items []T) error {
 	return nil
 }
 
-// checkLayer refuses options that a layer (template or request) can't have.
+// checkLayer returns an error if s sets an option that isn't allowed in the given layer, "template" or "request".
 func (s *Spec) checkLayer(layer string) error {
 	v := reflect.ValueOf(s).Elem()
 	for i, o := range layerTypes[v.Type()] {

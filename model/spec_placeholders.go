@@ -6,25 +6,24 @@ import (
 	"strings"
 )
 
-// Texts of templates contain ${name} for the value of a variable. A second dollar sign makes the
-// text literal, as in Compose files: $${name} stands for ${name}, and $$${name} for a dollar sign
-// and the value. Dollar signs elsewhere have no special meaning.
+// Strings in a template use ${name} to refer to a variable. As in Compose files, doubling the dollar sign escapes it:
+// $${name} produces a literal ${name}, and $$${name} produces a dollar sign followed by the value. Dollar signs
+// anywhere else have no special meaning.
 //
-// Servers replace all variables except secrets. The node replaces the secrets when the container
-// starts, so the rendered texts of a RunSpec still have ${name} of secrets, and $${name} where
-// ${name} is literal.
+// Servers replace all variables except secrets, which the node replaces when the container starts. So the rendered
+// strings in a RunSpec still contain ${name} for a secret, and $${name} where that text is meant literally.
 
-// placeholder matches ${name} with all dollar signs before the brace.
+// placeholder matches ${name}, including all the dollar signs before the brace.
 var placeholder = regexp.MustCompile(`(\$+)\{([a-z][a-zA-Z0-9_]*)\}`)
 
-// secretMark marks the position of a secret while a text is rendered. Validation refuses zero bytes, so no other text
-// contains the mark.
+// secretMark marks the position of a secret while a string is being rendered. Validation rejects NUL bytes, so the
+// mark can't appear for any other reason.
 const secretMark = "\x00"
 
-// markedName matches {name} with all dollar signs and the secretMark before the brace.
+// markedName matches {name}, including any dollar signs and secretMark before the brace.
 var markedName = regexp.MustCompile(`\$*` + secretMark + `?\{[a-z][a-zA-Z0-9_]*\}`)
 
-// placeholderNames returns the names of the variables that a text uses.
+// placeholderNames returns the names of the variables that text refers to, skipping escaped placeholders.
 func placeholderNames(text string) (names []string) {
 	for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
 		if len(m[1])%2 == 1 {
@@ -34,7 +33,7 @@ func placeholderNames(text string) (names []string) {
 	return names
 }
 
-// Expand replaces ${name} and $${name} of the variables in values. Other names stay unchanged.
+// Expand replaces ${name} and unescapes $${name} for each name in values. It leaves other names unchanged.
 func Expand(text string, values map[string]string) string {
 	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
 		if _, known := values[nameIn(match)]; !known {
@@ -44,11 +43,13 @@ func Expand(text string, values map[string]string) string {
 	})
 }
 
-// expandAll replaces each ${name} and $${name}.
+// expandAll is like Expand, but treats names that aren't in values as having an empty value.
 func expandAll(text string, values map[string]string) string {
 	return placeholder.ReplaceAllStringFunc(text, func(match string) string { return expandMatch(match, values) })
 }
 
+// expandMatch expands a single placeholder. Each pair of dollar signs becomes one, and the variable is replaced only
+// if a dollar sign is left over.
 func expandMatch(match string, values map[string]string) string {
 	dollars := strings.IndexByte(match, '{')
 	text := match[dollars:]
@@ -58,7 +59,7 @@ func expandMatch(match string, values map[string]string) string {
 	return strings.Repeat("$", dollars/2) + text
 }
 
-// escape returns a text that expandAll turns into the given text.
+// escape doubles the dollar signs of every placeholder, so that expandAll turns the result back into text.
 func escape(text string) string {
 	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
 		return strings.Repeat("$", strings.IndexByte(match, '{')) + match
@@ -77,14 +78,16 @@ func expandForNode(text string, values map[string]string, secrets map[string]Sec
 	return escapeForNode(expandAll(text, marked), secrets)
 }
 
-// escapeForNode is the inverse of Expand: on the node, Expand turns the result into the given text, with
-// a secret in the place of each secretMark.
+// escapeForNode prepares text for the node's call to Expand, which will turn the result back into text with each
+// marked secret filled in.
 func escapeForNode(text string, secrets map[string]Secret) string {
 	return markedName.ReplaceAllStringFunc(text, func(match string) string {
 		name := nameIn(match)
 		if _, isSecret := secrets[name]; !isSecret {
 			return match
 		}
+
+		// Escape the literal dollar signs, and add an unescaped one if this is a real reference to the secret.
 		dollars := 2 * strings.Count(match, "$")
 		if strings.Contains(match, secretMark) {
 			dollars++

@@ -7,37 +7,35 @@ import (
 	"strings"
 )
 
-// Port is a port of the container. Number may be a variable, such as "${notebook_port}".
+// Port is a container port. Number may be a variable, such as "${notebook_port}".
 type Port struct {
 	Name     string `json:"name" cbor:"1,keyasint"`
 	Number   string `json:"number" cbor:"2,keyasint" doc:"port number; in an instance request, leave empty to publish the template port of the same name"`
 	Protocol string `json:"protocol,omitempty" cbor:"3,keyasint" enum:"HTTP,HTTPS,TCP,SSH"`
-	// Path is the path of the page at an HTTP port, such as "/lab". A secret variable in the path ("/?token=${token}")
-	// gets its value only when the owner asks for the addresses of the instance.
+	// Path is the URL path of the web app on an HTTP port, such as "/lab". A secret variable in it, as in
+	// "/?token=${token}", is filled in only when the owner asks for the instance's addresses.
 	Path string `json:"path,omitempty" cbor:"4,keyasint,omitempty" doc:"web app path on an HTTP port, e.g. /lab"`
-	// Publish opens the port to everybody who can reach the host, see IsPublished.
+	// Publish opens the port to anyone who can reach the node. SSH ports are published even without it.
 	Publish bool `json:"publish,omitempty" cbor:"5,keyasint,omitempty" doc:"publish the port on the node's address, where anyone who can reach the node can use it without logging in"`
 }
 
-// Probe decides when a container is ready: its port accepts connections and, with HTTPPath,
-// answers a GET with a status below 500. Until then the run is in phase starting. A run that
-// isn't ready within Timeout fails.
+// Probe decides when a container is ready. Its port must accept connections and, if HTTPPath is set, answer a GET with
+// a status below 500. The run stays in the starting phase until then, and fails if it isn't ready within Timeout.
 type Probe struct {
 	HTTPPath string `json:"http_path,omitempty" cbor:"1,keyasint,omitempty" doc:"path to GET; the instance is ready when the status is below 500 (default: ready when the port accepts connections)"`
-	// Port is a number, a variable or the name of a port; empty means the first port. In a
-	// RunSpec, Port is always a number.
+	// Port is a number, a variable or a port name, or empty for the first port. In a RunSpec, it's always a number.
 	Port    string `json:"port,omitempty" cbor:"2,keyasint,omitempty" doc:"port number, name or variable (default: the first port)"`
 	Timeout int    `json:"timeout_seconds,omitempty" cbor:"3,keyasint,omitempty" doc:"probe timeout (default: 300)"`
 }
 
-// Timeouts of probes in seconds.
+// Probe timeouts, in seconds.
 const (
 	DefaultProbeTimeout = 300
 	MaxProbeTimeout     = 24 * 60 * 60
 )
 
-// validatePorts checks ports and probe of a template. Port numbers that are variables are checked after rendering (when
-// the variables have been replaced by their values), by RunSpec.validatePorts.
+// validatePorts checks a template's ports and probe. Port numbers that are variables are checked later by
+// RunSpec.validatePorts, once the variables have been replaced.
 func (t *Template) validatePorts() error {
 	for _, p := range t.Ports {
 		if err := p.validatePath(); err != nil {
@@ -83,20 +81,19 @@ func (p *Port) validatePath() error {
 // HasWebApp reports whether browsers can open the port.
 func (p *Port) HasWebApp() bool { return p.Protocol == "HTTP" || p.Protocol == "HTTPS" }
 
-// IsPublished reports whether the port is opened at an address of the host, where berth checks no login. SSH ports are
-// always published, because SSH servers ask for a key. Other ports are reachable only through berthd, unless Publish is
-// set.
+// IsPublished reports whether the port is exposed on the node's address, where berth doesn't require a login. SSH ports
+// are always published, because SSH servers require a key. Other ports are reachable only through berthd unless
+// Publish is set.
 func (p *Port) IsPublished() bool { return p.Publish || p.Protocol == "SSH" }
 
-// HasSecretPath reports whether the URL path of the port contains a secret variable, such as the token of a notebook.
-// In that case the program checks access itself.
+// HasSecretPath reports whether the port's URL path contains a secret variable, such as a notebook token. If it does,
+// the app controls access itself.
 func (t *Template) HasSecretPath(p *Port) bool {
 	return slices.ContainsFunc(placeholderNames(p.Path), func(name string) bool {
 		return slices.ContainsFunc(t.Variables, func(v Variable) bool { return v.Name == name && v.Type == VarSecret })
 	})
 }
 
-// portProtocols are the protocols of ports.
 var portProtocols = []string{"HTTP", "HTTPS", "TCP", "SSH"}
 
 func validateRequestPorts(ports []Port) error {
@@ -122,7 +119,7 @@ func validateRequestPorts(ports []Port) error {
 	return nil
 }
 
-// validatePorts checks the rendered ports and the rendered probe.
+// validatePorts checks the ports and the probe after their variables have been replaced.
 func (s *RunSpec) validatePorts() error {
 	for _, p := range s.Ports {
 		if p.Number == "" && p.Publish {
@@ -146,8 +143,8 @@ func validatePort(field, number string) error {
 	return nil
 }
 
-// probeWithPortName returns the probe with the name of its port instead of the number, so that the probe follows the
-// port if a request gives the port another number.
+// probeWithPortName returns the probe with its port given by name instead of by number, so that the probe follows the
+// port if a request renumbers it.
 func (t *Template) probeWithPortName() *Probe {
 	for _, port := range t.Ports {
 		if t.Probe != nil && t.Probe.Port == port.Number {
@@ -159,11 +156,12 @@ func (t *Template) probeWithPortName() *Probe {
 	return t.Probe
 }
 
-// resolveProbe replaces the name of a port in the probe by its number.
+// resolveProbe replaces a port name in the probe with that port's number. An empty name means the first port.
 func (s *RunSpec) resolveProbe() {
 	if s.Probe == nil {
 		return
 	}
+
 	p := *s.Probe
 	for _, port := range s.Ports {
 		if p.Port == "" || p.Port == port.Name {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Whether a port is public is the only thing about the ports of an instance that can change. A node publishes ports when
-// a container starts, so an active run keeps what it has.
+// The only thing about an instance's ports that can be changed is whether they're public. Nodes publish ports when a
+// container starts, so a change doesn't affect the active run.
 
 // The values of UpdateInstanceRequest.PortAccess.
 const (
@@ -15,7 +15,8 @@ const (
 	PortPublic = "public"
 )
 
-// PortsWithAccess returns the ports that access names, by name or number, with their new value of Publish.
+// PortsWithAccess returns the ports that appear in access, with Publish updated to match. access maps a port's name or
+// number to PortOwner or PortPublic.
 func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, err error) {
 	for _, ref := range slices.Sorted(maps.Keys(access)) {
 		if access[ref] != PortOwner && access[ref] != PortPublic {
@@ -49,7 +50,7 @@ func (s *RunSpec) PublicPorts() (names []string) {
 	return names
 }
 
-// equalExceptAccess reports whether two lists of ports differ at most in Publish.
+// equalExceptAccess reports whether two lists of ports are equal, ignoring Publish.
 func equalExceptAccess(a, b []Port) bool {
 	return slices.EqualFunc(a, b, func(p, q Port) bool {
 		p.Publish = q.Publish

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Provenance says which code an instance was created with. Unlike Options.Upload, it outlasts the first start.
+// Provenance records which code an instance was created from. Unlike Options.Upload, it's kept after the first start.
 type Provenance struct {
 	Commit  string `json:"commit,omitempty" cbor:"1,keyasint,omitempty" doc:"git commit that was checked out, as reported by the client"`
 	Branch  string `json:"branch,omitempty" cbor:"2,keyasint,omitempty"`
@@ -13,7 +13,7 @@ type Provenance struct {
 	Upload  string `json:"upload_digest,omitempty" cbor:"4,keyasint,omitempty" doc:"digest of the upload; set by the server if the request has an upload"`
 }
 
-// WithUpload returns a copy of p, which may be nil, that records an upload.
+// WithUpload returns a copy of p that records the upload's digest. p may be nil.
 func (p *Provenance) WithUpload(u *Upload) *Provenance {
 	n := *cmp.Or(p, &Provenance{})
 	_, digest, _ := strings.Cut(u.ID, "-")

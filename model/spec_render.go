@@ -10,11 +10,11 @@ import (
 // command that takes it as an argument is dropped, so the image's default command runs.
 const CommandVariable = "command"
 
-// Render replaces the variables of the template by values. public contains the values of all
-// variables except secrets, including defaults. secrets contains the plain text of secret
-// variables, which the caller must encrypt; the spec keeps ${name} for them, and the node
-// replaces ${name} when the container starts. random generates the values of secrets with
-// Variable.Generate.
+// Render replaces the template's variables with values, and returns the resulting spec.
+//
+// public holds the value of every variable that isn't a secret, including defaults. secrets holds the plaintext of the
+// secret variables, which the caller must encrypt. The spec still refers to those as ${name}, and the node fills them
+// in when the container starts. random generates the values of secrets that have Variable.Generate set.
 func (t *Template) Render(values map[string]string, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
 	for name := range values {
 		if t.variable(name) == nil {
@@ -22,6 +22,7 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		}
 	}
 
+	// Work out each variable's value.
 	public = map[string]string{}
 	secrets = map[string]Secret{}
 	for i := range t.Variables {
@@ -50,7 +51,7 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		}
 	}
 
-	// forNode marks the texts in which the node will replace the secrets.
+	// Substitute the values. forNode is true for the strings in which the node will fill in secrets.
 	layer := t.mapTexts(func(_, text string, forNode bool) string {
 		if forNode {
 			return expandForNode(text, public, secrets)
@@ -74,7 +75,8 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 // execOfCommand matches a shell's exec whose arguments include CommandVariable.
 var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exec[ \t]+((?:[^;&|\n'"]|\\\n|"[^"]*"|'[^']*')*\$\{` + CommandVariable + `\})`)
 
-// withoutExec adapts a template's script to a line with several commands. "exec a && b" would skip b and succeed.
+// withoutExec removes the exec that a template's script runs the user's command line with, if line contains more than
+// one command. Otherwise "exec a && b" would skip b and still succeed.
 func withoutExec(script, line string) string {
 	if !strings.ContainsAny(line, ";&|\n") {
 		return script
@@ -82,13 +84,13 @@ func withoutExec(script, line string) string {
 	return execOfCommand.ReplaceAllString(script, "$1$2")
 }
 
-// WithStoredKeys returns the template for a user with stored SSH keys: variables for public keys may
-// stay empty, since the container reads the stored keys from the file that BERTH_AUTHORIZED_KEYS names.
+// WithStoredKeys adapts the template for a user who has stored SSH keys. Public key variables become optional, since
+// the container reads the stored keys from the file named by BERTH_AUTHORIZED_KEYS.
 func (t *Template) WithStoredKeys() *Template {
 	return t.withOptionalVariables(func(v Variable) bool { return v.Type == VarPublicKey })
 }
 
-// withOptionalVariables returns a copy of the template in which some variables aren't required.
+// withOptionalVariables returns a copy of the template in which the variables that match isOptional aren't required.
 func (t *Template) withOptionalVariables(isOptional func(Variable) bool) *Template {
 	n := *t
 	n.Variables = slices.Clone(t.Variables)
@@ -98,16 +100,16 @@ func (t *Template) withOptionalVariables(isOptional func(Variable) bool) *Templa
 	return &n
 }
 
-// WithDefaults returns the final options: the defaults of berth, overridden by the options that s sets.
+// WithDefaults returns the final options: berth's defaults, overridden by whatever s sets.
 func (s *Spec) WithDefaults() RunSpec {
 	r := RunSpec{StopGrace: DefaultStopGrace, Stoppable: true}
 	Overlay(&r, s)
 	return r
 }
 
-// ForKind returns the template adapted to instances of a kind; an empty kind means the template's kind. For another
-// kind, ForKind drops the policies, the probe and the idle timeout: for example, a job must not inherit the restart
-// policy of a service.
+// ForKind adapts the template to the given kind of instance. An empty kind means the template's own. For any other
+// kind, it drops the policies, probe, idle timeout and service options. A job, for example, must not inherit a
+// service's restart policy.
 func (t *Template) ForKind(kind RunKind) *Template {
 	if kind == "" || kind == t.Kind {
 		return t

@@ -7,9 +7,9 @@ import (
 	"berth/model/label"
 )
 
-// Resources are the resources that an instance requests. GPUType lists accepted types,
-// separated by "|" or commas. CPUMilli and MemoryMiB may be 0, which people see as "auto": a run then gets the amount at
-// its placement, because the amount depends on the host (fit.GPUPart).
+// Resources are the resources that an instance requests. GPUType lists the acceptable types, separated by "|" or
+// commas. CPUMilli and MemoryMiB may be 0, which users see as "auto". The amount then depends on the node, so it's
+// chosen when the run is placed (see fit.GPUPart).
 type Resources struct {
 	GPUCount     int    `json:"gpu_count" cbor:"1,keyasint" required:"false"`
 	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
@@ -22,9 +22,9 @@ type Resources struct {
 	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of eligible nodes, e.g. pool=teaching; if omitted, any node available to the workspace is eligible"`
 }
 
-// ResourceRequest has the resources that a request sets, with the fields of Resources in the same order. A nil field
-// gets the value of the template or, if the template has none, the default of the cluster. The tags flag, unit and zero
-// describe the field's command-line flag (see Options).
+// ResourceRequest holds the resources that a request sets. It has the same fields as Resources, in the same order. A
+// nil field takes the template's value, or the cluster's default if the template doesn't set one. The flag, unit and
+// zero tags describe the field's command-line flag, as documented on Options.
 type ResourceRequest struct {
 	GPUCount     *int    `json:"gpu_count,omitempty" cbor:"1,keyasint,omitempty" flag:"gpus" doc:"number of GPUs"`
 	GPUVendor    *string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
@@ -37,8 +37,8 @@ type ResourceRequest struct {
 	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"nodes to run on, e.g. gpu-3, pool=teaching, rack=a,b, node!=gpu-1 or any"`
 }
 
-// Upper bounds of requests. They detect typing errors; whether a node has the resources is
-// checked by the scheduler.
+// Upper limits on requests. They're only meant to catch typos. The scheduler checks whether any node actually has the
+// resources.
 const (
 	MaxGPUCount   = 64
 	MaxCPUMilli   = 1_024_000
@@ -46,14 +46,14 @@ const (
 	MaxStorageMiB = 1 << 30  // 1 PiB
 )
 
-// Resources of an instance for which neither request nor template has a value. GPUs can bring more cores and memory.
+// Defaults for resources that neither the request nor the template sets. A run with GPUs may get more CPUs and memory.
 const (
 	DefaultCPUMilli   = 1000
 	DefaultMemoryMiB  = 2 * 1024
 	DefaultStorageMiB = 10 * 1024
 )
 
-// AtLeast returns the resources with the smallest amounts that a run can get for cores and memory that are left open.
+// AtLeast returns a copy of r in which "auto" CPUs and memory are replaced by the least that a run can get.
 func (r *Resources) AtLeast() *Resources {
 	least := *r
 	least.CPUMilli = cmp.Or(r.CPUMilli, DefaultCPUMilli)
@@ -61,7 +61,7 @@ func (r *Resources) AtLeast() *Resources {
 	return &least
 }
 
-// Known returns the resources with all amounts that don't depend on the host. Only a request with GPUs keeps its zeros.
+// Known fills in the amounts that don't depend on the node. "Auto" amounts remain only if r requests GPUs.
 func (r *Resources) Known() *Resources {
 	if r.GPUCount == 0 {
 		return r.AtLeast()
@@ -69,7 +69,7 @@ func (r *Resources) Known() *Resources {
 	return r
 }
 
-// IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
+// IsWithin reports whether a run that needs r is sure to fit anywhere that a run that needs other fits.
 func (r *Resources) IsWithin(other *Resources) bool {
 	isNoStricter := func(filter, otherFilter string) bool { return filter == "" || filter == otherFilter }
 
@@ -90,7 +90,7 @@ func (r *Resources) IsWithin(other *Resources) bool {
 		isNoStricter(r.NodeSelector, other.NodeSelector)
 }
 
-// Validate checks the bounds of all resources.
+// Validate checks that every resource is within its allowed range.
 func (r *Resources) Validate() error {
 	switch {
 	case r.GPUFraction < 0 || r.GPUFraction > 1000:
@@ -118,7 +118,7 @@ func validateSelector(text string) error {
 	return nil
 }
 
-// IsShared reports whether the request is for a part of a device.
+// IsShared reports whether the request is for a fraction of a GPU.
 func (r *Resources) IsShared() bool { return r.GPUFraction > 0 && r.GPUFraction < 1000 }
 
 // MilliPerGPU returns the requested share of each device in thousandths.
@@ -138,7 +138,7 @@ func (q *ResourceRequest) WithDefaults(template Resources) Resources {
 	return r
 }
 
-// RequestedResources returns the resources of a run as they were before its placement.
+// RequestedResources returns the run's resources as they were requested, before placement filled in "auto" amounts.
 func (r *Run) RequestedResources() *Resources {
 	requested := r.Resources
 	if r.IsCPUAuto {

@@ -8,65 +8,65 @@ import (
 	"time"
 )
 
-// SealedSecret is an encrypted secret, as stored in the Raft log and in snapshots. The key is in neither: it is in the
-// file secret.key (mode 0600) of the data directory.
+// SealedSecret is an encrypted secret, as stored in the Raft log and in snapshots. The key is stored in neither. It's
+// kept in secret.key (mode 0600) in berthd's data directory.
 type SealedSecret struct {
 	KeyID      string `json:"key_id" cbor:"1,keyasint"`
 	Nonce      []byte `json:"nonce" cbor:"2,keyasint"`
 	Ciphertext []byte `json:"ciphertext" cbor:"3,keyasint"`
 }
 
-// Secret is a secret in plain text in memory. All ways to print or encode a Secret give
-// [redacted]; only Reveal returns the text.
+// Secret holds a plaintext secret in memory. Printing or encoding it in any way produces "[redacted]". Only Reveal
+// returns the plaintext.
 type Secret struct {
-	// The field is a pointer because fmt prints unexported fields of an enclosing struct
-	// without calling the methods of Secret.
+	// text is a pointer because fmt doesn't call Secret's methods when a Secret is an unexported field of another
+	// struct. It prints the fields instead, and a pointer shows only an address.
 	text *string
 }
 
 // NewSecret returns a Secret with the given text.
 func NewSecret(text string) Secret { return Secret{&text} }
 
-// Reveal returns the text of the secret, and "" for the zero value.
+// Reveal returns the plaintext, or "" for the zero Secret.
 func (s Secret) Reveal() string { return TextOf(s.text) }
 
 const redacted = "[redacted]"
 
 func (s Secret) String() string { return redacted }
 
-// Format prints [redacted] for every verb of fmt, including %d and %x.
+// Format prints "[redacted]" for every fmt verb, including %d and %x.
 func (s Secret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, redacted) }
 
-// MarshalText returns [redacted] to encoders such as JSON and slog.
+// MarshalText returns "[redacted]" to encoders such as encoding/json and slog.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(redacted), nil }
 
-// Limits of secrets.
+// Limits on secrets.
 const (
-	MaxSecretSize      = MaxArgumentSize // bytes of a value, which becomes an environment variable
-	MaxSecretsPerSpec  = 32              // so that a process can start with all of them
-	sealedSecretExcess = 64              // bytes that the encryption may add
+	MaxSecretSize      = MaxArgumentSize // bytes in a value, which has to fit in an environment variable
+	MaxSecretsPerSpec  = 32              // few enough that a process can start with all of them
+	sealedSecretExcess = 64              // bytes that encryption can add
 )
 
-// NamedSecret is a secret of a workspace. Instances get the value as an environment variable. No
-// answer contains the value.
+// NamedSecret is a secret that's stored in a workspace. Instances receive its value as an environment variable. The
+// value never appears in an API response.
 type NamedSecret struct {
 	Workspace   string       `json:"workspace" cbor:"1,keyasint"`
 	Owner       string       `json:"owner,omitempty" cbor:"2,keyasint,omitempty" doc:"user whose instances can use the secret; omitted for workspace-wide secrets"`
-	Shared      bool         `json:"shared" cbor:"-" doc:"whether all instances in the workspace can use the secret"` // the API fills the field
+	Shared      bool         `json:"shared" cbor:"-" doc:"whether all instances in the workspace can use the secret"` // set by the API
 	Name        string       `json:"name" cbor:"3,keyasint"`
 	Value       SealedSecret `json:"-" cbor:"4,keyasint"`
 	CreatedAt   time.Time    `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt   time.Time    `json:"updated_at" cbor:"6,keyasint"`
 	ModifyIndex uint64       `json:"modify_index" cbor:"7,keyasint"`
-	// Earlier has the last replaced values, the newest first. They may still be valid, and files may still have them, so
-	// berth searches for them too. No container gets them.
+	// Earlier holds the most recently replaced values, newest first. They may still be valid and may still be in
+	// files, so berth scans for them too. They're never passed to a container.
 	Earlier []SealedSecret `json:"-" cbor:"720,keyasint,omitempty"`
 }
 
 // MaxEarlierValues limits NamedSecret.Earlier.
 const MaxEarlierValues = 3
 
-// Size returns the bytes of all encrypted values.
+// Size returns the total size in bytes of the current and earlier encrypted values.
 func (s *NamedSecret) Size() int {
 	size := len(s.Value.Ciphertext)
 	for _, value := range s.Earlier {
@@ -75,11 +75,12 @@ func (s *NamedSecret) Size() int {
 	return size
 }
 
-// Validate checks the name, and the size of the encrypted value.
+// Validate checks the name and the size of the encrypted value.
 func (s *NamedSecret) Validate() error {
 	if err := ValidateEnvName("name", s.Name); err != nil {
 		return err
 	}
+
 	size := len(s.Value.KeyID) + len(s.Value.Nonce) + len(s.Value.Ciphertext)
 	if size > MaxSecretSize+sealedSecretExcess {
 		return InvalidField("value", "too large (max %d bytes)", MaxSecretSize)
@@ -87,7 +88,7 @@ func (s *NamedSecret) Validate() error {
 	return nil
 }
 
-// ValidateSecretValue checks the plain text of a secret. The error doesn't contain the text.
+// ValidateSecretValue checks a secret's plaintext. The error never includes the value.
 func ValidateSecretValue(value string) error {
 	if value == "" {
 		return InvalidField("value", "can't be empty")
@@ -95,17 +96,16 @@ func ValidateSecretValue(value string) error {
 	return validateText("value", value, MaxSecretSize)
 }
 
-// SecretRef gives a container a NamedSecret as an environment variable.
+// SecretRef exposes a NamedSecret to a container as an environment variable.
 type SecretRef struct {
 	Name string `json:"name" cbor:"1,keyasint"`
 	Env  string `json:"env,omitempty" cbor:"2,keyasint,omitempty" doc:"environment variable to set (default: the secret's name)"`
 }
 
-// EnvName returns the environment variable that gets the value.
+// EnvName returns the name of the environment variable that receives the value.
 func (r SecretRef) EnvName() string { return cmp.Or(r.Env, r.Name) }
 
-// Key returns the key of the value in Assignment.Secrets. The space in the key avoids a conflict with a
-// variable of the template.
+// Key returns the value's key in Assignment.Secrets. The space keeps it from colliding with a template variable.
 func (r SecretRef) Key() string { return "secret " + r.Name }
 
 func hasSecretFor(refs []SecretRef, variable string) bool {

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Template has the options from which instances are created; a request can override them. Each run has a rendered copy
-// (with values in place of the variables), so a change of the template doesn't affect existing runs.
+// Template is a preset of options for new instances, which a request can override. Each run gets its own copy with the
+// variables filled in, so changing a template doesn't affect existing runs.
 type Template struct {
 	Name          string               `json:"name" cbor:"1,keyasint"`
 	Description   string               `json:"description" cbor:"2,keyasint" required:"false"`
-	Spec          `cbor:"43,keyasint"` // the texts may contain ${name} of variables
+	Spec          `cbor:"43,keyasint"` // strings may refer to variables as ${name}
 	PolicyRequest `cbor:"44,keyasint"`
 	Variables     []Variable `json:"variables,omitempty" cbor:"6,keyasint,omitempty"`
 	Resources     Resources  `json:"resources" cbor:"10,keyasint" required:"false" doc:"default resources; 0 means the template doesn't set a value"`
@@ -22,8 +22,8 @@ type Template struct {
 	ModifyIndex   uint64     `json:"modify_index" cbor:"20,keyasint" readOnly:"true"`
 }
 
-// Validate checks that the template can be rendered: names, types, options, defaults, and that
-// a variable is declared for each ${name}.
+// Validate checks that the template can be rendered. It checks names, types, options and defaults, and that every
+// ${name} refers to a declared variable.
 func (t *Template) Validate() error {
 	if err := ValidateLabel("name", t.Name, MaxSlug); err != nil {
 		return err
@@ -54,6 +54,7 @@ func (t *Template) Validate() error {
 		return InvalidField("volume_path", "must be an absolute path (got %q)", t.VolumePath)
 	}
 
+	// Check the options, policies and resources that an instance would get if its request overrode nothing.
 	unrendered := t.WithDefaults()
 	policies := t.PoliciesFor(&PolicyRequest{})
 	resources := (&ResourceRequest{}).WithDefaults(t.Resources)

@@ -16,8 +16,8 @@ type Variable struct {
 	Default     string       `json:"default,omitempty" cbor:"4,keyasint,omitempty"`
 	Required    bool         `json:"required,omitempty" cbor:"5,keyasint,omitempty"`
 	Options     []string     `json:"options,omitempty" cbor:"6,keyasint,omitempty" doc:"allowed values, if restricted"`
-	// Generate creates a random value for a secret without a value when the instance is
-	// created. The owner finds the value in the endpoints of the instance.
+	// Generate gives a secret a random value if the instance is created without one. The owner can find the value in
+	// the instance's endpoints.
 	Generate bool `json:"generate,omitempty" cbor:"7,keyasint,omitempty" doc:"generate a random value for the secret if none is given"`
 }
 
@@ -32,11 +32,11 @@ const (
 	VarPublicKey VariableType = "public_key"
 )
 
-// Bounds of the variables of a template.
+// Limits on a template's variables.
 const (
 	MaxVariables    = 100
 	MaxOptions      = 256  // per variable
-	MaxVariableUses = 1000 // ${name} per template; each may insert MaxText bytes
+	MaxVariableUses = 1000 // ${name} references per template, each of which can insert up to MaxText bytes
 )
 
 var variableName = regexp.MustCompile(`^[a-z][a-zA-Z0-9_]{0,62}$`)
@@ -52,7 +52,6 @@ func (v *Variable) validate() error {
 	if v.Type == VarSecret && (v.Default != "" || len(v.Options) > 0) {
 		return InvalidField(field, "a secret can't have a default or options, because other users can read templates")
 	}
-
 	if v.Generate && v.Type != VarSecret {
 		return InvalidField(field, "only secrets can be generated (got type %s)", v.Type)
 	}
@@ -72,7 +71,7 @@ func (v *Variable) validate() error {
 	return err
 }
 
-// validateValue checks a value against the type and the options of the variable.
+// validateValue checks a value against the variable's type and options.
 func (v *Variable) validateValue(value string) error {
 	field := "template.variables." + v.Name
 	if err := validateText(field, value, MaxText); err != nil {
@@ -100,7 +99,7 @@ func (v *Variable) validateValue(value string) error {
 	return nil
 }
 
-// IsPublicKey reports whether a text begins like a public key of OpenSSH.
+// IsPublicKey reports whether text starts like an OpenSSH public key.
 func IsPublicKey(text string) bool {
 	return strings.HasPrefix(text, "ssh-") || strings.HasPrefix(text, "ecdsa-") || strings.HasPrefix(text, "sk-")
 }
@@ -113,11 +112,11 @@ func (v *Variable) missingError(template string) error {
 	return err
 }
 
-// variableUse is a ${name} in a text of a template.
+// variableUse is one occurrence of ${name} in a template.
 type variableUse struct {
 	name, field string
-	// allowsSecrets reports whether the text may contain secrets: only the node inserts their values, and only the owner
-	// can read the text.
+	// allowsSecrets reports whether the field can refer to secrets. It can if the node fills in their values and only
+	// the owner can read the result.
 	allowsSecrets bool
 }
 
@@ -131,8 +130,8 @@ func (s *Spec) variableUses() (uses []variableUse) {
 	return uses
 }
 
-// mapTexts returns a copy of the spec, with replace applied to each text that may contain template variables. forNode
-// is true for texts in which the node later inserts the values of secrets.
+// mapTexts returns a copy of the spec with replace applied to every string that can contain template variables.
+// forNode is true for the strings in which the node later fills in secrets.
 func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
 	t := *s
 	t.Image = replace("image", t.Image, false)

@@ -2,7 +2,7 @@ package model
 
 import "time"
 
-// Member is the membership of a user in a workspace.
+// Member is a user's membership in a workspace.
 type Member struct {
 	Workspace string    `json:"workspace" cbor:"1,keyasint"`
 	User      string    `json:"user" cbor:"2,keyasint"`
@@ -10,13 +10,13 @@ type Member struct {
 	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the user is blocked from starting runs in the workspace"`
 	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
-	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
-	// other members share their turns against other workspaces, so that adding users gets a workspace no further turns.
+	// IsConfirmed is true if a cluster admin or the identity provider gave the user their role. Unconfirmed members
+	// compete with other workspaces as a single user, so a workspace can't raise its fair share by adding users.
 	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
-	// IsUnsolicited is true if a workspace admin added the user, which needs no consent. Such a workspace only gets the
-	// requests that name it.
+	// IsUnsolicited is true if a workspace admin added the user, which doesn't require the user's consent. The user's
+	// requests then go to this workspace only if they name it explicitly.
 	IsUnsolicited bool `json:"-" cbor:"929,keyasint,omitempty"`
-	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
+	// Colour is the user's color in the web UI, from 1 to Colours. It's the same in all of the user's memberships.
 	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
 }
 
@@ -29,22 +29,22 @@ const (
 	RoleOwner        Role = "owner"
 	RoleAdmin        Role = "admin"
 	RoleMember       Role = "member"
-	RoleDrainer      Role = "drainer" // a program that may drain GPUs, with an API key of the kind KeyDrain
-	RoleNode         Role = "node"    // the agent of a node
-	RoleSystem       Role = "system"  // the background loops of the leader
+	RoleDrainer      Role = "drainer" // automation that can drain GPUs, using a KeyDrain API key
+	RoleNode         Role = "node"    // a node's agent
+	RoleSystem       Role = "system"  // the leader's background loops
 )
 
-// IsMember reports whether members of workspaces can have the role. Nodes, and callers without a role, can't be
-// members, whatever their names are.
+// IsMember reports whether r is a role that workspace members can have. Nodes and callers without a role are never
+// members, even if their name matches one.
 func (r Role) IsMember() bool { return r == RoleOwner || r == RoleAdmin || r == RoleMember }
 
-// IsManager reports whether the role decides about the settings and all objects of a workspace.
+// IsManager reports whether the role can manage a workspace's settings and everything in it.
 func (r Role) IsManager() bool { return r == RoleClusterAdmin || r == RoleOwner || r == RoleAdmin }
 
-// Colours is the number of colours that the web page has for people.
+// Colours is the number of colors that the web UI can assign to users.
 const Colours = 15
 
-// Validate checks role and user name.
+// Validate checks the role and the username.
 func (m *Member) Validate() error {
 	if !m.Role.IsMember() {
 		return InvalidField("role", "must be owner, admin or member (got %.40q)", m.Role)

@@ -10,28 +10,28 @@ import (
 	"berth/internal/message"
 )
 
-// Code identifies a class of errors. Each HTTP API translates codes to its own status numbers;
-// no other package knows HTTP.
+// Code identifies a class of errors. Each HTTP API maps codes to its own status codes, so no other package needs to
+// know about HTTP.
 type Code string
 
-// The error codes. The codes in capitals come from admission: the check of limits and budgets before a run starts. They
-// are listed in the order in which admission checks its rules.
+// The error codes. The uppercase ones come from admission, which checks limits and budgets before a run starts. They're
+// listed in the order in which admission checks them.
 const (
-	CodeInvalid              Code = "invalid"      // a field has an invalid value; Error.Fields names the field
+	CodeInvalid              Code = "invalid"      // the field named in Error.Fields has an invalid value
 	CodeMalformed            Code = "malformed"    // the request can't be parsed
 	CodeNotFound             Code = "not_found"    // the object doesn't exist, or the caller may not see it
 	CodeExists               Code = "exists"       // the name is taken
 	CodeConflict             Code = "conflict"     // the object's current state doesn't allow the request
-	CodeDenied               Code = "denied"       // the caller lacks the permission
+	CodeDenied               Code = "denied"       // the caller doesn't have permission
 	CodeUnauthorized         Code = "unauthorized" // the request has no valid credentials
-	CodeUnavailable          Code = "unavailable"  // a part that is needed doesn't work now, such as the leader: retry later
+	CodeUnavailable          Code = "unavailable"  // a component such as the leader is down, so retry later
 	CodeIdempotencyKeyReused Code = "idempotency_key_reused"
-	CodeVersionMismatch      Code = "version_mismatch"  // the condition in If-Match or If-None-Match is false
-	CodeTooManyRequests      Code = "too_many_requests" // the caller exceeds the request rate
+	CodeVersionMismatch      Code = "version_mismatch"  // an If-Match or If-None-Match precondition failed
+	CodeTooManyRequests      Code = "too_many_requests" // the caller exceeded the rate limit
 	CodeInternal             Code = "internal_error"
-	CodeRuleFailed           Code = "rule_failed"   // a bug in berthd has caused a panic; nothing was changed, and a retry fails too
-	CodeMissingPrice         Code = "unpriced"      // a budget applies, and a requested resource has no price
-	CodeCostTooHigh          Code = "cost_too_high" // a run outside of berth reports too high a cost for one of its steps
+	CodeRuleFailed           Code = "rule_failed"   // berthd panicked and changed nothing, and retrying won't help
+	CodeMissingPrice         Code = "unpriced"      // a budget applies, but a requested resource has no price
+	CodeCostTooHigh          Code = "cost_too_high" // an external run reported too high a cost for a step
 
 	CodeWorkspaceArchived Code = "WORKSPACE_ARCHIVED"
 	CodeKillSwitch        Code = "KILL_SWITCH_ACTIVE"
@@ -45,41 +45,42 @@ const (
 	CodeConcurrency       Code = "MAX_CONCURRENT_RUNS_EXCEEDED"
 )
 
-// The codes of a request that no node could ever run.
+// The codes for a request that no node could ever run.
 const (
 	CodeGPUKindAbsent       Code = "gpu_kind_absent"
 	CodeGPUCountImpossible  Code = "gpu_count_impossible"
 	CodeResourcesImpossible Code = "resources_impossible"
 	CodeGPUSharingOff       Code = "gpu_sharing_off"
 	CodeShareAbsent         Code = "share_absent"
-	CodeNoMatchingNode      Code = "no_matching_node" // the selector of the run, or the pools of its workspace, exclude each node that could run it
+	// CodeNoMatchingNode means that the run's selector or its workspace's pools exclude every node that could run it.
+	CodeNoMatchingNode Code = "no_matching_node"
 )
 
-// IsImpossible reports whether no node of the cluster could ever run the request.
+// IsImpossible reports whether the code means that no node in the cluster could ever run the request.
 func (c Code) IsImpossible() bool {
 	return slices.Contains([]Code{CodeGPUKindAbsent, CodeGPUCountImpossible, CodeResourcesImpossible, CodeGPUSharingOff, CodeShareAbsent, CodeNoMatchingNode}, c)
 }
 
-// budgetCodes say that a budget is used up.
+// budgetCodes lists the codes that mean that a budget has run out.
 var budgetCodes = []Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeJobBudget}
 
-// AdmissionCodes are all the codes with which admission refuses a start.
+// AdmissionCodes lists every code with which admission can refuse to start a run.
 var AdmissionCodes = slices.Concat(budgetCodes, []Code{
 	CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh,
 })
 
-// IsAdmission reports whether the code is a refusal of admission: a limit was reached, nothing
-// is broken.
+// IsAdmission reports whether the code comes from admission, which means that a limit was reached and nothing is
+// broken.
 func (c Code) IsAdmission() bool {
 	return slices.Contains(AdmissionCodes, c)
 }
 
-// IsOfBudget reports whether the code says that a budget is used up.
+// IsOfBudget reports whether the code means that a budget has run out.
 func (c Code) IsOfBudget() bool {
 	return slices.Contains(budgetCodes, c)
 }
 
-// Error is the error type that packages and processes exchange.
+// Error is the error type that's passed between berth's packages and processes.
 type Error struct {
 	Code         Code `json:"code" cbor:"1,keyasint"`
 	message.Text `cbor:"2,keyasint,omitzero"`
@@ -112,7 +113,7 @@ func InvalidField(field, format string, args ...any) *Error {
 	}
 }
 
-// limitText returns at most MaxText bytes, since messages quote requests and the state stores them.
+// limitText truncates text to MaxText bytes, because messages quote user input and get stored in the cluster state.
 func limitText(text string) string {
 	if len(text) > MaxText {
 		return strings.ToValidUTF8(text[:MaxText], "")
@@ -120,7 +121,8 @@ func limitText(text string) string {
 	return text
 }
 
-// ErrorOf converts an error into the form for other processes: the first *Error in the chain of err if there is one.
+// ErrorOf converts err to an *Error that can be sent to another process. If err's chain already contains one, it
+// returns the first. It returns nil if err is nil.
 func ErrorOf(err error) *Error {
 	switch e, known := errors.AsType[*Error](err); {
 	case err == nil || known:
@@ -133,8 +135,8 @@ func ErrorOf(err error) *Error {
 	return &Error{Code: CodeInternal, Text: message.Of(err).Map(limitText)}
 }
 
-// CodeOf returns the code of the first *Error in the chain of err, CodeInternal if the chain
-// has none, and "" for nil.
+// CodeOf returns the code of the first *Error in err's chain. It returns CodeInternal if there is none, and "" if err
+// is nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
@@ -145,6 +147,6 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
-// NoticeHeader is the HTTP header with a message for people. The message says how the effect of a successful request
-// differs from what was asked, for example that a key expires earlier.
+// NoticeHeader is the HTTP header that tells the user when a successful request did something other than what was
+// asked, such as creating a key that expires sooner than requested.
 const NoticeHeader = "X-Berth-Notice"

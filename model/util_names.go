@@ -5,20 +5,19 @@ import (
 	"strings"
 )
 
-// Maximum lengths of texts. 60 comes from the API of the product exalsius, which berth also serves, and 63 from DNS
-// labels.
+// Maximum string lengths, in bytes.
 const (
-	MaxInstanceName = 60
-	MaxSlug         = 63
+	MaxInstanceName = 60        // the limit in the exalsius API, which berth also implements
+	MaxSlug         = 63        // the limit for a DNS label
 	MaxName         = 255       // other names, types and references
 	MaxText         = 4096      // descriptions and messages
-	MaxSettings     = 64 * 1024 // JSON of a settings object
+	MaxSettings     = 64 * 1024 // a settings object, as JSON
 )
 
-// idForm is the form of the ids of all objects (RFC 9562).
+// idForm matches a UUID (RFC 9562), the format of every object's ID.
 var idForm = regexp.MustCompile(`(?i)^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
-// CanonicalID returns an id in lower case, as all ids are stored. Every other text stays as it is.
+// CanonicalID lowercases ref if it's an ID, since that's how IDs are stored. Anything else is returned unchanged.
 func CanonicalID(ref string) string {
 	if lower := strings.ToLower(ref); lower != ref && idForm.MatchString(ref) {
 		return lower
@@ -26,8 +25,8 @@ func CanonicalID(ref string) string {
 	return ref
 }
 
-// validateNotID refuses a name in the form of an id. Commands take the id or the name of an object, so such
-// a name could mean another object.
+// validateNotID rejects a name that looks like an ID. Commands accept either an ID or a name, so such a name could be
+// mistaken for another object.
 func validateNotID(field, name string) error {
 	if idForm.MatchString(name) {
 		return InvalidField(field, "%q looks like an ID and can't be used as a name", name)
@@ -35,18 +34,19 @@ func validateNotID(field, name string) error {
 	return nil
 }
 
-// ValidateLabel checks that s is a DNS label of at most longest characters: a–z, 0–9 and inner
-// hyphens. Labels are names of objects, so s must not have the form of an id.
+// ValidateLabel checks that s is a DNS label of at most longest characters: lowercase letters and digits, with hyphens
+// allowed in between. Labels are used as object names, so s also must not look like an ID.
 func ValidateLabel(field, s string, longest int) error {
 	return validateWord(field, s, longest, "-", "lowercase letters, digits and hyphens")
 }
 
-// ValidateSlug checks the slug of a workspace: a DNS label that may also have inner underscores.
+// ValidateSlug checks a workspace slug, which is like a DNS label but can also contain underscores.
 func ValidateSlug(slug string) error {
 	return validateWord("slug", slug, MaxSlug, "-_", "lowercase letters, digits, hyphens and underscores")
 }
 
-// validateWord checks that s has only a–z, 0–9 and inner separators. allowed names these characters for the error.
+// validateWord checks that s consists of lowercase letters and digits, with separators allowed in between. allowed
+// describes those characters for the error message.
 func validateWord(field, s string, longest int, separators, allowed string) error {
 	switch {
 	case s == "":
@@ -61,12 +61,13 @@ func validateWord(field, s string, longest int, separators, allowed string) erro
 	return validateNotID(field, s)
 }
 
-// ValidateDomain checks that s is a host name of several labels, in lower case.
+// ValidateDomain checks that s is a lowercase domain name with at least two labels.
 func ValidateDomain(field, s string) error {
 	labels := strings.Split(s, ".")
 	if len(labels) < 2 || len(s) > 253 {
 		return InvalidField(field, "must be a fully qualified domain name, e.g. gpu.lab (got %q)", s)
 	}
+
 	for _, label := range labels {
 		if err := ValidateLabel(field, label, MaxSlug); err != nil {
 			return err
@@ -75,8 +76,8 @@ func ValidateDomain(field, s string) error {
 	return nil
 }
 
-// Slugify converts a name to a DNS label. The result is empty if the name has no letter or
-// digit of ASCII, or the form of an id.
+// Slugify converts a name to a DNS label. It returns "" if the name has no ASCII letters or digits, or if the result
+// would look like an ID.
 func Slugify(name string) string {
 	slug := strings.TrimLeft(nonLabelText.ReplaceAllString(strings.ToLower(name), "-"), "-")
 	slug = strings.TrimRight(slug[:min(len(slug), MaxSlug)], "-")
@@ -86,19 +87,19 @@ func Slugify(name string) string {
 	return slug
 }
 
-// nonLabelText matches characters that are neither small letters of ASCII nor digits.
+// nonLabelText matches a sequence of anything other than lowercase ASCII letters and digits.
 var nonLabelText = regexp.MustCompile(`[^a-z0-9]+`)
 
-// plainWords are words of letters, digits and _ . : / @ % + = , - that begin with a letter, a digit
-// or _.
+// plainWords matches space-separated words that consist of letters, digits and the characters "_.:/@%+=,-". Each word
+// must start with a letter, a digit or an underscore.
 var plainWords = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:/@%+=,-]*( [\pL\pN_][\pL\pN_.:/@%+=,-]*)*$`)
 
-// IsPlain reports whether a shell reads a name literally: the name has no special character except single spaces, and
-// no word looks like an option.
+// IsPlain reports whether a shell would read name literally. That means that it has no special characters other than
+// single spaces, and that none of its words looks like a flag.
 func IsPlain(name string) bool { return plainWords.MatchString(name) }
 
-// ShellWord quotes a name for a command line that people copy into a shell. Without quotes, a name that another user
-// has chosen could inject commands.
+// ShellWord quotes name, if necessary, for a command that users will paste into a shell. Without quoting, a name
+// chosen by another user could inject commands.
 func ShellWord(name string) string {
 	if IsPlain(name) && !strings.Contains(name, " ") {
 		return name
@@ -106,10 +107,10 @@ func ShellWord(name string) string {
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
-// OwnedRef returns OWNER/NAME, by which people name the instance of a colleague.
+// OwnedRef returns OWNER/NAME, which is how users refer to someone else's instance.
 func OwnedRef(owner, name string) string { return owner + "/" + name }
 
-// SplitOwnedRef is the inverse of OwnedRef. The owner is empty for a name alone.
+// SplitOwnedRef is the inverse of OwnedRef. owner is empty if ref is just a name.
 func SplitOwnedRef(ref string) (owner, name string) {
 	slash := strings.LastIndexByte(ref, '/')
 	return ref[:max(0, slash)], ref[slash+1:]

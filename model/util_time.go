@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// timeText matches a date, a time of day with optional seconds, and Z or an offset. The sign of the offset may be a
-// blank, because a + that isn't escaped in the query of a URL arrives as a blank.
+// timeText matches a date, a time of day with optional seconds, and either Z or an offset. The offset's sign may be a
+// space, because that's what an unescaped + in a URL query turns into.
 var timeText = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:[.,]\d+)?)?(?:Z|( ?[-+]| )(\d\d)(?::?(\d\d))?)$`)
 
-// ParseTime returns a time in UTC. It reads RFC 3339 with any offset, and the variants that date(1), Python and
-// PostgreSQL print, such as "2026-01-31 13:00:00+0100". A time without Z or an offset is an error with CodeInvalid.
+// ParseTime parses a timestamp and returns it in UTC. It accepts RFC 3339 and the variants that date(1), Python and
+// PostgreSQL print, such as "2026-01-31 13:00:00+0100". A time with neither Z nor an offset fails with CodeInvalid.
 func ParseTime(field, text string) (time.Time, error) {
 	if m := timeText.FindStringSubmatch(strings.ToUpper(text)); m != nil {
 		sign := cmp.Or(strings.TrimSpace(m[4]), "+")
@@ -27,8 +27,8 @@ func ParseTime(field, text string) (time.Time, error) {
 	return time.Time{}, InvalidField(field, "must be a timestamp, e.g. 2026-01-31T18:00:00Z or 2026-01-31T19:00:00+01:00 (got %.60q)", text)
 }
 
-// StoredTime returns a time as the state stores times: in UTC, and rounded down to microseconds. An offset can move a
-// time out of the years that JSON can express; such a time is an error with CodeInvalid.
+// StoredTime converts a time to the form used in the cluster state: UTC, truncated to microseconds. Converting to UTC
+// can push a time outside the years that JSON can represent, which fails with CodeInvalid.
 func StoredTime(field string, at time.Time) (time.Time, error) {
 	stored := at.UTC().Truncate(time.Microsecond)
 	if year := stored.Year(); year < 1 || year > 9999 {

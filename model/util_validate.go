@@ -8,8 +8,8 @@ import (
 	"berth/internal/words"
 )
 
-// validateText checks the length in bytes and refuses zero bytes, which neither file names nor
-// arguments of a process can contain.
+// validateText checks the length of s in bytes. It also rejects NUL bytes, which can't appear in file names or process
+// arguments.
 func validateText(field, s string, longest int) error {
 	switch {
 	case len(s) > longest:
@@ -20,7 +20,7 @@ func validateText(field, s string, longest int) error {
 	return nil
 }
 
-// validateName is validateText for texts of one line: control characters are refused.
+// validateName is like validateText for single-line strings, so it also rejects control characters.
 func validateName(field, s string, longest int) error {
 	if err := validateText(field, s, longest); err != nil {
 		return err
@@ -38,7 +38,7 @@ func validateRequiredName(field, s string) error {
 	return validateName(field, s, MaxName)
 }
 
-// ValidateRange refuses a number below least or above most.
+// ValidateRange checks that n is between least and most, inclusive.
 func ValidateRange[N int | int64](field string, n, least, most N) error {
 	if n < least || n > most {
 		return InvalidField(field, "%s", words.OutOfRange(field, int64(n), int64(least), int64(most)))
@@ -71,21 +71,22 @@ func validateSettings(s json.RawMessage) error {
 	return nil
 }
 
-// MaxJSONDepth is the largest number of nested objects and lists in any JSON from a user. JSON parsers of clients limit
-// the depth, so one deep object could make a whole list of the API unreadable.
+// MaxJSONDepth limits how deeply objects and arrays can be nested in JSON from a user. Clients' JSON parsers have depth
+// limits, so a single deep object could make a whole list response unreadable.
 const MaxJSONDepth = 32
 
-// IsWithinJSONDepth reports whether a JSON text has at most MaxJSONDepth levels. The text may be invalid.
+// IsWithinJSONDepth reports whether text is nested at most MaxJSONDepth levels deep. text needn't be valid JSON.
 func IsWithinJSONDepth(text []byte) bool {
 	depth := 0
 	inString := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case inString && c == '\\':
-			i++ // the next character doesn't end the string
+			i++ // skip the escaped character, which may be a quote
 		case c == '"':
 			inString = !inString
 		case inString:
+			// Brackets inside strings don't count.
 		case c == '{' || c == '[':
 			depth++
 			if depth > MaxJSONDepth {

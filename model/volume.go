@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Volume is a persistent directory of an instance on the disk of one node. The id is the id of
-// the first run that used the volume.
+// Volume is an instance's persistent storage, which lives on one node's disk. Its ID is that of the first run that
+// used it.
 type Volume struct {
 	ID             string    `json:"id" cbor:"1,keyasint"`
 	Workspace      string    `json:"workspace" cbor:"2,keyasint"`
@@ -23,35 +23,40 @@ type Volume struct {
 	Reason         string    `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" doc:"why the node can't delete the volume yet"`
 	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when the detached volume will be deleted, if ever"`
-	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"` // an event has announced the deletion
+	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"` // the deletion has been announced in an event
 	CreatedAt      time.Time `json:"created_at" cbor:"15,keyasint"`
 	UpdatedAt      time.Time `json:"updated_at" cbor:"16,keyasint"`
 
 	ModifyIndex uint64 `json:"modify_index" cbor:"17,keyasint"`
-	// IdleMiB is the space that the volume occupies on the disk of its node since its latest run
-	// has ended. 0 means that a run may use the volume, or that the node hasn't reported the space.
+	// IdleMiB is the disk space that the volume has been using since its last run finished. It's 0 if a run may be
+	// using the volume, or if the node hasn't reported the space yet.
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node; omitted if the volume may be in use"`
 	// Scope is the JobScope of the current or last instance.
 	Scope string `json:"-" cbor:"963,keyasint,omitempty"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
-	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
-	// for the volume of an interactive instance, and after a user has attached, kept or transferred the volume.
-	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
-	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
-	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none
-	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
+	// Job is the ID of the job or array that the volume was created for and expires with. It's empty for an interactive
+	// instance's volume, and is cleared when a user attaches, keeps or transfers the volume.
+	Job   string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
+	Array string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
+	// TrimIndex identifies the pending TrimOrder that asks the node to free space on the volume, or is 0 if there is
+	// none.
+	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
+	// AwaitsMember is set if the volume's array task has finished and will get the volume back if it's started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	File             string           `json:"-" cbor:"20,keyasint,omitempty"` // name of the volume's file on its node after a move; absent: the id
-	Incoming         *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"move or restore in progress"`
-	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
-	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
-	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"for a temporary volume, the ID of the backup it was restored from"`
-	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"whether the instance failed over while the volume's node was unreachable; the storage policy applies once the node is back"`
-	RestoredFrom     string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
-	BackupsKeptUntil time.Time        `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
-	// The API fills these fields in answers:
+	// File is the name of the volume's file on its node after a move. If it's empty, the file is named after ID.
+	File        string           `json:"-" cbor:"20,keyasint,omitempty"`
+	Incoming    *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"move or restore in progress"`
+	MoveFailure *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
+	IdleSince   time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node reported IdleMiB
+	ShowsBackup string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"for a temporary volume, the ID of the backup it was restored from"`
+	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"whether the instance failed over while the volume's node was unreachable; the storage policy applies once the node is back"`
+	// RestoredFrom is the ID of the backup that the volume's files were restored from.
+	RestoredFrom     string    `json:"-" cbor:"27,keyasint,omitempty"`
+	BackupsKeptUntil time.Time `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
+
+	// The remaining fields aren't stored. The API fills them in for responses.
 	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
 	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup, if any"`
 	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
@@ -60,14 +65,14 @@ type Volume struct {
 	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
 }
 
-// FileID returns the id under which the node knows the volume. It changes with each move.
+// FileID returns the ID by which the node knows the volume. It changes with each move.
 func (v *Volume) FileID() string { return cmp.Or(v.File, v.ID) }
 
-// IsMoving reports whether the volume is on its way from its node to another node.
+// IsMoving reports whether the volume is being moved to another node, as opposed to being restored from a backup.
 func (v *Volume) IsMoving() bool { return v.Incoming != nil && v.Incoming.Backup == "" }
 
-// PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use
-// the volume, otherwise only the space that it occupies on the disk.
+// PromisedMiB returns how much of the node's storage is accounted to the volume. That's its full size while a run may
+// be using it, and otherwise only the space that it actually takes up.
 func (v *Volume) PromisedMiB() int64 {
 	if v.IdleMiB == 0 {
 		return v.SizeMiB
@@ -75,33 +80,33 @@ func (v *Volume) PromisedMiB() int64 {
 	return min(v.IdleMiB, v.SizeMiB)
 }
 
-// DefaultStoragePolicy keeps a volume for 45 days after its instance was deleted, which is longer than a holiday.
+// DefaultStoragePolicy keeps a volume for 45 days after its instance is deleted, which outlasts a vacation.
 const DefaultStoragePolicy = "retain:45"
 
-// PolicyWithJob is the policy of a detached volume that stays until its job is deleted. Users can't choose this policy.
+// PolicyWithJob is the policy of a detached volume that's kept until its job is deleted. Users can't choose it.
 const PolicyWithJob = "with-job"
 
-// PurgeWarning is the time between the announcement and the deletion of a volume.
+// PurgeWarning is how far in advance the deletion of a volume is announced.
 const PurgeWarning = 24 * time.Hour
 
-// ReasonVolumeLost is the reason of a volume that is missing on the disk of its node, and of a
-// run that waits for such a volume.
+// ReasonVolumeLost means that a volume is missing from its node's disk. It's set on the volume and on any run that's
+// waiting for it.
 const ReasonVolumeLost = "volume_lost"
 
-// IsLost reports whether the volume has disappeared from the disk of its node.
+// IsLost reports whether the volume has disappeared from its node's disk.
 func (v *Volume) IsLost() bool { return v.Reason == ReasonVolumeLost }
 
-// KeepsBackups reports whether the volume was deleted, and its backups still stay.
+// KeepsBackups reports whether the volume has been deleted but its backups are being kept.
 func (v *Volume) KeepsBackups() bool { return v.Purging && !v.BackupsKeptUntil.IsZero() }
 
 // IsErased reports whether the volume is being deleted together with its backups.
 func (v *Volume) IsErased() bool { return v.Purging && v.BackupsKeptUntil.IsZero() }
 
-// MayHaveData reports whether the volume exists or has existed on a disk.
+// MayHaveData reports whether the volume exists on a disk, or once did.
 func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 
-// ResultsFolder returns the name of the folder for the results on an earlier volume of a job. attempt is the last
-// attempt of the job on the volume; 0: unknown.
+// ResultsFolder returns the name of the directory for the results on one of a job's earlier volumes. attempt is the
+// job's last attempt on that volume, or 0 if it's unknown.
 func ResultsFolder(volume string, attempt int) string {
 	if attempt == 0 {
 		return "volume-" + volume
@@ -109,8 +114,8 @@ func ResultsFolder(volume string, attempt int) string {
 	return "attempt-" + strconv.Itoa(attempt)
 }
 
-// PurgeTime returns the time at which the storage policy deletes a volume that is detached at
-// the given time. A zero time with atOnce false means never.
+// PurgeTime returns when the storage policy deletes a volume that's detached at the given time. If when is zero and
+// atOnce is false, the volume is never deleted.
 func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
 	days, limited := strings.CutPrefix(policy, "retain:")
 	n, err := strconv.Atoi(days)

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Move is the transfer of a volume to a node: a move from another node, or the restore of a backup.
+// Move is the transfer of a volume to a node, either from another node or from a backup.
 type Move struct {
-	// File identifies the move, and is the volume's FileID afterwards.
+	// File identifies the move, and becomes the volume's FileID once it's complete.
 	File    string    `json:"-" cbor:"1,keyasint"`
 	Node    string    `json:"node" cbor:"2,keyasint" doc:"destination node ID"`
 	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the backup being restored; omitted for a move"`
@@ -19,25 +19,25 @@ type Move struct {
 	ReceivedMiB int64 `json:"received_mib" cbor:"-" doc:"data received so far"`
 }
 
-// Percent returns the part of the data that has arrived.
+// Percent returns how much of the data has arrived, from 0 to 100.
 func (a *Move) Percent() int {
 	return int(100 * min(max(a.ReceivedMiB, 0), a.DataMiB) / max(a.DataMiB, 1))
 }
 
-// MoveVolumeRequest moves a volume that no run uses.
+// MoveVolumeRequest moves a volume that isn't in use.
 type MoveVolumeRequest struct {
 	Node string `json:"node,omitempty" doc:"destination node ID or name (default: the eligible node with the most free storage). Specify the volume's current node to cancel a move"`
 }
 
-// TransferFailure describes the latest failure of a move, a restore or a backup. A success removes it.
+// TransferFailure describes the latest failure of a move, restore or backup. It's cleared by the next success.
 type TransferFailure struct {
 	Message string    `json:"message" cbor:"1,keyasint"`
 	At      time.Time `json:"at" cbor:"2,keyasint"`
 	Count   int       `json:"count" cbor:"3,keyasint" doc:"consecutive failures"`
-	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // of a move: id of the node
+	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // for a move, the ID of the destination node
 }
 
-// Next returns the failure that follows f, which may be nil.
+// Next returns the record of one more consecutive failure after f. f may be nil.
 func (f *TransferFailure) Next(message string, at time.Time) *TransferFailure {
 	next := &TransferFailure{Message: cutText(message, MaxReportText), At: at, Count: 1}
 	if f != nil {
@@ -46,8 +46,8 @@ func (f *TransferFailure) Next(message string, at time.Time) *TransferFailure {
 	return next
 }
 
-// RetryAt returns when the cluster may try again by itself: after 10 minutes, and after twice the time with each further
-// failure, up to about 11 hours. For nil the result is the zero time.
+// RetryAt returns when the cluster can retry automatically. The delay starts at 10 minutes and doubles with each
+// further failure, up to about 11 hours. It returns the zero time if f is nil.
 func (f *TransferFailure) RetryAt() time.Time {
 	if f == nil {
 		return time.Time{}
@@ -55,37 +55,44 @@ func (f *TransferFailure) RetryAt() time.Time {
 	return f.At.Add(5 * time.Minute << min(f.Count, 7))
 }
 
-// Reasons of runs.
+// Run reasons that have to do with moving and restoring volumes.
 const (
-	ReasonVolumeIncoming = "volume_incoming"    // the placed run waits for its volume
-	ReasonMoveFailed     = "volume_move_failed" // the run goes back into the queue
+	ReasonVolumeIncoming = "volume_incoming"    // the run has been placed and is waiting for its volume
+	ReasonMoveFailed     = "volume_move_failed" // the move failed, and the run goes back in the queue
 	ReasonRestoreFailed  = "volume_restore_failed"
-	ReasonAbandoned      = "abandoned" // the owner doesn't wait for the unreachable node of the run any longer
+	ReasonAbandoned      = "abandoned" // the owner gave up waiting for the run's unreachable node
 )
 
-// ReceiveOrder lets a node accept the file of a Move. The node deletes incomplete files without an order.
+// ReceiveOrder authorizes a node to receive the file for a Move. The node deletes any incomplete file that has no
+// ReceiveOrder.
 type ReceiveOrder struct {
 	File  string      `json:"file"`
-	Label VolumeLabel `json:"label"` // the file has at most Label.SizeMiB
+	Label VolumeLabel `json:"label"` // Label.SizeMiB limits the size of the file
 }
 
-// SendOrder lets a server read a volume.
+// SendOrder authorizes a server to read a volume from its node.
 type SendOrder struct {
 	ID   string `json:"id"` // Move.File or Backup.ID
 	File string `json:"file"`
-	// IsMove forbids all changes of the volume while the order exists, because they would be lost.
+	// IsMove forbids any change to the volume while the SendOrder exists, because the change would be lost.
 	IsMove bool `json:"is_move,omitempty"`
 }
 
-// DiskService is the part of a node's agent with which servers move and back up volumes. Package internal/chunks has the
-// formats of lists and streams. A call whose order hasn't reached the node, or that can work later, fails with
-// CodeUnavailable; other errors are final. A call ends when its order ends, or when a newer call has the same order.
+// DiskService is the part of a node's API that servers use to move and back up volumes. Package internal/chunks defines
+// the formats of the chunk lists and streams.
+//
+// Each call needs a SendOrder or ReceiveOrder. It fails with CodeUnavailable if that order hasn't reached the node yet,
+// or if the call might succeed later for some other reason. All other errors are permanent. A call is canceled when
+// its order is withdrawn, or when a newer call uses the same order.
 type DiskService interface {
-	// SendDisk reads an encoded list from base, and then writes the stream that changes this list into the volume.
+	// SendDisk reads an encoded chunk list from base, and then writes a stream of the changes from that list to the
+	// volume's current contents.
 	SendDisk(ctx context.Context, order string, base io.Reader, stream io.Writer) error
-	// ListReceived writes the encoded list of the incomplete file of a ReceiveOrder; an empty list if there is no file.
+	// ListReceived writes the encoded chunk list of a ReceiveOrder's incomplete file. The list is empty if the file
+	// doesn't exist.
 	ListReceived(ctx context.Context, file string, list io.Writer) error
-	// ReceiveDisk applies a stream to the incomplete file. After a success the file is durable, checked, and a volume.
+	// ReceiveDisk applies a stream to the incomplete file. If it succeeds, the file has been verified, made durable
+	// and turned into a volume.
 	ReceiveDisk(ctx context.Context, file string, stream io.Reader) error
 	// ReceiveStatus returns the progress of a ReceiveOrder.
 	ReceiveStatus(ctx context.Context, file string) (ReceiveStatus, error)
@@ -97,19 +104,19 @@ type ReceiveStatus struct {
 	IsComplete bool  `json:"is_complete,omitempty"`
 }
 
-// ObjectStore stores the encrypted parts of backups: in a directory of a node, or in a bucket. Names consist of letters,
-// digits, '-' and '/'. An error with CodeUnavailable may go away; other errors are final.
+// ObjectStore stores the encrypted pieces of backups, either in a directory on a node or in a bucket. Names consist of
+// letters, digits, '-' and '/'. Errors with CodeUnavailable may be temporary, and all others are permanent.
 type ObjectStore interface {
 	// Put stores an object of at most MaxObjectBytes. The object is durable after the next Sync.
 	Put(ctx context.Context, name string, data []byte) error
 	// Get fails with CodeNotFound if the object doesn't exist.
 	Get(ctx context.Context, name string) ([]byte, error)
-	// List visits the objects below a folder in any order, with their full names.
+	// List visits the objects under a directory in no particular order, passing their full names.
 	List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error
 	// Delete ignores missing objects.
 	Delete(ctx context.Context, names ...string) error
 	Sync(ctx context.Context) error
 }
 
-// MaxObjectBytes limits an object of an ObjectStore.
+// MaxObjectBytes is the maximum size of an object in an ObjectStore.
 const MaxObjectBytes = 2 << 20

@@ -7,14 +7,14 @@ type SetKillSwitchRequest struct {
 	Active bool `json:"active" required:"true"`
 }
 
-// KillSwitch is the state of a kill switch, which stops all runs of a workspace or of the cluster and prevents starts.
-// In the answer to a request that turned the switch on, the lists hold the stopped runs. In the answer to a read
-// request, the lists hold the runs that the switch would stop.
+// KillSwitch is the state of a kill switch, which stops all runs in a workspace or the cluster and blocks new ones. In
+// the response to turning the switch on, the lists hold the runs that it stopped. In the response to a read, they hold
+// the runs that it would stop.
 type KillSwitch struct {
 	Active    bool   `json:"active"`
 	Workspace string `json:"workspace,omitempty" doc:"workspace ID; omitted for the cluster kill switch"`
 	Name      string `json:"name" doc:"workspace slug or cluster name"`
-	// A run is either in Runs or in Unreachable.
+	// Each run appears in either Runs or Unreachable, never both.
 	Runs        []StoppedRun `json:"runs" doc:"runs being stopped, each with its grace period"`
 	Unreachable []StoppedRun `json:"unreachable" doc:"runs that will be stopped when their node reconnects, or at their deadline"`
 }

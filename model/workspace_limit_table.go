@@ -9,22 +9,23 @@ import (
 	"berth/internal/words"
 )
 
-// LimitTable is the only list of all limits. Code that stores, changes, checks or shows limits reads its fields and
+// LimitTable is the only list of limits. All code that stores, changes, checks or displays limits reads its fields and
 // tags by reflection.
 //
-// V is *int64 for limits (nil: no limit) and Optional[int64] for a change (absent: no change; null: no limit any more).
-// Money is in micro-USD, with a JSON name that ends in _micro_usd. Besides the tags of the API document, a limit has:
+// For the limits themselves, V is *int64 and nil means unlimited. For a change, V is Optional[int64], where an absent
+// field is left unchanged and null removes the limit. Money is in micro-USD, with a JSON name that ends in _micro_usd.
+// A limit whose JSON name starts with user_ applies to each user separately.
 //
-//	title  name of the limit for people
-//	unit   USD, second, or the noun for what the limit counts, in the singular
-//	flag   flag of berth workspace set; --ceiling-…, --default-… and the flags of berth admin cluster set come from this name
-//	plan   lowest plan (tier of a workspace: basic, pro, …) in which the limit can be set; absent: all plans
-//	who    admin: only cluster administrators set the limit; absent: also workspace owners, up to a maximum (ceiling)
-//	only   workspace: the limit can't be set for the whole cluster
-//	holds  runs or gpus: the limit caps the number of active runs, or of their GPUs
-//	grants true: the value gives something to the workspace, so nil means 0, not unlimited; it has no default
+// In addition to the OpenAPI tags, a limit can have these:
 //
-// A limit with a JSON name that begins with user_ applies to each user.
+//	title  the limit's display name
+//	unit   USD, second, or the singular noun for whatever the limit counts
+//	flag   its flag in berth workspace set, which also names the --ceiling-…, --default-… and cluster-wide flags
+//	plan   the lowest workspace plan (basic, pro, …) that can set the limit, if not every plan can
+//	who    "admin" if only cluster admins can set it. Otherwise workspace owners can too, up to the ceiling.
+//	only   "workspace" if it can't be set for the whole cluster
+//	holds  "runs" or "gpus" if it caps the number of active runs or of their GPUs
+//	grants "true" if the value is an entitlement, so that nil means 0 instead of unlimited. It has no default.
 type LimitTable[V any] struct {
 	DailyBudget        V `json:"daily_budget_micro_usd,omitzero" cbor:"1,keyasint,omitzero" flag:"daily-budget" title:"Daily budget" unit:"USD" minimum:"0" maximum:"9007199254740991" doc:"max spend per UTC day"`
 	UserDailyBudget    V `json:"user_daily_budget_micro_usd,omitzero" cbor:"2,keyasint,omitzero" flag:"user-daily-budget" title:"Daily budget per user" unit:"USD" plan:"pro" only:"workspace" minimum:"0" maximum:"9007199254740991" doc:"max spend per user per UTC day"`
@@ -40,23 +41,23 @@ type LimitTable[V any] struct {
 	IdleTimeout        V `json:"idle_timeout_seconds,omitzero" cbor:"811,keyasint,omitzero" flag:"idle-timeout" title:"Idle timeout" unit:"second" only:"workspace" minimum:"300" maximum:"2592000" doc:"max idle timeout for GPU runs; also applies to runs that don't set one"`
 }
 
-// LimitValues has the value of each limit; nil: unlimited.
+// LimitValues holds the value of each limit. A nil value means unlimited.
 type LimitValues = LimitTable[*int64]
 
-// LimitChanges has changes of limits.
+// LimitChanges holds an optional change to each limit.
 type LimitChanges = LimitTable[Optional[int64]]
 
-// Limit is a field of LimitTable with its tags.
+// Limit describes one field of LimitTable, based on its struct tags.
 type Limit struct {
 	Name, Flag, Title, Help string
 	Unit                    string
-	Plan                    Plan // empty: all plans have the limit
+	Plan                    Plan // the lowest plan that can set the limit, or empty if every plan can
 	IsForAdmins             bool
 	IsForCluster            bool
 	IsGrant                 bool
-	Holds                   string // runs or gpus; empty: another kind of limit
-	least, most             int64  // tags minimum and maximum
-	index                   int    // of the field
+	Holds                   string // "runs" or "gpus", or empty for any other kind of limit
+	least, most             int64  // from the minimum and maximum tags
+	index                   int    // the field's index in LimitTable
 }
 
 // Limits describes the limits, in the order of LimitTable.
@@ -82,6 +83,7 @@ func describeLimits() []*Limit {
 			index:        i,
 		}
 
+		// The tags are constants, and a test checks that every limit ends up with a valid range.
 		l.least, _ = strconv.ParseInt(f.Tag.Get("minimum"), 10, 64)
 		l.most, _ = strconv.ParseInt(f.Tag.Get("maximum"), 10, 64)
 		limits[i] = l
@@ -89,7 +91,7 @@ func describeLimits() []*Limit {
 	return limits
 }
 
-// LimitIn returns the field of a limit in a table.
+// LimitIn returns a pointer to the field for l in table.
 func LimitIn[V any](table *LimitTable[V], l *Limit) *V {
 	return reflect.ValueOf(table).Elem().Field(l.index).Addr().Interface().(*V)
 }
@@ -97,10 +99,10 @@ func LimitIn[V any](table *LimitTable[V], l *Limit) *V {
 // IsMoney reports whether the limit is an amount in micro-USD.
 func (l *Limit) IsMoney() bool { return l.Unit == "USD" }
 
-// IsTime reports whether the limit is a time in seconds.
+// IsTime reports whether the limit is a duration in seconds.
 func (l *Limit) IsTime() bool { return l.Unit == "second" }
 
-// HasBudget reports whether one of the limits is an amount of money.
+// HasBudget reports whether any limit on money is set.
 func HasBudget(limits *LimitValues) bool {
 	return slices.ContainsFunc(Limits, func(l *Limit) bool { return l.IsMoney() && *LimitIn(limits, l) != nil })
 }
@@ -108,14 +110,14 @@ func HasBudget(limits *LimitValues) bool {
 // IsPerUser reports whether the limit applies to each user.
 func (l *Limit) IsPerUser() bool { return strings.HasPrefix(l.Name, "user_") }
 
-// HasCeiling reports whether the owners of a workspace may set the limit. The ceiling is the highest value that they
-// may set; cluster administrators choose the ceiling.
+// HasCeiling reports whether a workspace's owners can set the limit. If so, cluster admins choose its ceiling, the
+// highest value that the owners can set.
 func (l *Limit) HasCeiling() bool { return !l.IsForAdmins }
 
-// NoLimit is the text for the absence of a limit, also in the flags that set limits.
+// NoLimit is how an unset limit is displayed. It's also the flag value that removes a limit.
 const NoLimit = "none"
 
-// Format returns the value of the limit for people, after a title that names what the limit counts.
+// Format formats a value of the limit for display next to its title, which already says what's being counted.
 func (l *Limit) Format(n *int64) string {
 	switch {
 	case l.IsMoney():
@@ -126,7 +128,7 @@ func (l *Limit) Format(n *int64) string {
 	return FormatLimit(n, words.Number)
 }
 
-// FormatLimit returns a limit in a format of package words, or NoLimit for nil.
+// FormatLimit formats a limit using one of the functions in package words. It returns NoLimit if n is nil.
 func FormatLimit(n *int64, format func(int64) string) string {
 	if n == nil {
 		return NoLimit
@@ -134,8 +136,8 @@ func FormatLimit(n *int64, format func(int64) string) string {
 	return format(*n)
 }
 
-// ChangeLimits applies change to limits. path is the prefix of field names in errors. check may refuse a new value with
-// an error; if check is nil, only the range of each limit is checked.
+// ChangeLimits applies change to limits. path is prepended to field names in errors. Each new value must be within its
+// limit's range. If check isn't nil, it's called first and can reject the value by returning an error.
 func ChangeLimits(limits *LimitValues, change *LimitChanges, path string, check func(*Limit, *int64) error) error {
 	for _, l := range Limits {
 		n := LimitIn(change, l)
@@ -157,5 +159,5 @@ func ChangeLimits(limits *LimitValues, change *LimitChanges, path string, check 
 	return nil
 }
 
-// IsAbove reports whether a limit is higher than another limit; nil is the highest.
+// IsAbove reports whether limit is higher than other. A nil limit is unlimited, and so higher than any number.
 func IsAbove(limit, other *int64) bool { return other != nil && (limit == nil || *limit > *other) }

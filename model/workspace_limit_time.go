@@ -6,11 +6,11 @@ import (
 	"berth/internal/words"
 )
 
-// The time limits of a workspace cap the max duration and the idle timeout of its runs. An instance keeps its own values,
-// so its runs follow a later change of the limits.
+// A workspace's time limits cap the max duration and idle timeout of its runs. An instance keeps its own uncapped
+// values, so its runs follow any later change to the limits.
 
-// CapTime returns a time in seconds, or the limit if the time is longer. The time 0 means "never", and a nil limit means
-// "no limit".
+// CapTime returns seconds, capped at limit. A seconds value of 0 means "never", which is longer than any limit. A nil
+// limit means unlimited.
 func CapTime(seconds int64, limit *int64) int64 {
 	if exceedsTime(seconds, limit) {
 		return *limit
@@ -22,8 +22,8 @@ func exceedsTime(seconds int64, limit *int64) bool {
 	return limit != nil && (seconds == 0 || seconds > *limit)
 }
 
-// FollowWorkspace gives a run the fault policy and the time limits of its workspace. A run that has a place keeps its
-// max duration, because a shorter time could end the run without a warning.
+// FollowWorkspace applies the workspace's fault policy and time limits to the run. A run that's already placed keeps
+// its max duration, because shortening it could stop the run without warning.
 func (r *Run) FollowWorkspace(w *Workspace) {
 	r.inheritOnFault(w)
 	if r.Phase == PhasePending {
@@ -34,8 +34,8 @@ func (r *Run) FollowWorkspace(w *Workspace) {
 	}
 }
 
-// AskedDuration returns the max duration of a run in seconds; 0: there is none, or only the limit of the workspace has set
-// it. Such a limit says nothing about the time that the run needs. inst is the instance of the run, and may be nil.
+// AskedDuration returns the run's max duration in seconds. It returns 0 if there is none, or if it comes only from the
+// workspace's limit, which says nothing about how long the run needs. inst is the run's instance and may be nil.
 func (r *Run) AskedDuration(inst *Instance) int64 {
 	if inst != nil && inst.Spec.MaxDuration == 0 {
 		return 0
@@ -43,8 +43,8 @@ func (r *Run) AskedDuration(inst *Instance) int64 {
 	return r.Spec.MaxDuration
 }
 
-// WithTimeLimits returns a copy of the instance with the max duration and the idle timeout that its next run gets. A nil
-// workspace has no limits.
+// WithTimeLimits returns a copy of the instance with the max duration and idle timeout that its next run will get. A
+// nil workspace has no limits.
 func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
 	n := *i
 	next := Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
@@ -54,12 +54,13 @@ func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
 	return &n
 }
 
-// CheckTimeLimits refuses a request for more time than the workspace allows.
+// CheckTimeLimits returns an error if the request asks for more time than the workspace allows.
 func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 	check := func(field, flag string, seconds, limit *int64) error {
 		if seconds == nil || !exceedsTime(*seconds, limit) {
 			return nil
 		}
+
 		wanted := words.Seconds(*seconds)
 		if *seconds == 0 {
 			wanted = "unlimited"

@@ -1,6 +1,7 @@
 package model
 
-// Plan decides which limits a workspace may use (docs/internals/rules/admission.md).
+// Plan is a workspace's tier, which decides which limits it can use. The rules are in
+// docs/internals/rules/admission.md.
 type Plan string
 
 // The plans, smallest first.
@@ -13,7 +14,7 @@ const (
 
 var planOrder = map[Plan]int{PlanBasic: 1, PlanPro: 2, PlanScale: 3, PlanEnterprise: 4}
 
-// Validate checks the plan, which is the value of the given field.
+// Validate checks that p is a known plan. Errors are reported against field.
 func (p Plan) Validate(field string) error {
 	if planOrder[p] == 0 {
 		return InvalidField(field, "must be basic, pro, scale or enterprise (got %.40q)", p)
@@ -21,10 +22,10 @@ func (p Plan) Validate(field string) error {
 	return nil
 }
 
-// Includes reports whether the plan has at least the features of the plan minimum.
+// Includes reports whether p is the minimum plan or a higher one.
 func (p Plan) Includes(minimum Plan) bool { return planOrder[p] >= planOrder[minimum] }
 
-// Limits returns the limits that the plan has for each workspace.
+// Limits returns the limits that the plan imposes on every workspace that has it.
 func (p Plan) Limits() LimitValues {
 	switch p {
 	case PlanBasic:

@@ -9,7 +9,7 @@ import (
 // ProjectActive is the status of a new project. Workspaces may define other statuses.
 const ProjectActive = "active"
 
-// Project groups instances of a workspace.
+// Project groups related instances within a workspace.
 type Project struct {
 	ID          string          `json:"id" cbor:"1,keyasint"`
 	Workspace   string          `json:"workspace" cbor:"2,keyasint"`
@@ -55,7 +55,7 @@ type CreateProjectRequest struct {
 	LeadID      *string         `json:"lead_id,omitempty"`
 }
 
-// UpdateProjectRequest changes the fields of a project that are present.
+// UpdateProjectRequest changes a project. Omitted fields are left unchanged.
 type UpdateProjectRequest struct {
 	Title       *string         `json:"title,omitempty"`
 	Description *string         `json:"description,omitempty" nullable:"true" doc:"new description; null keeps it and an empty string clears it"`
@@ -66,8 +66,7 @@ type UpdateProjectRequest struct {
 	LeadID      *string         `json:"lead_id,omitempty"`
 }
 
-// ProjectStats counts the runs of a project. Runs that were removed from the history are not
-// included.
+// ProjectStats counts a project's runs, excluding those that have been removed from the history.
 type ProjectStats struct {
 	Total    int            `json:"total"`
 	ByStatus map[string]int `json:"by_status" doc:"number of runs by phase"`

@@ -2,9 +2,10 @@ package jobmetrics
 
 import "math"
 
-// Downsample returns at most limit (4 or more) of the points, which are sorted by x. It keeps the first and the last
-// point, cuts the rest into intervals of equal length, and keeps the lowest and the highest point of each, so that no
-// spike is lost. NaN counts as the highest value.
+// Downsample reduces points, which must be sorted by x, to at most limit points. limit must be at least 4.
+//
+// It keeps the first and last points, splits the rest into intervals of equal width, and keeps the lowest and highest
+// point in each, so that no spike is lost. NaN counts as the highest value.
 func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	if len(points) <= limit {
 		return points
@@ -49,7 +50,7 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	return append(kept, points[len(points)-1])
 }
 
-// downsampled returns a curve with at most limit points. c may be nil.
+// downsampled returns the curve reduced to at most limit points. c may be nil.
 func (c *Curve) downsampled(limit int) *Curve {
 	if c == nil || len(c.Steps) <= limit || len(c.Values) != len(c.Steps) {
 		return c

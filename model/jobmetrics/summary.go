@@ -6,26 +6,26 @@ import (
 	"strconv"
 )
 
-// Limits of a summary.
+// Limits on a summary.
 const (
 	MaxMetrics        = 100
-	MaxPoints         = 600  // of one curve
-	MaxTotalPoints    = 6000 // of all curves in a file
-	MaxComparedPoints = 120  // of a curve that's requested by name, usually for many runs
+	MaxPoints         = 600  // points in one curve
+	MaxTotalPoints    = 6000 // points across all curves in a file
+	MaxComparedPoints = 120  // points in a curve that's requested by name, usually to compare many runs
 	MaxFiles          = 50
-	MaxName           = 80 // bytes of the name of a metric
-	MaxText           = 80 // bytes of a value that is a text
-	// MaxRuns limits the runs of a Request, so that the largest answer of a node has less than 4 MiB.
+	MaxName           = 80 // bytes in a metric's name
+	MaxText           = 80 // bytes in a string value
+	// MaxRuns limits the number of runs in a Request, which keeps a node's response under 4 MiB.
 	MaxRuns = 32
 )
 
-// Everything is the value of Request.Curve that asks for all curves and for the list of files.
+// Everything is the value of Request.Curve that asks for all curves and the list of files.
 const Everything = "*"
 
 // Request asks a node for the summaries of runs.
 type Request struct {
 	Runs  []string `json:"runs"`
-	Curve string   `json:"curve,omitempty"` // name of the metric whose curve is wanted, or Everything
+	Curve string   `json:"curve,omitempty"` // the metric whose curve to include, or Everything
 }
 
 // Summary describes the results of a run.
@@ -34,18 +34,18 @@ type Summary struct {
 	Metrics []Metric     `json:"metrics,omitempty" doc:"metrics, in file order"`
 	Problem string       `json:"problem,omitempty" doc:"why metrics are missing or incomplete"`
 	Files   []ResultFile `json:"files,omitempty" doc:"partial listing of $BERTH_RESULTS; returned only with curve=*"`
-	// FileCount stops at a limit, because a directory can have millions of entries.
+	// FileCount is capped, because a directory can have millions of entries.
 	FileCount int `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS (capped at 1000)"`
 }
 
-// ResultFile is an entry of the directory $BERTH_RESULTS.
+// ResultFile is an entry in the $BERTH_RESULTS directory.
 type ResultFile struct {
 	Name  string `json:"name"`
 	Size  int64  `json:"size_bytes"`
 	IsDir bool   `json:"directory,omitempty"`
 }
 
-// Metric has the last value of a key.
+// Metric is a metric's last value and, optionally, its history.
 type Metric struct {
 	Name  string   `json:"name" doc:"metric name; nested keys are joined with dots"`
 	Value *float64 `json:"value,omitempty" doc:"last value; omitted if it isn't a finite number"`
@@ -53,14 +53,14 @@ type Metric struct {
 	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
 }
 
-// Curve has at most MaxPoints values of a metric, including the first, the last and all spikes (see Downsample).
+// Curve holds up to MaxPoints values of a metric, including the first, the last and all spikes (see Downsample).
 type Curve struct {
 	Axis   string     `json:"axis,omitempty" doc:"key used for steps, e.g. step or epoch; if omitted, values are numbered sequentially"`
 	Steps  []float64  `json:"steps" doc:"step values, ascending"`
 	Values []*float64 `json:"values" doc:"one value per step; null for NaN or infinity"`
 }
 
-// Report is the summary of the latest run of a job, or of a task of an array.
+// Report is the summary of the latest run of a job or array task.
 type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`
@@ -69,10 +69,10 @@ type Report struct {
 	IsMissing    bool `json:"missing,omitempty" doc:"whether the run's metrics couldn't be read, so comparisons may be incomplete"`
 }
 
-// IsEmpty reports whether the run has left nothing.
+// IsEmpty reports whether the summary has no metrics, files or problems.
 func (s *Summary) IsEmpty() bool { return len(s.Metrics) == 0 && s.Problem == "" && s.FileCount == 0 }
 
-// WithCurve returns a copy with only the parts that a Request with this Curve asks for.
+// WithCurve returns a copy of the summary with only what a Request asks for when its Curve is name.
 func (s Summary) WithCurve(name string) Summary {
 	if name == Everything {
 		return s
@@ -90,8 +90,8 @@ func (s Summary) WithCurve(name string) Summary {
 	return s
 }
 
-// Format returns the last value of a metric with the given number of significant digits (-1: all digits). The result
-// is empty if the run has no such metric.
+// Format formats a metric's last value with the given number of significant digits, or with all of them if digits is
+// -1. Whole numbers are never rounded. It returns "" if there is no such metric.
 func (s *Summary) Format(name string, digits int) string {
 	at := s.indexOf(name)
 	switch {
@@ -112,7 +112,8 @@ func (s *Summary) indexOf(name string) int {
 	return slices.IndexFunc(s.Metrics, func(m Metric) bool { return m.Name == name })
 }
 
-// Merge adds the summary of a second file. The values of the second file win, but a curve isn't replaced by a single value.
+// Merge adds the summary of a second file to s. The second file's values win, but if it has only a single value for a
+// metric, the existing curve is kept.
 func (s *Summary) Merge(second Summary) {
 	for _, m := range second.Metrics {
 		switch at := s.indexOf(m.Name); {
@@ -128,7 +129,7 @@ func (s *Summary) Merge(second Summary) {
 	s.AddProblem(second.Problem)
 }
 
-// AddProblem appends a text to Problem.
+// AddProblem appends problem to s.Problem, separated by a semicolon.
 func (s *Summary) AddProblem(problem string) {
 	if s.Problem != "" && problem != "" {
 		s.Problem += "; "
@@ -136,7 +137,7 @@ func (s *Summary) AddProblem(problem string) {
 	s.Problem += problem
 }
 
-// Names returns the first MaxMetrics names of the metrics in all reports, in the order of their first appearance.
+// Names returns up to MaxMetrics distinct metric names from the reports, in order of first appearance.
 func Names(reports []Report) (names []string) {
 	isKnown := map[string]bool{}
 	for i := range reports {
@@ -150,7 +151,7 @@ func Names(reports []Report) (names []string) {
 	return names
 }
 
-// ByInstance returns the summaries by the ids of their instances.
+// ByInstance returns the reports' summaries, keyed by instance ID.
 func ByInstance(reports []Report) map[string]Summary {
 	summaries := make(map[string]Summary, len(reports))
 	for i := range reports {

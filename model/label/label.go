@@ -9,21 +9,21 @@ import (
 	"strings"
 )
 
-// Keys and values with a meaning for berth.
+// Keys and values that have a special meaning to berth.
 const (
-	// Node is the key with which a selector names hosts. No label has this key.
+	// Node is the key that a selector uses to match nodes by name. It can't be used as a label key.
 	Node = "node"
-	// Pool is the key of the label that puts a node into a pool.
+	// Pool is the key of the label that puts a node in a pool.
 	Pool = "pool"
-	// Open is a special entry in a workspace's list of pools. A pool in such a list is closed to the workspaces that
-	// don't list it, and Open means all nodes that are in no closed pool. No pool has this name.
+	// Open is a special entry in a workspace's list of pools. Once any workspace lists a pool, that pool is closed to
+	// the workspaces that don't. Open stands for all nodes that aren't in a closed pool, so no pool can have this name.
 	Open = "open"
 )
 
 const (
-	// MaxLabels is the largest number of labels of a node, and of pools of a workspace.
+	// MaxLabels is the maximum number of labels on a node, and of pools in a workspace's list.
 	MaxLabels = 32
-	// MaxSelector is the length in bytes of the longest selector.
+	// MaxSelector is the maximum length of a selector, in bytes.
 	MaxSelector = 1024
 )
 
@@ -50,7 +50,7 @@ func validateValue(key, value string) error {
 	return nil
 }
 
-// ValidatePool checks the name of a pool, or Open.
+// ValidatePool checks a pool name. It also accepts Open.
 func ValidatePool(name string) error {
 	if lower := strings.ToLower(name); lower != name && valuePattern.MatchString(name) {
 		return fmt.Errorf("pool names must be lowercase (did you mean %s?)", lower)
@@ -84,7 +84,7 @@ func Validate(labels map[string]string) error {
 	}
 }
 
-// Format returns labels in the order of their keys, such as "pool=teaching,rack=3".
+// Format formats labels sorted by key, such as "pool=teaching,rack=3".
 func Format(labels map[string]string) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -93,19 +93,19 @@ func Format(labels map[string]string) string {
 	return strings.Join(pairs, ",")
 }
 
-// Term is a condition for one label of a node.
+// Term is a condition on one of a node's labels.
 type Term struct {
 	Key       string
-	IsNegated bool     // the label must be missing, or have none of the values
-	Values    []string // alternatives
+	IsNegated bool     // if set, the label must be missing or match none of Values
+	Values    []string // the label must match one of these
 }
 
-// Selector chooses the nodes that meet all terms.
+// Selector matches the nodes that satisfy all of its terms.
 type Selector []Term
 
-// Parse reads a selector, such as "pool=teaching,exams,rack!=3". A word without "=" is another value of the term before
-// it, or at the beginning the name of a node. Terms with the same key and operator are joined. The empty text selects
-// all nodes.
+// Parse parses a selector, such as "pool=teaching,exams,rack!=3". A word without "=" is another value for the previous
+// term or, at the start of the selector, a node name. Terms with the same key and operator are merged. An empty
+// selector matches every node.
 func Parse(text string) (s Selector, err error) {
 	if text == "" {
 		return nil, nil
@@ -114,6 +114,7 @@ func Parse(text string) (s Selector, err error) {
 		return nil, fmt.Errorf("too long (%d bytes, max %d)", len(text), MaxSelector)
 	}
 
+	// key and negated carry over to the following words until one of them has its own key.
 	key := Node
 	negated := false
 	for word := range strings.SplitSeq(text, ",") {
@@ -138,12 +139,12 @@ func Parse(text string) (s Selector, err error) {
 	return s, nil
 }
 
-// isInvalidCharacter reports whether r is allowed neither in labels nor in the names of nodes.
+// isInvalidCharacter reports whether r can't appear in either a label or a node name.
 func isInvalidCharacter(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/", r)
 }
 
-// ValueOf returns the value that a node has for a key of a selector; empty: none.
+// ValueOf returns a node's value for a selector key, or "" if it has none.
 func ValueOf(key, node string, labels map[string]string) string {
 	if key == Node {
 		return node
@@ -151,7 +152,7 @@ func ValueOf(key, node string, labels map[string]string) string {
 	return labels[key]
 }
 
-// Matches reports whether the node with a name and labels meets all terms. The case of letters makes no difference.
+// Matches reports whether a node with the given name and labels satisfies every term. Values are case-insensitive.
 func (s Selector) Matches(node string, labels map[string]string) bool {
 	for _, t := range s {
 		has := ValueOf(t.Key, node, labels)
@@ -162,7 +163,7 @@ func (s Selector) Matches(node string, labels map[string]string) bool {
 	return true
 }
 
-// Join returns a selector with the terms of two selectors. first may be empty.
+// Join combines the terms of two selectors into one. first may be empty.
 func Join(first, second string) string {
 	if first == "" {
 		return second

@@ -3,13 +3,13 @@ package listing
 
 import "time"
 
-// MaxEntries limits the entries of a Listing.
+// MaxEntries is the maximum number of entries in a Listing.
 const MaxEntries = 5000
 
 // Type is the type of a file.
 type Type string
 
-// The types. TypeOther is a device, a pipe or a socket.
+// The file types. TypeOther is a device, a pipe or a socket.
 const (
 	TypeFile      Type = "file"
 	TypeDirectory Type = "directory"
@@ -17,8 +17,7 @@ const (
 	TypeOther     Type = "other"
 )
 
-// File describes a file or directory. All texts come from the owner of the files: names and targets may
-// have any character.
+// File describes a file or directory. Name and Target are chosen by the file's owner and can contain any character.
 type File struct {
 	Name       string    `json:"name"`
 	Type       Type      `json:"type" enum:"file,directory,link,other"`
@@ -29,7 +28,7 @@ type File struct {
 	TargetType Type      `json:"target_type,omitempty" enum:"file,directory,other" doc:"type of the link target (symlinks only); omitted for a broken link"`
 }
 
-// Listing describes a file or directory and, for a directory, the files in the directory.
+// Listing describes a file, or a directory and its entries.
 type Listing struct {
 	File
 	Path      string `json:"path"`

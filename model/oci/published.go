@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// A member can give an image to the workspace. The image then gets a name with a registry that doesn't exist and that
-// stands for the member, such as anna.berth/env. So a member can't replace an image whose name others trust.
+// A member can publish an image to their workspace. Its name then gets a made-up registry that identifies the member,
+// as in anna.berth/env, so that a member can't replace an image whose name others trust.
 
 var notInHostName = regexp.MustCompile(`[^a-z0-9]+`)
 
-// publisherRegistry returns the registry in the names of the images that a user gives. Users with similar names can have
-// the same result.
+// publisherRegistry returns the made-up registry for the images that user publishes. Users with similar names can end
+// up with the same one.
 func publisherRegistry(user string) string {
 	label := strings.Trim(notInHostName.ReplaceAllString(strings.ToLower(user), "-"), "-")
 	if label == "" {
@@ -20,18 +20,18 @@ func publisherRegistry(user string) string {
 	return label + ".berth"
 }
 
-// PublishedBy returns the reference under which a workspace knows this image of a user.
+// PublishedBy returns the reference that the image gets when user publishes it to a workspace.
 func (r Reference) PublishedBy(user string) Reference {
 	r.registry, r.repository = publisherRegistry(user), strings.TrimPrefix(r.repository, "library/")
 	return r
 }
 
-// IsPublishedBy reports whether the reference is a result of PublishedBy for the user.
+// IsPublishedBy reports whether the reference is one that PublishedBy returns for user.
 func (r Reference) IsPublishedBy(user string) bool { return r.registry == publisherRegistry(user) }
 
-// TransferredFrom returns the reference under which a new owner knows this image of a user, such as
-// anna.berth/env:0123456789ab. The tag comes from the digest, so the image can't take the place of any other: not of
-// the new owner's env, not of a python:3.12 from a registry, and not of another version of itself.
+// TransferredFrom returns the reference that the image gets when it's transferred from user to a new owner, such as
+// anna.berth/env:0123456789ab. The tag comes from the digest, so the image can't replace any other, whether that's the
+// new owner's env, python:3.12 from a registry, or another version of itself.
 func (r Reference) TransferredFrom(user, digest string) Reference {
 	_, hex, _ := strings.Cut(digest, ":")
 	r.tag = hex[:min(len(hex), 12)]

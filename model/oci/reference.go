@@ -11,22 +11,22 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// DefaultRegistry is the registry of a reference that names none.
+// DefaultRegistry is the registry for references that don't specify one.
 const DefaultRegistry = "docker.io"
 
 // MaxReference limits the length of a reference in bytes.
 const MaxReference = 512
 
-// Reference is a parsed image reference. References are equal if they name the same image: "demo",
-// "demo:latest" and "docker.io/library/demo" give the same Reference.
+// Reference is a parsed image reference. References that name the same image compare equal, so "demo", "demo:latest"
+// and "docker.io/library/demo" all parse to the same Reference.
 type Reference struct {
 	registry, repository string
 	tag                  string // empty if there is a digest
 	digest               string
 }
 
-// ParseReference parses an image reference, such as busybox:1 or ghcr.io/lab/train:1. A tag is
-// ignored if there is a digest too.
+// ParseReference parses an image reference, such as busybox:1 or ghcr.io/lab/train:1. If it has both a tag and a
+// digest, the tag is ignored.
 func ParseReference(text string) (Reference, error) {
 	if len(text) > MaxReference {
 		return Reference{}, newReferenceError(text, fmt.Sprintf("too long (max %d characters)", MaxReference))
@@ -61,8 +61,8 @@ func newReferenceError(text, reason string) error {
 	return fmt.Errorf("invalid image reference %.100q: %.200s", text, reason)
 }
 
-// ParseRegistry parses the host of a registry as it is written in references, such as ghcr.io or
-// registry.lab:5000. The result is equal for all names of the same registry.
+// ParseRegistry parses a registry host as it's written in references, such as ghcr.io or registry.lab:5000. All names
+// for the same registry give the same result.
 func ParseRegistry(host string) (string, error) {
 	parsed, err := ParseReference(host + "/x")
 	if registry := canonicalRegistry(host); err == nil && parsed.registry == registry {
@@ -71,8 +71,7 @@ func ParseRegistry(host string) (string, error) {
 	return "", fmt.Errorf("invalid registry %.80q: expected a host, e.g. ghcr.io or registry.lab:5000", host)
 }
 
-// canonicalRegistry returns the name of a registry in lower case, and DefaultRegistry for all hosts
-// of Docker Hub.
+// canonicalRegistry lowercases a registry host, and maps all of Docker Hub's hosts to DefaultRegistry.
 func canonicalRegistry(host string) string {
 	host = strings.ToLower(host)
 	switch host {
@@ -91,11 +90,11 @@ func (r Reference) Repository() string { return r.registry + "/" + r.repository 
 // Name returns the last part of the repository, such as train for ghcr.io/lab/train:1.
 func (r Reference) Name() string { return path.Base(r.repository) }
 
-// Digest returns the digest in the reference. The digest is empty if the reference has a tag.
+// Digest returns the reference's digest, or "" if it has a tag instead.
 func (r Reference) Digest() string { return r.digest }
 
-// WithDigest returns the reference of the image with this digest in the same repository. The error
-// says that the digest is invalid, or that the reference has another digest.
+// WithDigest returns a reference to the image with the given digest in the same repository. It fails if the digest is
+// invalid, or if r already has a different one.
 func (r Reference) WithDigest(text string) (Reference, error) {
 	if !IsDigest(text) {
 		return Reference{}, newReferenceError(r.repository+"@"+text, "digest must be sha256 with 64 hex digits")
@@ -103,6 +102,7 @@ func (r Reference) WithDigest(text string) (Reference, error) {
 	if r.digest != "" && r.digest != text {
 		return Reference{}, newReferenceError(r.String(), fmt.Sprintf("digest doesn't match the required digest %s", text))
 	}
+
 	r.tag = ""
 	r.digest = text
 	return r, nil
@@ -116,14 +116,14 @@ func (r Reference) String() string {
 	return r.Repository() + ":" + r.tag
 }
 
-// IsSameName reports whether two texts are valid and equal references, such as python and python:latest.
+// IsSameName reports whether a and b are valid references to the same image, such as python and python:latest.
 func IsSameName(a, b string) bool {
 	x, errX := ParseReference(a)
 	y, errY := ParseReference(b)
 	return errX == nil && errY == nil && x == y
 }
 
-// IsDigest reports whether text is "sha256:" and 64 hexadecimal digits.
+// IsDigest reports whether text is "sha256:" followed by 64 hex digits.
 func IsDigest(text string) bool {
 	parsed := digest.Digest(text)
 	return parsed.Validate() == nil && parsed.Algorithm() == digest.SHA256

@@ -4,9 +4,9 @@ import "strings"
 
 const replacedTag = ":berth-replaced-"
 
-// ReplacedName returns the name that an imported image gets when another import takes its name, such as
-// docker.io/library/train:berth-replaced-0123456789ab. stored is the old name. Its scope (a prefix that names the
-// workspace or the user of the image) is kept. The result is empty if stored is no valid name.
+// ReplacedName returns the name that an imported image gets when another import takes over its name, such as
+// docker.io/library/train:berth-replaced-0123456789ab. stored is the old name. Its scope, the prefix that identifies
+// the image's workspace or user, is kept. It returns "" if stored isn't a valid name.
 func ReplacedName(stored, digest string) string {
 	_, name := CutScope(stored)
 	reference, err := ParseReference(name)
@@ -17,12 +17,12 @@ func ReplacedName(stored, digest string) string {
 	return strings.TrimSuffix(stored, name) + reference.Repository() + replacedTag + hex[:min(len(hex), 12)]
 }
 
-// IsReplaced reports whether the name of an image is its ReplacedName.
+// IsReplaced reports whether stored is the ReplacedName of the image with the given digest.
 func IsReplaced(stored, digest string) bool {
 	return strings.Contains(stored, replacedTag) && stored == ReplacedName(stored, digest)
 }
 
-// DigestName returns a stored name with the digest in place of its tag, such as docker.io/library/python@sha256:….
+// DigestName returns stored with its tag replaced by digest, such as docker.io/library/python@sha256:….
 func DigestName(stored, digest string) (string, error) {
 	_, name := CutScope(stored)
 	reference, err := ParseReference(name)

@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-// Scope says which users may use the name of an image. A scope is a workspace (a tenant), or one member of a workspace.
-// The zero value stands for the whole cluster.
+// Scope says who an image name applies to: a whole workspace, or one member of a workspace. The zero value means the
+// whole cluster.
 type Scope struct {
-	Workspace string // id
-	Owner     string // only instances of this user may use the name; empty: all instances of the workspace
+	Workspace string // workspace ID
+	// Owner is the only user whose instances can use the name. If it's empty, any instance in the workspace can.
+	Owner string
 }
 
-// ScopeEnd ends the scope in the name of a stored image. No valid reference contains it, so no user can
-// request the image of another scope by its name.
+// ScopeEnd separates the scope from the reference in a stored image's name. A valid reference can't contain it, so
+// users can't request another scope's image by name.
 const ScopeEnd = "="
 
-// String returns the scope as in the names of stored images. The owner is hashed, so that the length of the result is
-// bounded.
+// String formats the scope as it appears in the names of stored images. The owner is hashed to keep the length bounded.
 func (s Scope) String() string {
 	if s.Owner == "" {
 		return s.Workspace
@@ -35,19 +35,18 @@ func (s Scope) StoredName(reference string) string {
 	return s.String() + ScopeEnd + reference
 }
 
-// Has reports whether a stored image has this scope.
+// Has reports whether the stored image has exactly this scope.
 func (s Scope) Has(stored string) bool {
 	scope, _ := CutScope(stored)
 	return scope == s.String()
 }
 
-// MayUse reports whether a stored image was imported for the owner of s, or for all members of the workspace.
+// MayUse reports whether the stored image was imported either for s.Owner or for the whole workspace.
 func (s Scope) MayUse(stored string) bool {
 	return s.Workspace != "" && (s.Has(stored) || Scope{Workspace: s.Workspace}.Has(stored))
 }
 
-// CutScope splits the name of a stored image into its scope and the reference. The scope is empty for an
-// image of the whole cluster.
+// CutScope splits a stored image's name into its scope and reference. The scope is empty for a cluster-wide image.
 func CutScope(stored string) (scope, reference string) {
 	scope, reference, hasScope := strings.Cut(stored, ScopeEnd)
 	if !hasScope {
@@ -56,14 +55,14 @@ func CutScope(stored string) (scope, reference string) {
 	return scope, reference
 }
 
-// WorkspaceOf returns the id of the workspace to which a stored image belongs; empty: none.
+// WorkspaceOf returns the ID of the workspace that a stored image belongs to, or "" for a cluster-wide image.
 func WorkspaceOf(stored string) string {
 	scope, _ := CutScope(stored)
 	workspace, _ := SplitScope(scope)
 	return workspace
 }
 
-// SplitScope returns the parts of a result of Scope.String. ownerHash is empty for the scope of a whole workspace.
+// SplitScope splits the output of Scope.String into its parts. ownerHash is empty if the scope is a whole workspace.
 func SplitScope(scope string) (workspace, ownerHash string) {
 	workspace, ownerHash, _ = strings.Cut(scope, ".")
 	return workspace, ownerHash

@@ -8,16 +8,17 @@ import (
 
 // ExecSpec describes a process to run in a container.
 type ExecSpec struct {
-	Command  []string     `json:"command,omitempty"`
-	SSH      bool         `json:"ssh,omitempty"` // serve SSH to one client on the standard streams, instead of a command
-	Env      []EnvVar     `json:"env,omitempty"` // overrides the environment of the container
-	Dir      string       `json:"dir,omitempty"` // working directory; empty means that of the container
+	Command []string `json:"command,omitempty"`
+	// SSH serves SSH to a single client on the standard streams, instead of running Command.
+	SSH      bool         `json:"ssh,omitempty"`
+	Env      []EnvVar     `json:"env,omitempty"` // overrides the container's environment
+	Dir      string       `json:"dir,omitempty"` // working directory, or empty to use the container's
 	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, as names in the container or numeric IDs (default: the image's user)"`
 	Terminal bool         `json:"terminal,omitempty"`
 	Size     TerminalSize `json:"size,omitzero"`
 }
 
-// HelperPath is the path of the program berth-helper in every container.
+// HelperPath is the path of berth-helper in every container.
 const HelperPath = "/.berth/helper"
 
 // ResultsDirVariable tells berth's init which directory to keep as a job's results.
@@ -35,24 +36,24 @@ const ResultsPath = "/.berth/results"
 // HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
 const HelperExitNoSpace = 28
 
-// ShellCommand returns the command that starts the shell of a container with the given arguments: bash if the image has
-// bash, otherwise sh.
+// ShellCommand returns a command that starts the container's shell with the given arguments. The shell is bash if the
+// image has it, and sh otherwise.
 func ShellCommand(args ...string) []string { return append([]string{HelperPath, "sh"}, args...) }
 
-// InKeptTerminal returns the spec of a process that shows a terminal which outlives the connection. The command of s
-// runs only if the container has no terminal with the name. If s has no command, the process ends the terminal.
+// InKeptTerminal returns a spec that attaches to the named terminal, which outlives the connection. s.Command runs only
+// if the container has no terminal with that name yet. If s has no command, the process closes the terminal instead.
 func (s ExecSpec) InKeptTerminal(name string) ExecSpec {
 	s.Command = append([]string{HelperPath, "terminal", name}, s.Command...)
 	s.Terminal = true
 	return s
 }
 
-// IsKeptTerminal reports whether s is a result of InKeptTerminal.
+// IsKeptTerminal reports whether s was returned by InKeptTerminal.
 func (s ExecSpec) IsKeptTerminal() bool {
 	return len(s.Command) > 2 && s.Command[0] == HelperPath && s.Command[1] == "terminal"
 }
 
-// EnvVar is an environment variable. In an instance template, Value may refer to a variable of the template as ${name}.
+// EnvVar is an environment variable. In a template, Value can refer to a template variable as ${name}.
 type EnvVar struct {
 	Name   string `json:"name" cbor:"1,keyasint"`
 	Value  string `json:"value" cbor:"2,keyasint"`
@@ -74,9 +75,9 @@ type TerminalSize struct {
 	Rows    uint16 `json:"rows"`
 }
 
-// ExecStreams are the standard streams of a process. A nil reader is empty, a nil writer discards.
+// ExecStreams are the standard streams of a process. A nil reader provides no input, and a nil writer discards output.
 type ExecStreams struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	Resize         <-chan TerminalSize // received from until the process ends
+	Resize         <-chan TerminalSize // new terminal sizes, read until the process exits
 }

@@ -12,19 +12,19 @@ import (
 	"berth/internal/secretscan"
 )
 
-// Archive passes the tar archive that write produces on to w, with asterisks in place of the values. All files keep
-// their sizes. Trivial values stay, because they are in files by chance.
+// Archive copies the tar archive that write produces to w, replacing the given secret values with asterisks. Every
+// file keeps its size. Trivial values aren't masked, because they can turn up in files by coincidence.
 func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 	var forms []string
 	for _, value := range values {
 		forms = append(forms, secretscan.Forms(value)...)
 	}
-
 	if len(forms) == 0 {
 		return write(w)
 	}
 
 	slices.SortFunc(forms, longestFirst)
+
 	from, to := io.Pipe()
 	ended := make(chan struct{})
 	go func() {
@@ -38,6 +38,7 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 	return err
 }
 
+// maskEntries copies a tar archive to w, masking forms in its file names, link targets and file contents.
 func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	mask := func(size int) string { return strings.Repeat("*", size) }
 	var pairs []string

@@ -9,21 +9,22 @@ import (
 )
 
 var (
-	secretName    = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
+	secretName = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
+
 	passwordInURL = regexp.MustCompile(`://[^/@:]*:([^/@]+)@`)
 	// harmlessValue matches a tokenizer's special token, the path of a key file, and a template's reference to a variable.
 	harmlessValue = regexp.MustCompile(`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|^[\w./-]+\.(json|pem|key|txt|toml|ya?ml)$|\$\{\w+\}`)
 )
 
-// IsSecretVariable reports whether text is NAME=VALUE with a name that's usual for a secret, such as HF_TOKEN, PGPASSWORD or
-// WANDB_API_KEY, or contains a URL with a password.
+// IsSecretVariable reports whether text contains a URL with a password, or is NAME=VALUE with a name that's typical of
+// a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY.
 func IsSecretVariable(text string) bool {
 	name, _, hasValue := strings.Cut(text, "=")
 	return hasValue && secretName.MatchString(name) || passwordInURL.MatchString(text)
 }
 
-// EnvSecrets returns the credentials among plain environment variables, by name. People who know Docker pass them with --env
-// and --env-file. Since this is a guess, it leaves out values that could be in any file.
+// EnvSecrets finds credentials in plain environment variables, and returns them keyed by variable name. People who are
+// used to Docker pass them with --env and --env-file. Since this is a guess, it skips values that could be in any file.
 func EnvSecrets(env []process.EnvVar) map[string][]string {
 	found := map[string][]string{}
 	for _, v := range env {

@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// Error removes secrets from an error. errors.Is still works for the result.
+// Error removes secrets from err's message. The result still works with errors.Is.
 func Error(err error, secrets map[string]model.Secret) error {
 	text := Text(err.Error(), secrets)
 	if text == err.Error() {
@@ -21,8 +21,7 @@ func Error(err error, secrets map[string]model.Secret) error {
 	return &redactedError{text: text, err: err}
 }
 
-// redactedError matches the original error with errors.Is, but doesn't unwrap to
-// it.
+// redactedError matches the original error in errors.Is, but doesn't unwrap to it.
 type redactedError struct {
 	text string
 	err  error
@@ -31,7 +30,7 @@ type redactedError struct {
 func (e *redactedError) Error() string        { return e.text }
 func (e *redactedError) Is(target error) bool { return errors.Is(e.err, target) }
 
-// Text replaces secrets in a text, plain or quoted.
+// Text replaces the secrets in text with "[redacted]", whether they appear plain or quoted.
 func Text(text string, secrets map[string]model.Secret) string {
 	var pairs []string
 	for _, form := range formsOf(secrets) {
@@ -40,15 +39,16 @@ func Text(text string, secrets map[string]model.Secret) string {
 	return strings.NewReplacer(pairs...).Replace(text)
 }
 
-// minLineBytes is the length from which a single line of a secret counts as a secret. Shorter lines, such as a brace, are
-// in any text.
+// minLineBytes is the shortest line of a multiline secret that's treated as a secret on its own. Shorter lines, such as
+// a lone brace, could appear anywhere.
 const minLineBytes = 12
 
-// formsOf returns the texts that reveal secrets, the longest first, because one secret may be a part of another. The lines
-// of a secret count alone too, because a log can have a time before each line.
+// formsOf returns all the strings that would reveal one of the secrets. They're sorted longest first, because one
+// secret may be part of another. A secret's individual lines are included too, because a log can put a timestamp in
+// front of each line.
 func formsOf(secrets map[string]model.Secret) (forms []string) {
 	for _, secret := range secrets {
-		// The runtime may have trimmed a secret at the end of its message.
+		// The runtime may have trimmed the whitespace from a secret that came at the end of its message.
 		if plain := strings.TrimSpace(secret.Reveal()); plain != "" {
 			forms = append(forms, quotedForms(plain)...)
 		}
@@ -66,8 +66,7 @@ func formsOf(secrets map[string]model.Secret) (forms []string) {
 
 func longestFirst(x, y string) int { return len(y) - len(x) }
 
-// quotedForms returns the forms in which a text may appear in a message: plain,
-// quoted once, and quoted twice.
+// quotedForms returns the ways in which plain could appear in a message: as is, quoted once, and quoted twice.
 func quotedForms(plain string) []string {
 	forms := []string{plain}
 	for range 2 {

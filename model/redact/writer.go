@@ -7,16 +7,16 @@ import (
 	"berth/model"
 )
 
-// Writer replaces secrets in a stream, also if several writes divide a secret. It holds back only an end of the stream
-// that may be the beginning of a secret, so a followed log has no delay.
+// Writer replaces secrets in a stream, even if a secret is split across writes. It buffers only trailing bytes that
+// could be the start of a secret, so following a log isn't delayed.
 type Writer struct {
 	to    io.Writer
-	forms [256][]string // by their first byte, the longest first
+	forms [256][]string // indexed by first byte, and sorted longest first
 	mask  func(size int) string
-	rest  string // held back
+	rest  string // buffered bytes that could be the start of a secret
 }
 
-// NewWriter returns a Writer, which must be closed at the end of a complete stream.
+// NewWriter returns a Writer that writes to the given writer. Close it once the stream is complete.
 func NewWriter(to io.Writer, secrets map[string]model.Secret) *Writer {
 	return newWriter(to, formsOf(secrets), func(int) string { return model.Secret{}.String() })
 }
@@ -31,7 +31,7 @@ func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer
 
 func (w *Writer) Write(p []byte) (int, error) { return len(p), w.replace(w.rest+string(p), false) }
 
-// Close writes the bytes that are held back.
+// Close flushes the buffered bytes. It doesn't close the underlying writer.
 func (w *Writer) Close() error { return w.replace(w.rest, true) }
 
 func (w *Writer) replace(text string, isEnd bool) (err error) {
@@ -55,7 +55,8 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 	return err
 }
 
-// match returns the length of the secret with which a text begins; 0: none. undecided means that the next bytes decide.
+// match returns the length of the secret that text starts with, or 0 if there is none. undecided is true if it takes
+// more input to tell.
 func (w *Writer) match(text string, isEnd bool) (size int, undecided bool) {
 	for _, form := range w.forms[text[0]] {
 		if strings.HasPrefix(text, form) {

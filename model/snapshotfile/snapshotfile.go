@@ -16,16 +16,16 @@ import (
 	"berth/model"
 )
 
-// A snapshot file has three lines of text before the state: the file type with the
-// format's number, the header as JSON, and the SHA-256 of the first two lines. The header
-// contains the SHA-256 of the state, so the third line protects every byte of the file.
+// A snapshot file starts with three lines of text, followed by the state. The lines are the file type and format
+// number, the header as JSON, and the SHA-256 of those first two lines. The header contains the SHA-256 of the state,
+// so the third line protects every byte of the file.
 const (
 	FileType      = "berth-snapshot, format "
 	format        = "1"
 	MaxHeaderLine = 64 << 10
 )
 
-// EncodeHeader returns the three lines before the state.
+// EncodeHeader returns the three lines that precede the state.
 func EncodeHeader(header model.SnapshotHeader) ([]byte, error) {
 	text, err := json.Marshal(header)
 	if err != nil {
@@ -35,19 +35,21 @@ func EncodeHeader(header model.SnapshotHeader) ([]byte, error) {
 	return fmt.Appendf(lines, "%x\n", sha256.Sum256(lines)), nil
 }
 
-// Reader reads the state from a snapshot file. The last Read returns CodeInvalid in place
-// of io.EOF if the size or the checksum of the state differs from the header.
+// Reader reads the state from a snapshot file. If the state's size or checksum doesn't match the header, the last Read
+// fails with CodeInvalid instead of returning io.EOF.
 type Reader struct {
 	Header model.SnapshotHeader
 	from   *bufio.Reader
 	hash   hash.Hash
-	read   int64 // bytes of the state
+	read   int64 // bytes of state read so far
 }
 
-// Open reads and checks the header of a snapshot file. All errors of this package about
-// the content of a file have the code CodeInvalid.
+// Open reads and checks the header of a snapshot file. Like the rest of this package, it reports problems with the
+// file's contents as CodeInvalid.
 func Open(r io.Reader) (*Reader, error) {
 	s := &Reader{from: bufio.NewReaderSize(r, MaxHeaderLine), hash: sha256.New()}
+
+	// Peek fails on a short file, but still returns the bytes that are there, which is enough to tell its type.
 	start, _ := s.from.Peek(len(FileType))
 	switch {
 	case len(start) == 0:
@@ -72,6 +74,7 @@ func Open(r io.Reader) (*Reader, error) {
 	if sum := sha256.Sum256(bytes.Join(lines[:2], nil)); string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
 		return nil, Errorf("header checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
+
 	if err := json.Unmarshal(lines[1], &s.Header); err != nil {
 		return nil, Errorf("malformed header (%v)", err)
 	}
@@ -114,7 +117,7 @@ func (s *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// verify is called after the last byte of the state, and returns io.EOF if the file is undamaged.
+// verify checks the file once all of the state has been read. It returns io.EOF if the file is intact.
 func (s *Reader) verify() error {
 	if hex.EncodeToString(s.hash.Sum(nil)) != s.Header.SHA256 {
 		return Errorf("checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
@@ -125,7 +128,7 @@ func (s *Reader) verify() error {
 	return io.EOF
 }
 
-// Verify reads a whole snapshot file and returns the header.
+// Verify reads and checks a whole snapshot file, and returns its header.
 func Verify(r io.Reader) (model.SnapshotHeader, error) {
 	s, err := Open(r)
 	if err != nil {

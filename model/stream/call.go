@@ -17,7 +17,8 @@ import (
 	"berth/model/process"
 )
 
-// Dial opens a websocket. If the server refuses, refusal is the error that readRefusal finds in the complete response.
+// Dial opens a WebSocket. If the server rejects the handshake, Dial passes the complete response to readRefusal and
+// returns the result as refusal.
 func Dial(
 	ctx context.Context, transport http.RoundTripper, address string, header http.Header, readRefusal func(*http.Response) error,
 ) (ws *websocket.Conn, refusal, err error) {
@@ -26,7 +27,6 @@ func Dial(
 		HTTPClient: &http.Client{Transport: answer},
 		HTTPHeader: header,
 	})
-
 	if err != nil && res != nil && res.Body != nil {
 		res.Body.Close()
 	}
@@ -36,7 +36,8 @@ func Dial(
 	return ws, nil, err
 }
 
-// handshake reads the complete refusal of a server: the websocket library returns only its first bytes.
+// handshake is an http.RoundTripper that captures the server's complete response to a rejected handshake. The
+// WebSocket library returns only the first few bytes of it.
 type handshake struct {
 	next        http.RoundTripper
 	readRefusal func(*http.Response) error
@@ -55,8 +56,8 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// Exec runs a process through a websocket whose peer calls Serve, and returns the exit code. When ctx ends, the process
-// is killed. Exec doesn't wait for a Read of Stdin that has begun.
+// Exec runs a process over a WebSocket whose other end is handled by Serve, and returns the exit code. The process is
+// killed when ctx is done. Exec doesn't wait for a pending Read on Stdin to return.
 func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
 	text, err := json.Marshal(spec)
 	if err == nil {
@@ -79,6 +80,7 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 		s.Abort()
 		return 0, sessionError(ctx, err)
 	}
+
 	if end.Load() == nil {
 		return 0, sessionError(ctx, s.Err())
 	}
@@ -91,7 +93,7 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 func sendInput(s *Session, stdin io.Reader) {
 	if stdin != nil {
 		if _, err := io.Copy(s.Writer(Stdin), stdin); err != nil {
-			return // error ignored: a broken session reports its own error
+			return
 		}
 	}
 	_ = s.CloseWrite()
@@ -124,7 +126,7 @@ func receiveOutput(s *Session, streams process.ExecStreams) error {
 	return copies.Wait()
 }
 
-// receivedEnd holds the End frame of the peer; nil: the frame hasn't come.
+// receivedEnd holds the peer's End frame, or nil until that arrives.
 type receivedEnd struct{ atomic.Pointer[End] }
 
 func (e *receivedEnd) onFrame(c Channel, content []byte) {
@@ -138,7 +140,7 @@ func (e *receivedEnd) onFrame(c Channel, content []byte) {
 	e.Store(&end)
 }
 
-// err returns the error of the peer; nil: the peer has ended without an error, or hasn't ended.
+// err returns the error that the peer finished with. It returns nil if the peer succeeded or hasn't finished yet.
 func (e *receivedEnd) err() error {
 	if end := e.Load(); end != nil && end.Error != nil {
 		return end.Error
@@ -146,6 +148,7 @@ func (e *receivedEnd) err() error {
 	return nil
 }
 
+// sessionError returns the error to report for a session that ended without a result. err may be nil.
 func sessionError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
@@ -156,8 +159,8 @@ func sessionError(ctx context.Context, err error) error {
 	return err
 }
 
-// Connection returns a connection through a websocket whose peer calls Serve. The
-// caller closes the connection.
+// Connection returns a forwarded connection over a WebSocket whose other end is handled by Serve. The caller must
+// close it.
 func Connection(ws *websocket.Conn) model.Stream {
 	c := &connection{}
 	c.session = New(ws, Config{Receive: []Channel{Data}, Send: []Channel{Data}, OnFrame: c.end.onFrame})
@@ -172,7 +175,7 @@ type connection struct {
 	end     receivedEnd
 }
 
-// Read returns io.EOF only if the peer has ended without an error.
+// Read returns io.EOF only if the peer finished without an error.
 func (c *connection) Read(p []byte) (int, error) {
 	n, err := c.reader.Read(p)
 	if errors.Is(err, io.EOF) {
@@ -181,7 +184,7 @@ func (c *connection) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo and ReadFrom are for io.Copy, which is faster with them.
+// WriteTo, like ReadFrom, exists to make io.Copy faster.
 func (c *connection) WriteTo(w io.Writer) (int64, error) {
 	n, err := io.Copy(w, c.reader)
 	return n, cmp.Or(err, c.end.err())

@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// First bytes of the websocket frames that a Session sends: each message is a single frame (RFC 6455, section 5.2).
+// The possible first bytes of the WebSocket frames that a Session sends. Every message is a single frame, so they all
+// have the FIN bit set (RFC 6455, section 5.2).
 const (
 	finalBinary = 0x82
 	finalClose  = 0x88
@@ -16,14 +17,15 @@ const (
 	finalPong   = 0x8a
 )
 
-// The second byte of a frame has maskBit, and either the length of the content or the size of the length that follows.
+// A frame's second byte holds maskBit and the payload length. The lengths length16 and length64 mean that the real
+// length follows as a 16-bit or 64-bit number.
 const (
 	maskBit  = 0x80
 	length16 = 126
 	length64 = 127
 )
 
-// appendFrame appends an unmasked frame with at most 65535 bytes.
+// appendFrame appends an unmasked frame. content must be at most 65535 bytes long.
 func appendFrame(to []byte, first byte, content []byte) []byte {
 	if len(content) < length16 {
 		to = append(to, first, byte(len(content)))
@@ -33,8 +35,8 @@ func appendFrame(to []byte, first byte, content []byte) []byte {
 	return append(to, content...)
 }
 
-// frameSizes returns the size of the header of a frame, without a mask, and of its content (RFC 6455, section 5.2). Until
-// p has the whole header, the content isn't known.
+// frameSizes returns the sizes of the header, not counting any mask, and of the payload of the frame that p starts
+// with (RFC 6455, section 5.2). content is 0 until p contains the whole header.
 func frameSizes(p []byte) (header, content int) {
 	header = 2
 	if len(p) < header {
@@ -59,26 +61,27 @@ func frameSizes(p []byte) (header, content int) {
 	return header, content
 }
 
-// coalesceWrites makes a client of a websocket send each frame with one write. The websocket library masks the frames of a
-// client in pieces of 4 KiB and writes each piece, so that sending would be slower than receiving. response is the
-// answer to the request that opens the websocket. Each message must have a single frame, as websocket.Conn.Write sends
-// it: the library can put the frames of a longer message into the same piece.
+// coalesceWrites makes a WebSocket client send each frame in a single write. The WebSocket library masks a client's
+// frames in 4 KiB pieces and writes each piece separately, which would make sending slower than receiving.
+//
+// response is the response to the opening handshake. Every message must be a single frame, as sent by
+// websocket.Conn.Write, because the library can put several frames of a longer message in the same piece.
 func coalesceWrites(response *http.Response) {
 	if conn, ok := response.Body.(io.ReadWriteCloser); ok && response.StatusCode == http.StatusSwitchingProtocols {
 		response.Body = &frameWriter{ReadWriteCloser: conn}
 	}
 }
 
-// frameWriter collects the pieces of a frame. The library writes frames one after the other, and the first
-// piece has the whole header.
+// frameWriter buffers the pieces of a frame until it's complete. It relies on the library writing one frame at a time,
+// with the whole header in the first piece.
 type frameWriter struct {
 	io.ReadWriteCloser
-	missing int     // bytes of the current frame
-	pieces  *[]byte // nil between frames
+	missing int     // bytes of the current frame that are still to come
+	pieces  *[]byte // the current frame so far, or nil between frames
 }
 
 const (
-	maxHeader = 14 // of a frame, in bytes
+	maxHeader = 14 // the largest frame header, in bytes
 	maskSize  = 4
 )
 
@@ -88,7 +91,7 @@ var piecesPool = sync.Pool{New: func() any {
 }}
 
 func (w *frameWriter) Write(p []byte) (int, error) {
-	if w.missing <= 0 {
+	if w.missing <= 0 { // p starts a new frame
 		header, content := frameSizes(p)
 		w.missing = header + maskSize + content
 	}
@@ -101,7 +104,6 @@ func (w *frameWriter) Write(p []byte) (int, error) {
 	if w.pieces == nil {
 		w.pieces = piecesPool.Get().(*[]byte)
 	}
-
 	*w.pieces = append(*w.pieces, p...)
 	if w.missing > 0 {
 		return len(p), nil

@@ -16,13 +16,15 @@ import (
 	"berth/model"
 )
 
-// endTimeout is how long a client may take to receive the last bytes of a stream that a server ends.
+// endTimeout is how long a client gets to receive the last bytes of a stream that the server is closing.
 const endTimeout = 2 * time.Second
 
-// Relay passes all bytes on between a client and a node that have agreed on a websocket, until one of them closes its
-// connection, or ctx ends. Then Relay closes both connections. If the node hasn't closed the websocket properly, the
-// client gets a final message (End) with the reason. fromClient has the bytes that the client sends. The node may be
-// hostile: the client gets only frames of the types and sizes that this package's protocol allows.
+// Relay copies bytes between a client and a node that have completed a WebSocket handshake, until either one
+// disconnects or ctx is done. It then closes both connections. If the node didn't close the WebSocket cleanly, the
+// client gets a final End message with the reason.
+//
+// The client's bytes are read from fromClient. The node isn't trusted, so the client gets only frames of the types and
+// sizes that this package's protocol allows.
 func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
@@ -43,11 +45,11 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
-	// No End is sent after a close frame, or after a frame that is incomplete or invalid.
+
+	// An End message can't follow a close frame, or a frame that's incomplete or invalid.
 	if frames.closed || frames.isMidFrame() {
 		return
 	}
-
 	if err == nil {
 		err = model.Errorf(model.CodeUnavailable, "lost connection to the node")
 	}
@@ -61,18 +63,19 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	}
 }
 
-// frameScanner reads the headers of the frames in a stream of bytes.
+// frameScanner tracks the frame boundaries in a byte stream, and validates each frame's header.
 type frameScanner struct {
-	header  []byte // of the current frame, incomplete
-	missing int    // bytes of the current frame's content
-	closed  bool   // the last frame ends the websocket
+	header  []byte // the current frame's header, while it's incomplete
+	missing int    // bytes of the current frame's payload that are still to come
+	closed  bool   // the latest frame was a close frame
 }
 
 var errBadFrame = errors.New("received an invalid frame from the node")
 
 func (f *frameScanner) isMidFrame() bool { return f.missing > 0 || len(f.header) > 0 }
 
-// copy copies whole frames until the end of from.
+// copy copies frames until reading fails, which it treats as the end of the stream. It returns an error only if a
+// frame is invalid or a write fails.
 func (f *frameScanner) copy(to io.Writer, from io.Reader) error {
 	buffer := blockPool.Get().(*block)
 	defer blockPool.Put(buffer)
@@ -91,8 +94,10 @@ func (f *frameScanner) copy(to io.Writer, from io.Reader) error {
 	}
 }
 
+// scan processes the next bytes of the stream. It returns errBadFrame if they contain a header that isn't allowed.
 func (f *frameScanner) scan(p []byte) error {
 	for len(p) > 0 {
+		// Skip over the payload.
 		if f.missing > 0 {
 			n := min(f.missing, len(p))
 			f.missing = f.missing - n
@@ -100,6 +105,7 @@ func (f *frameScanner) scan(p []byte) error {
 			continue
 		}
 
+		// Collect the header one byte at a time, checking as much of it as has arrived.
 		f.header = append(f.header, p[0])
 		p = p[1:]
 		switch header, content := frameSizes(f.header); {

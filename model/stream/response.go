@@ -14,12 +14,12 @@ import (
 	"berth/model/oci"
 )
 
-// errorTrailer is the HTTP trailer for an error after the first byte of a response. Its value is a model.Error as JSON,
-// quoted in ASCII, as HTTP headers require.
+// errorTrailer is the HTTP trailer that reports an error that occurs after a response has started. Its value is a
+// model.Error as JSON, quoted as ASCII because HTTP headers require that.
 const errorTrailer = "X-Berth-Error"
 
-// Response writes a streamed HTTP response. The header is sent with the first byte: until then, the answer can still
-// be an error. The methods are safe for concurrent use.
+// Response writes a streaming HTTP response. The header is sent with the first byte, so until then the handler can
+// still respond with an error. Its methods are safe for concurrent use.
 type Response struct {
 	Writer      http.ResponseWriter
 	ContentType string
@@ -55,8 +55,8 @@ func (r *Response) begin() {
 	header.Set("Content-Type", r.ContentType)
 	header.Set("Cache-Control", "no-store")
 
-	// Streams carry what users wrote, under generic media types. A browser that took one for a page or a script would
-	// run it with the rights of whoever is signed in.
+	// Streams carry user content under generic media types. A browser that mistook one for a page or a script would
+	// run it with the permissions of whoever is signed in.
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Content-Security-Policy", "sandbox")
 
@@ -69,13 +69,14 @@ func (r *Response) flush() error { return http.NewResponseController(r.Writer).F
 func (r *Response) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.begin()
 	n, err := r.Writer.Write(p)
 	return n, cmp.Or(err, r.flush())
 }
 
-// End ends the response with an error, or nil. If the result is false, nothing was sent, and the caller must answer
-// with the error.
+// End finishes the response, reporting err to the client if it isn't nil. It returns false if there's an error and
+// nothing has been sent yet, in which case the caller must send an ordinary error response.
 func (r *Response) End(err *model.Error) (answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,13 +88,13 @@ func (r *Response) End(err *model.Error) (answered bool) {
 
 	r.begin()
 	if err != nil {
-		text, _ := json.Marshal(err) // strings only
+		text, _ := json.Marshal(err) // strings always encode
 		r.Writer.Header().Set(http.TrailerPrefix+errorTrailer, strconv.QuoteToASCII(string(text)))
 	}
 	return true
 }
 
-// EndError returns the error with which the peer has ended a Response, after all bytes were read.
+// EndError returns the error that the peer passed to Response.End, if any. Call it after reading the whole body.
 func EndError(res *http.Response) error {
 	quoted := res.Trailer.Get(errorTrailer)
 	if quoted == "" {
@@ -111,8 +112,8 @@ func EndError(res *http.Response) error {
 	return e
 }
 
-// CopyBody writes the content of a Response to w. The error is the error of w, the error with which the peer has ended
-// the response, or ErrBroken.
+// CopyBody copies the body of a Response to w. It returns the error from w if a write fails, ErrBroken if the
+// connection breaks, and otherwise the error that the peer ended the response with, if any.
 func CopyBody(w io.Writer, res *http.Response) error {
 	out := &errorRecorder{w: w}
 	_, err := io.Copy(out, res.Body)
@@ -122,7 +123,7 @@ func CopyBody(w io.Writer, res *http.Response) error {
 	return cmp.Or(out.err, EndError(res))
 }
 
-// errorRecorder keeps the error of a writer, to distinguish the error from a broken connection.
+// errorRecorder remembers a writer's error, so that it can be told apart from a broken connection.
 type errorRecorder struct {
 	w   io.Writer
 	err error
@@ -133,8 +134,8 @@ func (r *errorRecorder) Write(p []byte) (n int, err error) {
 	return n, r.err
 }
 
-// ReadPull reads the events of an image pull, one model.PullEvent per line, until the image or an error comes. progress
-// may be nil. The errors are as with CopyBody.
+// ReadPull reads the events of an image pull, one model.PullEvent per line, until it gets the image or an error.
+// progress may be nil. It reports errors the same way as CopyBody.
 func ReadPull(res *http.Response, progress func(oci.PullProgress)) (*model.NodeImage, error) {
 	lines := bufio.NewScanner(res.Body)
 	for lines.Scan() {

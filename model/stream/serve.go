@@ -16,30 +16,31 @@ import (
 	"berth/model/process"
 )
 
-// Node runs processes and opens connections in the containers of a node.
+// Node runs processes and opens connections in a node's containers.
 type Node interface {
 	Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error)
 	Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error)
 }
 
-// Target is a process or a port in the container of a run.
+// Target is a process or a port in a run's container.
 type Target struct {
-	Run  string
-	Port int // 0: a process, which the client describes in its first message
+	Run string
+	// Port is the port to connect to. If it's 0, the target is a process that the client's first message describes.
+	Port int
 	Use  model.PortUse
-	// Terminal names a terminal in which the process goes on after the client disconnects; empty: none.
+	// Terminal, if set, names a terminal in which the process keeps running after the client disconnects.
 	Terminal string
 }
 
-// RemoteNode is a Node on another host. ServeStream passes the request of a client on to the node, and then all bytes
-// in both directions. An error means that nothing was sent to the client.
+// RemoteNode is a Node on another machine. ServeStream forwards the client's request to the node, and then relays
+// bytes in both directions. If it returns an error, nothing has been sent to the client.
 type RemoteNode interface {
 	ServeStream(w http.ResponseWriter, r *http.Request, to Target) error
 }
 
-// Serve answers the request of a client for a websocket, on which the client calls Exec or Connection. Serve returns
-// when the stream has ended. If the context of the request ends, the client gets context.Cause as the error. An error
-// means that nothing was sent to the client.
+// Serve handles a WebSocket request from a client that uses Exec or Connection, and returns when the stream is over.
+// If the request's context is canceled, the client gets context.Cause as the error. If Serve returns an error, nothing
+// has been sent to the client.
 func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	if remote, ok := node.(RemoteNode); ok {
 		return remote.ServeStream(w, r, to)
@@ -64,7 +65,8 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	return nil
 }
 
-// serveExec runs the process that a client describes. The process ends with ctx, or when the client is gone.
+// serveExec runs the process that the client describes. The process is killed when ctx is done or the client
+// disconnects.
 func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	spec, err := readSpec(ctx, ws)
 	if to.Terminal != "" {
@@ -100,6 +102,7 @@ const specTimeout = 10 * time.Second
 func readSpec(ctx context.Context, ws *websocket.Conn) (spec process.ExecSpec, err error) {
 	ctx, cancel := context.WithTimeout(ctx, specTimeout)
 	defer cancel()
+
 	ws.SetReadLimit(maxMessage)
 	kind, text, err := ws.Read(ctx)
 	if err != nil || kind != websocket.MessageText {
@@ -111,8 +114,8 @@ func readSpec(ctx context.Context, ws *websocket.Conn) (spec process.ExecSpec, e
 	return spec, nil
 }
 
-// serveConnection copies bytes between conn and a client in both directions, until both directions have ended, an
-// error occurs, or ctx ends.
+// serveConnection copies bytes between conn and the client until both directions are finished, an error occurs, or ctx
+// is done.
 func serveConnection(ctx context.Context, ws *websocket.Conn, conn model.Stream) {
 	s := New(ws, Config{Receive: []Channel{Data}, Send: []Channel{Data}})
 	defer s.Close()
@@ -122,7 +125,7 @@ func serveConnection(ctx context.Context, ws *websocket.Conn, conn model.Stream)
 	_ = s.SendJSON(Ended, End{Error: errorFor(ctx, err)}) // an error means that the client is gone
 }
 
-// errorFor converts the error of a stream into the form for the client. If ctx has ended, the client gets the cause.
+// errorFor converts a stream's error for sending to the client. If ctx is done, the client gets its cause instead.
 func errorFor(ctx context.Context, err error) *model.Error {
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -132,8 +135,8 @@ func errorFor(ctx context.Context, err error) *model.Error {
 
 var errClientGone = errors.New("client disconnected")
 
-// withSession returns a context that ends with ctx or with the session. Then all reads and
-// writes of the session fail, so that a client that reads nothing doesn't delay a shutdown.
+// withSession returns a context that's canceled when ctx is done or the session ends. From then on, all reads and
+// writes on the session fail, so that a client that isn't reading can't hold up a shutdown.
 func (s *Session) withSession(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -147,7 +150,8 @@ func (s *Session) withSession(ctx context.Context) (context.Context, context.Can
 	return ctx, func() { unhook(); cancel(nil) }
 }
 
-// onResize keeps only the newest terminal size in the channel.
+// onResize puts the size from a Resize frame in the resize channel, replacing any size that hasn't been read yet. It
+// ignores other frames and malformed ones.
 func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
 	var size process.TerminalSize
 	if c != Resize || json.Unmarshal(content, &size) != nil {
@@ -157,9 +161,10 @@ func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
 	case <-resize:
 	default:
 	}
-	resize <- size // never blocks: only the goroutine that reads the frames sends
+	resize <- size // never blocks, because the goroutine that reads frames is the only sender
 }
 
+// copyBoth copies between conn and the session in both directions. An error in one direction aborts the other.
 func copyBoth(ctx context.Context, conn model.Stream, s *Session) error {
 	var both errgroup.Group
 	abortOnError := func(err error) error {

@@ -7,18 +7,17 @@ import (
 )
 
 const (
-	// sendBuffer is the number of bytes that a TCP connection may have sent without an acknowledgement. The
-	// default of the kernel is half as large, which limits a connection with a round trip of 50 ms to 60
-	// MB/s.
+	// sendBuffer is how many unacknowledged bytes a TCP connection can have in flight. The kernel's default is half
+	// of this, which limits a connection with a 50 ms round trip to 60 MB/s.
 	sendBuffer = 4 << 20
 
-	// maxUnsentBytes limits the unsent bytes of a connection in the kernel. With more bytes, small
-	// messages would wait behind large messages.
+	// maxUnsentBytes limits how much unsent data the kernel queues for a connection. With a longer queue, small
+	// messages would get stuck behind large ones.
 	maxUnsentBytes = 256 << 10
 )
 
-// PrepareSocket makes a TCP connection fast on networks with a long round trip, if the process has CAP_NET_ADMIN, and
-// limits the unsent bytes of the connection. Connections of other kinds don't change.
+// PrepareSocket limits the unsent data queued on a TCP connection. If the process has CAP_NET_ADMIN, it also enlarges
+// the send buffer for high-latency networks. It does nothing to other kinds of connections.
 func PrepareSocket(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

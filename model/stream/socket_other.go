@@ -4,5 +4,5 @@ package stream
 
 import "net"
 
-// PrepareSocket leaves the sizes of the buffers to the system.
+// PrepareSocket does nothing on this platform, leaving buffer sizes up to the operating system.
 func PrepareSocket(net.Conn) {}

@@ -24,27 +24,27 @@ type Channel byte
 
 // The channels. The numbers are part of the API.
 const (
-	Stdin        Channel = 0 // bytes for a process; both directions of a forwarded connection
+	Stdin        Channel = 0 // a process's input, or either direction of a forwarded connection
 	Stdout       Channel = 1
 	Stderr       Channel = 2
 	Resize       Channel = 3 // a process.TerminalSize as JSON
-	EndOfInput   Channel = 4 // no content; the last byte of channel 0 was sent
-	Ended        Channel = 5 // an End as JSON; the last frame of a server
-	WindowUpdate Channel = 6 // a channel (1 byte) and the number of bytes read since the last update (uint32, big endian)
+	EndOfInput   Channel = 4 // an empty frame that marks the end of channel 0
+	Ended        Channel = 5 // the server's last frame, an End as JSON
+	WindowUpdate Channel = 6 // a channel byte, then the bytes read since the last update as a big-endian uint32
 
 	Data = Stdin // for forwarded connections
 )
 
-// Window is the largest number of bytes of a channel that were sent and not yet read. For a fast reader the
-// window grows up to MaxWindow.
+// Window is how many bytes can be sent on a channel before the receiver has read them. For a fast reader, the window
+// grows up to MaxWindow.
 const (
 	Window    = 512 << 10
 	MaxWindow = 8 << 20
 )
 
 const (
-	maxFrame   = blockSize // content of a sent frame, in bytes
-	maxMessage = 1 << 20   // received message, in bytes: large enough for a command with its environment
+	maxFrame   = blockSize // the largest payload that's sent, in bytes
+	maxMessage = 1 << 20   // the largest message that's accepted, enough for a command and its environment
 )
 
 // End is the result of a process or a connection. Code is the exit code of the process if Error
@@ -58,16 +58,15 @@ type End struct {
 type Config struct {
 	Receive []Channel // channels with a Reader on this side
 	Send    []Channel // channels with a Writer on this side
-	// OnFrame gets the frames of all other channels in order. It must not block, and must not
-	// use content after returning.
+	// OnFrame is called with the frames of all other channels, in order. It must not block or retain content.
 	OnFrame func(c Channel, content []byte)
-	// PingInterval is the time between pings; zero is 30 s.
+	// PingInterval is the time between pings. It defaults to 30 seconds.
 	PingInterval time.Duration
-	// PongTimeout is how long the peer may take to answer a ping; zero is PingInterval.
+	// PongTimeout is how long the peer has to answer a ping. It defaults to PingInterval.
 	PongTimeout time.Duration
 }
 
-// Session is one side of a websocket. All methods are safe for concurrent use.
+// Session is one end of a WebSocket. Its methods are safe for concurrent use.
 type Session struct {
 	ws        *websocket.Conn
 	onFrame   func(Channel, []byte)
@@ -75,15 +74,15 @@ type Session struct {
 	sending   map[Channel]*sendWindow
 	tasks     sync.WaitGroup
 
-	writing sync.Mutex
-	frame   []byte
+	writing sync.Mutex // guards frame
+	frame   []byte     // buffer reused by Send
 
 	ended chan struct{}
 	end   sync.Once
 	err   error // valid once ended is closed
 }
 
-// New starts a session on a websocket. The caller ends the session with Close.
+// New starts a session on a WebSocket. The caller must Close it.
 func New(ws *websocket.Conn, c Config) *Session {
 	s := &Session{
 		ws:        ws,
@@ -97,7 +96,6 @@ func New(ws *websocket.Conn, c Config) *Session {
 	for _, channel := range c.Receive {
 		s.receiving[channel] = newReceiveWindow()
 	}
-
 	for _, channel := range c.Send {
 		s.sending[channel] = newSendWindow()
 	}
@@ -113,27 +111,26 @@ func New(ws *websocket.Conn, c Config) *Session {
 // ended the session, or Close was called.
 func (s *Session) Done() <-chan struct{} { return s.ended }
 
-// Err waits for the end of the session and returns its reason; nil if the peer has closed the websocket normally.
+// Err waits for the session to end and returns the reason, or nil if the peer closed the WebSocket normally.
 func (s *Session) Err() error {
 	<-s.ended
 	return s.err
 }
 
-// Close ends the session and waits for its goroutines. Frames that were sent before still
-// arrive.
+// Close ends the session and waits for its goroutines to exit. Frames that were already sent are still delivered.
 func (s *Session) Close() {
 	_ = s.ws.Close(websocket.StatusNormalClosure, "") // fails if the peer is gone
 	s.finish(errClosed)
 	s.tasks.Wait()
 }
 
-// Abort ends the session at once. The peer sees a broken connection.
+// Abort ends the session immediately. The peer sees a broken connection.
 func (s *Session) Abort() {
 	s.finish(errClosed)
 	_ = s.ws.CloseNow() // the session has ended in any case
 }
 
-// Interrupt makes all reads and writes fail with err, blocked calls included. Send still works.
+// Interrupt makes all reads and writes fail with err, including ones that are already blocked. Send still works.
 func (s *Session) Interrupt(err error) {
 	for _, window := range s.sending {
 		window.close(err)
@@ -143,12 +140,12 @@ func (s *Session) Interrupt(err error) {
 	}
 }
 
-// ErrBroken says that a session ended without a proper close.
+// ErrBroken means that a session ended without being closed properly.
 var ErrBroken = errors.New("connection lost")
 
 var errClosed = fmt.Errorf("connection closed: %w", io.ErrClosedPipe)
 
-// finish ends the session with the error of its first call.
+// finish ends the session with err. Only the first call has any effect.
 func (s *Session) finish(err error) {
 	s.end.Do(func() {
 		s.err = err
@@ -157,6 +154,7 @@ func (s *Session) finish(err error) {
 	})
 }
 
+// readFrames handles incoming frames until the connection closes or fails, and then ends the session.
 func (s *Session) readFrames() {
 	for {
 		kind, message, err := s.ws.Reader(context.Background())
@@ -170,7 +168,8 @@ func (s *Session) readFrames() {
 		if websocket.CloseStatus(err) == websocket.StatusNormalClosure {
 			s.finish(nil)
 		} else {
-			s.finish(fmt.Errorf("%w: %v", ErrBroken, err)) // not %w: io.EOF in the chain would mean that all bytes have come
+			// Don't wrap err: an io.EOF in the chain would look as if all the data had arrived.
+			s.finish(fmt.Errorf("%w: %v", ErrBroken, err))
 		}
 
 		_ = s.ws.Close(websocket.StatusPolicyViolation, "") // fails if the connection is broken
@@ -198,7 +197,7 @@ func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error
 	return s.handleFrame(c, content)
 }
 
-// handleFrame handles a frame of a channel without a Reader.
+// handleFrame handles a frame on a channel that has no Reader.
 func (s *Session) handleFrame(c Channel, content []byte) error {
 	switch {
 	case c == EndOfInput && s.receiving[Data] != nil:
@@ -209,7 +208,9 @@ func (s *Session) handleFrame(c Channel, content []byte) error {
 		if s.onFrame != nil {
 			s.onFrame(c, content)
 		}
-		if c == Ended { // after OnFrame, so that a reader at io.EOF finds the End
+
+		// Close the readers only after OnFrame has run, so that the End is available when they see io.EOF.
+		if c == Ended {
 			for _, window := range s.receiving {
 				window.close(nil)
 			}
@@ -247,7 +248,7 @@ func (s *Session) runPings(interval, timeout time.Duration) {
 	}
 }
 
-// Send sends one frame of a channel without a Writer, such as Resize.
+// Send sends one frame on a channel that has no Writer, such as Resize.
 func (s *Session) Send(c Channel, content []byte) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -255,7 +256,7 @@ func (s *Session) Send(c Channel, content []byte) error {
 	return s.sendFrame(s.frame)
 }
 
-// sendFrame sends a channel and the content.
+// sendFrame sends a frame that already starts with its channel byte.
 func (s *Session) sendFrame(frame []byte) error {
 	if err := s.ws.Write(context.Background(), websocket.MessageBinary, frame); err != nil {
 		return fmt.Errorf("%w: %w", ErrBroken, err)
@@ -272,7 +273,7 @@ func (s *Session) SendJSON(c Channel, v any) error {
 	return s.Send(c, content)
 }
 
-// CloseWrite tells the peer that the last byte of channel 0 was sent.
+// CloseWrite tells the peer that nothing more will be sent on channel 0.
 func (s *Session) CloseWrite() error { return s.Send(EndOfInput, nil) }
 
 // Writer returns the writer of a channel in Config.Send. Write blocks while the window is full.
@@ -299,7 +300,7 @@ func (w *writer) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// ReadFrom sends all bytes of r. io.Copy calls ReadFrom, which copies fewer bytes in memory than Write.
+// ReadFrom sends everything in r. It lets io.Copy read straight into a frame, which saves a copy compared to Write.
 func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 	frame := blockPool.Get().(*block)
 	defer blockPool.Put(frame)
@@ -312,7 +313,7 @@ func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 		}
 
 		n, readErr := r.Read(frame[1 : 1+reserved])
-		w.window.add(reserved - n)
+		w.window.add(reserved - n) // give back the part of the reservation that wasn't used
 		if n > 0 {
 			if err := w.s.sendFrame(frame[:1+n]); err != nil {
 				return sent, err
@@ -329,8 +330,8 @@ func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 	}
 }
 
-// Reader returns the reader of a channel in Config.Receive, for one goroutine. Read returns io.EOF after the last
-// byte, and another error if the connection broke.
+// Reader returns the reader for a channel in Config.Receive. Only one goroutine may use it. Read returns io.EOF after
+// the last byte, or a different error if the connection broke.
 func (s *Session) Reader(c Channel) io.Reader { return &reader{s, c, s.receiving[c]} }
 
 type reader struct {
@@ -349,7 +350,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo writes all bytes to w. io.Copy calls WriteTo, which copies fewer bytes in memory than Read.
+// WriteTo writes everything to w. It lets io.Copy write straight from the buffer, which saves a copy compared to Read.
 func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 	for {
 		unread, err := r.window.next()
@@ -369,6 +370,7 @@ func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 	}
 }
 
+// advance consumes n bytes, and sends the peer a WindowUpdate if one is due.
 func (r *reader) advance(n int) {
 	if credit := r.window.advance(n); credit > 0 {
 		// After an error the peer is gone and doesn't wait for the update.

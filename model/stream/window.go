@@ -11,32 +11,31 @@ import (
 // Each channel of a Session has flow control as in HTTP/2. The sender may send only as many bytes as its sendWindow has
 // left. The receiver buffers them in a receiveWindow, and gives credit back (WindowUpdate) as they are read.
 
-// block is a buffer for unread bytes, or for a frame: the channel and blockSize bytes of content.
+// block is a pooled buffer. It holds either unread bytes, or a frame's channel byte and up to blockSize of payload.
 type block [1 + blockSize]byte
 
 const blockSize = 64 << 10
 
 var blockPool = sync.Pool{New: func() any { return new(block) }}
 
-// extraWindows is the sum of all bytes by which the receive windows of this process have grown, at most
-// maxExtraWindows. The limit bounds the memory that users with many fast connections can occupy.
+// extraWindows is the total number of bytes by which this process's receive windows have grown. Capping it at
+// maxExtraWindows bounds the memory that users can tie up with many fast connections.
 var extraWindows atomic.Int64
 
 const maxExtraWindows = 128 << 20
 
-// receiveWindow holds the unread bytes of a channel, at most size. The session fills the window, and a single
-// reader empties the window.
+// receiveWindow buffers up to size unread bytes of a channel. The session fills it, and a single reader drains it.
 type receiveWindow struct {
 	mu             sync.Mutex
 	wake           sync.Cond
 	size           int
 	blocks         []*block
-	begin, end     int // unread bytes: from begin in the first block to end in the last block
+	begin, end     int // the unread bytes run from begin in the first block to end in the last
 	unread         int
 	unacknowledged int  // bytes read since the last WindowUpdate
-	filling        bool // fill writes into the last block behind end
+	filling        bool // fill is writing to the last block, past end
 	ended          bool
-	err            error // returned after the last byte; nil: io.EOF
+	err            error // returned after the last byte, in place of io.EOF if it's set
 }
 
 func newReceiveWindow() *receiveWindow {
@@ -45,7 +44,7 @@ func newReceiveWindow() *receiveWindow {
 	return w
 }
 
-// fill reads r to its end.
+// fill reads all of r into the window.
 func (w *receiveWindow) fill(r io.Reader) error {
 	defer w.stopFilling()
 	for {
@@ -62,7 +61,7 @@ func (w *receiveWindow) fill(r io.Reader) error {
 	}
 }
 
-// space returns the free part of the last block.
+// space returns the free part of the last block, adding a block if necessary.
 func (w *receiveWindow) space() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -74,7 +73,7 @@ func (w *receiveWindow) space() []byte {
 	return w.blocks[len(w.blocks)-1][w.end:blockSize]
 }
 
-// add makes n bytes behind end readable.
+// add makes the n bytes that fill has just written available to the reader.
 func (w *receiveWindow) add(n int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,13 +95,14 @@ func (w *receiveWindow) stopFilling() {
 	w.freeBlocks()
 }
 
-// freeBlocks returns blocks without unread bytes to the pool, so that an idle channel needs no memory.
+// freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory.
 func (w *receiveWindow) freeBlocks() {
 	for len(w.blocks) > 0 {
 		isLast := len(w.blocks) == 1
 		if isLast && (w.filling || w.unread > 0) || !isLast && w.begin < blockSize {
 			return
 		}
+
 		blockPool.Put(w.blocks[0])
 		w.blocks = w.blocks[1:]
 		w.begin = 0
@@ -111,7 +111,7 @@ func (w *receiveWindow) freeBlocks() {
 	w.end = 0
 }
 
-// next waits for unread bytes and returns those in the first block. The slice is valid until the call of advance.
+// next waits for unread bytes and returns those in the first block. The slice is valid until advance is called.
 func (w *receiveWindow) next() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,7 +119,6 @@ func (w *receiveWindow) next() ([]byte, error) {
 	for w.unread == 0 && !w.ended {
 		w.wake.Wait()
 	}
-
 	if w.unread == 0 {
 		return nil, cmp.Or(w.err, io.EOF)
 	}
@@ -130,8 +129,8 @@ func (w *receiveWindow) next() ([]byte, error) {
 	return w.blocks[0][w.begin:min(blockSize, w.begin+w.unread)], nil
 }
 
-// advance removes the first n bytes. If credit isn't 0, the caller must send a WindowUpdate with credit; that
-// is the case a few times per window.
+// advance consumes the first n bytes. If it returns a nonzero credit, which happens a few times per window, the caller
+// must send that to the peer in a WindowUpdate.
 func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -139,6 +138,7 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	w.begin = w.begin + n
 	w.unread = w.unread - n
 	w.freeBlocks()
+
 	w.unacknowledged += n
 	if w.unacknowledged < w.size/4 || w.ended {
 		return 0
@@ -149,8 +149,8 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	return credit + w.grow()
 }
 
-// grow doubles the window if the reader is faster than the sender, because a small window limits the speed of
-// a connection with a long delay. grow returns the added size.
+// grow doubles the window if the reader is keeping up with the sender, because a small window limits throughput on a
+// high-latency connection. It returns the number of bytes added.
 func (w *receiveWindow) grow() int {
 	more := w.size
 	if w.unread > 0 || w.size+more > MaxWindow {
@@ -170,7 +170,7 @@ func (w *receiveWindow) close(err error) {
 	if !w.ended {
 		w.ended = true
 		w.err = err
-		extraWindows.Add(int64(Window - w.size))
+		extraWindows.Add(int64(Window - w.size)) // give back whatever grow added
 		w.wake.Broadcast()
 	}
 }

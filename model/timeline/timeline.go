@@ -16,10 +16,10 @@ type Query struct {
 	Instance    string
 }
 
-// UnknownLoad is the value of a step without a measurement. All other values are percent.
+// UnknownLoad is the load of a step that has no measurement. All other values are percentages.
 const UnknownLoad = 255
 
-// Timeline has the runs, the load and the outages of GPUs in a period.
+// Timeline holds the runs, load and outages of GPUs over a period of time.
 type Timeline struct {
 	From        time.Time   `json:"from" doc:"start of the first step: the requested time, rounded down to a step boundary"`
 	To          time.Time   `json:"to"`
@@ -29,7 +29,7 @@ type Timeline struct {
 	Hosts       []NodeLanes `json:"nodes" doc:"GPU nodes, sorted by name"`
 }
 
-// NodeLanes is the part of a timeline on one host. The times in the lists aren't cut at the ends of the period.
+// NodeLanes is one node's part of a timeline. The times in its lists aren't clipped to the requested period.
 type NodeLanes struct {
 	ID           string            `json:"id"`
 	Name         string            `json:"name"`
@@ -40,7 +40,7 @@ type NodeLanes struct {
 	Reservations []LaneReservation `json:"reservations" doc:"all current and future reservations, including those that start after the requested period"`
 }
 
-// Lane is a GPU. MIG slices are on the lane of their GPU.
+// Lane is one GPU's row in the timeline. MIG slices appear in the lane of their GPU.
 type Lane struct {
 	Index   int    `json:"index"`
 	UUID    string `json:"uuid,omitempty" doc:"GPU UUID; omitted if the node no longer has a GPU at this index"`
@@ -53,7 +53,7 @@ type Lane struct {
 	LoadMax []byte `json:"load_max,omitempty" doc:"highest utilization sampled in each step, encoded like load"`
 }
 
-// LaneRun is a run on its GPUs.
+// LaneRun is a run and the GPUs that it occupies.
 type LaneRun struct {
 	GPUs          []int     `json:"gpus" doc:"GPU indexes, ascending"`
 	From          time.Time `json:"from" doc:"when the GPUs were allocated"`
@@ -81,7 +81,7 @@ type LaneRun struct {
 	Idle          []IdleSpan    `json:"idle,omitempty" doc:"idle spans in the period, sorted by start time"`
 }
 
-// IdleSpan is a time in which a run held GPUs without using them.
+// IdleSpan is a period in which a run held GPUs without using them.
 type IdleSpan struct {
 	GPUs  []int     `json:"gpus"`
 	From  time.Time `json:"from"`
@@ -90,17 +90,17 @@ type IdleSpan struct {
 	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the idle period, excluding the first minute"`
 }
 
-// OutageKind says why GPUs take no runs.
+// OutageKind says why GPUs can't accept runs.
 type OutageKind string
 
 // The kinds of outages.
 const (
 	Broken      OutageKind = "broken"      // the GPU has a fault
-	Down        OutageKind = "down"        // the host doesn't answer, or can't start containers
-	Maintenance OutageKind = "maintenance" // the hardware works, but is cordoned, excluded, or used outside of berth
+	Down        OutageKind = "down"        // the node isn't responding or can't start containers
+	Maintenance OutageKind = "maintenance" // the hardware works, but is cordoned, excluded, or in use outside berth
 )
 
-// Outage is a time in which GPUs take no new runs.
+// Outage is a period in which GPUs can't accept new runs.
 type Outage struct {
 	Kind    OutageKind `json:"kind"`
 	GPUs    []int      `json:"gpus"`
@@ -112,7 +112,7 @@ type Outage struct {
 	Cost    int64      `json:"cost_micro_usd,omitempty" doc:"value of the lost GPU time; not charged to anyone"`
 }
 
-// LaneReservation is the part of a reservation on one host.
+// LaneReservation is the part of a reservation that's on one node.
 type LaneReservation struct {
 	ID        string    `json:"id"`
 	Name      string    `json:"name"`
