@@ -61,28 +61,36 @@ var reportLimits = map[string]int{
 
 // reportPart describes the limits on one field of a Report, at any depth, or on the elements of a slice.
 type reportPart struct {
-	index int // of the field in its struct
-	name  string
-	most  int
-	parts []reportPart // the fields of a struct, or one part for the entries of a list
+	index int          // the field's index in its struct
+	name  string       // the JSON path, such as "runs.message"
+	limit int          // from the "max" tag, or 0 if there is no tag
+	parts []reportPart // a struct's fields, or a single part that describes a slice's elements
 }
 
 // wholeReport describes Report itself. It's cached because reading the struct tags for every report is slow.
-var wholeReport = sync.OnceValue(func() reportPart { return describeReportPart(reflect.TypeFor[Report](), "", "") })
+var wholeReport = sync.OnceValue(func() reportPart {
+	return describeReportPart(reflect.TypeFor[Report](), "", "")
+})
 
 func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {
-	p := reportPart{name: name, most: reportLimits[tag.Get("max")]}
+	p := reportPart{name: name, limit: reportLimits[tag.Get("max")]}
 	switch t.Kind() {
 	case reflect.Pointer:
 		return describeReportPart(t.Elem(), name, tag)
 	case reflect.Struct:
 		for f := range t.Fields() {
-			path := name
-			if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); key != "" && key != "-" {
-				path = strings.TrimPrefix(name+"."+key, ".")
-			} else if !f.Anonymous {
+			key, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			hasKey := key != "" && key != "-"
+			if !hasKey && !f.Anonymous {
 				continue
 			}
+
+			// An embedded struct without a JSON key shares its parent's path.
+			path := name
+			if hasKey {
+				path = strings.TrimPrefix(name+"."+key, ".")
+			}
+
 			field := describeReportPart(f.Type, path, f.Tag)
 			field.index = f.Index[0]
 			p.parts = append(p.parts, field)
@@ -99,12 +107,12 @@ func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) repo
 
 // eachPart calls visit for every string and slice in the report, and for every number that has a limit. For a slice
 // without a "max" tag, limit is 0.
-func (r *Report) eachPart(visit func(field string, v reflect.Value, most int)) {
+func (r *Report) eachPart(visit func(field string, v reflect.Value, limit int)) {
 	whole := wholeReport()
 	whole.walk(reflect.ValueOf(r), visit)
 }
 
-func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, most int)) {
+func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, limit int)) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		p.walk(v.Elem(), visit) // does nothing for a nil pointer
@@ -113,15 +121,15 @@ func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Va
 			p.parts[i].walk(v.Field(p.parts[i].index), visit)
 		}
 	case reflect.Slice:
-		visit(p.name, v, p.most)
+		visit(p.name, v, p.limit)
 		for i := range v.Len() {
 			p.parts[0].walk(v.Index(i), visit)
 		}
 	case reflect.String:
-		visit(p.name, v, cmp.Or(p.most, MaxNodeID))
+		visit(p.name, v, cmp.Or(p.limit, MaxNodeID))
 	case reflect.Int, reflect.Int64:
-		if p.most > 0 {
-			visit(p.name, v, p.most)
+		if p.limit > 0 {
+			visit(p.name, v, p.limit)
 		}
 	}
 }
@@ -133,52 +141,80 @@ var plainID = regexp.MustCompile(`^([\pL\w][\pL\w.:/…-]*)?$`)
 // Validate checks the length of every string and slice, and the range of every number that the cluster adds up.
 // Agents call WithinLimits to make their reports pass.
 func (r *Report) Validate() (err error) {
-	access := 0
+	accessEntries := 0
 	for i := range r.Runs {
-		access += len(r.Runs[i].Access)
+		accessEntries += len(r.Runs[i].Access)
+	}
+	if err := validateCount("runs.access_information", accessEntries, MaxPorts); err != nil {
+		return err
 	}
 
-	err = validateCount("runs.access_information", access, MaxPorts)
 	if r.Facts != nil {
-		err = cmp.Or(err, validateGangAddress(r.Facts.GangAddress))
+		if err := validateGangAddress(r.Facts.GangAddress); err != nil {
+			return err
+		}
 	}
 
 	for i := range r.Health {
-		if h := r.Health[i].Health; h != gpu.Healthy && h != gpu.Unhealthy {
-			err = cmp.Or(err, error(InvalidField("health", "must be %s or %s (got %.40q)", gpu.Healthy, gpu.Unhealthy, h)))
-		}
-		if s := r.Health[i].Severity; s != "" && s != gpu.Worn && s != gpu.SingleGPUOnly && !s.IsBroken() {
-			err = cmp.Or(err, error(InvalidField("severity", "unknown value %.40q", s)))
-		}
-		if repair := r.Health[i].Repair; repair != "" && repair != gpu.RepairReset && repair != gpu.RepairReboot {
-			err = cmp.Or(err, error(InvalidField("repair", "unknown value %.40q", repair)))
+		if err := r.Health[i].validateEnums(); err != nil {
+			return err
 		}
 	}
 
-	r.eachPart(func(field string, v reflect.Value, most int) {
-		switch {
-		case err != nil:
-		case v.Kind() == reflect.Slice:
-			err = validateCount(field, v.Len(), cmp.Or(most, MaxReportChanges))
-		case v.Kind() == reflect.String && v.Len() > most:
-			err = InvalidField(field, "too long (%d bytes, max %d)", v.Len(), most)
-		case (field == "inventory.devices.uuid" || field == "orphans.container" || field == "volumes.id") && !plainID.MatchString(v.String()):
-			err = InvalidField(field, "ID %q contains invalid characters", v.String())
-		case v.CanInt():
-			err = ValidateRange(field, v.Int(), 0, int64(most))
+	r.eachPart(func(field string, v reflect.Value, limit int) {
+		if err == nil {
+			err = validateReportPart(field, v, limit)
 		}
 	})
 	return err
 }
 
-// validateGangAddress checks the address to which other nodes send the packets of gangs. Only the standard form is
-// valid, so that equal addresses are equal texts.
+func (d *DeviceHealth) validateEnums() error {
+	if d.Health != gpu.Healthy && d.Health != gpu.Unhealthy {
+		return InvalidField("health", "must be %s or %s (got %.40q)", gpu.Healthy, gpu.Unhealthy, d.Health)
+	}
+
+	knownSeverity := d.Severity == gpu.Worn || d.Severity == gpu.SingleGPUOnly || d.Severity.IsBroken()
+	if d.Severity != "" && !knownSeverity {
+		return InvalidField("severity", "unknown value %.40q", d.Severity)
+	}
+
+	if d.Repair != "" && d.Repair != gpu.RepairReset && d.Repair != gpu.RepairReboot {
+		return InvalidField("repair", "unknown value %.40q", d.Repair)
+	}
+	return nil
+}
+
+// validateReportPart checks one of the values that eachPart visits.
+func validateReportPart(field string, v reflect.Value, limit int) error {
+	usedInCommands := field == "inventory.devices.uuid" || field == "orphans.container" || field == "volumes.id"
+	switch {
+	case v.Kind() == reflect.Slice:
+		return validateCount(field, v.Len(), cmp.Or(limit, MaxReportChanges))
+	case v.Kind() == reflect.String && v.Len() > limit:
+		return InvalidField(field, "too long (%d bytes, max %d)", v.Len(), limit)
+	case usedInCommands && !plainID.MatchString(v.String()):
+		return InvalidField(field, "ID %q contains invalid characters", v.String())
+	case v.CanInt():
+		return ValidateRange(field, v.Int(), 0, int64(limit))
+	}
+	return nil
+}
+
+// validateGangAddress checks the address that other nodes send gang traffic to. It must be in canonical form, so that
+// addresses can be compared as strings.
 func validateGangAddress(text string) error {
-	a, err := netip.ParseAddr(text)
-	if text == "" || err == nil && a.Unmap().WithZone("").String() == text && !a.IsUnspecified() && !a.IsMulticast() {
+	if text == "" {
 		return nil
 	}
-	return InvalidField("facts.gang_address", "must be a node IP address in canonical form, e.g. 10.0.0.5 (got %.60q)", text)
+
+	addr, err := netip.ParseAddr(text)
+	canonical := err == nil && addr.Unmap().WithZone("").String() == text
+	if !canonical || addr.IsUnspecified() || addr.IsMulticast() {
+		return InvalidField("facts.gang_address",
+			"must be a node IP address in canonical form, e.g. 10.0.0.5 (got %.60q)", text)
+	}
+	return nil
 }
 
 // WithinLimits returns the report with the parts that Validate would reject cut down to size. It truncates long
@@ -190,35 +226,45 @@ func (r Report) WithinLimits() Report {
 		return r
 	}
 
-	var short Report // a deep copy: the agent still uses the lists
-	if text, err := json.Marshal(r); err != nil || json.Unmarshal(text, &short) != nil {
-		return r // never happens: every field can be written as JSON
+	// Work on a deep copy, because the agent is still using the slices. Every field can be encoded as JSON, so
+	// neither step can fail.
+	encoded, err := json.Marshal(r)
+	if err != nil {
+		return r
+	}
+	var trimmed Report
+	if err := json.Unmarshal(encoded, &trimmed); err != nil {
+		return r
 	}
 
-	short.eachPart(func(_ string, v reflect.Value, most int) {
+	trimmed.eachPart(func(_ string, v reflect.Value, limit int) {
 		switch {
-		case v.Kind() == reflect.Slice && most > 0 && v.Len() > most:
-			v.Set(v.Slice3(0, most, most))
+		case v.Kind() == reflect.Slice && limit > 0 && v.Len() > limit:
+			v.Set(v.Slice3(0, limit, limit))
 		case v.Kind() == reflect.String:
-			v.SetString(cutText(v.String(), most))
+			v.SetString(cutText(v.String(), limit))
 		case v.CanInt():
-			v.SetInt(min(max(v.Int(), 0), int64(most)))
+			clamped := min(max(v.Int(), 0), int64(limit))
+			v.SetInt(clamped)
 		}
 	})
 
-	if short.Devices != nil {
-		short.Devices.Devices = slices.DeleteFunc(short.Devices.Devices, func(d gpu.Info) bool { return !plainID.MatchString(d.UUID) })
+	if trimmed.Devices != nil {
+		trimmed.Devices.Devices = slices.DeleteFunc(trimmed.Devices.Devices, func(d gpu.Info) bool {
+			return !plainID.MatchString(d.UUID)
+		})
 	}
-	return short
+	return trimmed
 }
 
 // cutText truncates text to at most limit bytes. If anything was cut off, the result ends with an ellipsis.
-func cutText(text string, most int) string {
+func cutText(text string, limit int) string {
 	const ellipsis = "…"
-	if len(text) <= most {
+	if len(text) <= limit {
 		return text
 	}
-	end := most - len(ellipsis)
+
+	end := limit - len(ellipsis)
 	for !utf8.RuneStart(text[end]) {
 		end--
 	}
@@ -236,7 +282,8 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 	next.Health, rest.Health = cutChanges(all.Health)
 
 	n := countFittingRuns(all.Runs)
-	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]
+	next.Runs = all.Runs[:n:n]
+	rest.Runs = all.Runs[n:]
 	if len(rest.Runs) > 0 {
 		rest.Released = all.Released
 		rest.Volumes = all.Volumes
@@ -250,15 +297,18 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 	next.Released, rest.Released = cutChanges(all.Released)
 	next.Volumes, rest.Volumes = cutChanges(all.Volumes)
 	next.Expired, rest.Expired = cutChanges(all.Expired)
-	return next, rest, len(rest.Released)+len(rest.Health)+len(rest.Volumes)+len(rest.Expired)+len(rest.ProgramErrors) == 0
+
+	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) + len(rest.ProgramErrors)
+	return next, rest, leftOver == 0
 }
 
 // countFittingRuns returns how many of the runs fit in one report. The first one is always included.
 func countFittingRuns(runs []RunReport) int {
-	access := 0
+	accessEntries := 0
 	for i := range runs {
-		access += len(runs[i].Access)
-		if i == MaxReportChanges || i > 0 && access > MaxPorts {
+		accessEntries += len(runs[i].Access)
+		tooManyPorts := i > 0 && accessEntries > MaxPorts
+		if i == MaxReportChanges || tooManyPorts {
 			return i
 		}
 	}

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"path"
 	"strings"
 )
@@ -61,11 +60,15 @@ func (m *ShareMount) UnmarshalText(text []byte) error {
 
 // Validate checks the name and the target.
 func (m ShareMount) Validate() error {
-	if err := cmp.Or(ValidateLabel("shares", m.Name, MaxSlug), validateName("shares", m.Target, MaxText)); err != nil {
+	if err := ValidateLabel("shares", m.Name, MaxSlug); err != nil {
+		return err
+	}
+	if err := validateName("shares", m.Target, MaxText); err != nil {
 		return err
 	}
 	if !path.IsAbs(m.Target) || m.Target == "/" || path.Clean(m.Target) != m.Target {
-		return InvalidField("shares", "mount target must be an absolute directory path, e.g. %s:/data (got %.80q)", m.Name, m.Target)
+		return InvalidField("shares",
+			"mount target must be an absolute directory path, e.g. %s:/data (got %.80q)", m.Name, m.Target)
 	}
 	return nil
 }
@@ -90,7 +93,8 @@ func (s *RunSpec) validateShares() error {
 
 		for _, other := range used {
 			if containsPath(other.path, m.Target) || containsPath(m.Target, other.path) {
-				return InvalidField("shares", "can't mount share %s at %s: overlaps %s at %s", m.Name, m.Target, other.owner, other.path).
+				return InvalidField("shares", "can't mount share %s at %s: overlaps %s at %s",
+					m.Name, m.Target, other.owner, other.path).
 					Advise("Choose a different target with %s:/TARGET", m.Name)
 			}
 		}

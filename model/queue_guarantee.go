@@ -53,7 +53,7 @@ func (r *Resources) MayStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {
 		milli := int64(v.Resources.MilliPerGPU())
-		sum = sum + milli
+		sum += milli
 		largest = max(largest, milli)
 	}
 

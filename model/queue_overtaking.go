@@ -13,10 +13,16 @@ const OverdueAfter = 24 * time.Hour
 
 // HasOvertaken reports whether r is an active run that overtook waiting and can now be preempted by it.
 func (r *Run) HasOvertaken(waiting *Run) bool {
-	switch {
-	case r.IsOfSameJob(waiting) || r.OvertookAt.IsZero() || r.Priority > waiting.Priority || !r.isStoppableBy(waiting.Workspace):
+	if r.IsOfSameJob(waiting) || r.OvertookAt.IsZero() {
 		return false
-	case waiting.Priority > max(0, r.Priority):
+	}
+	if r.Priority > waiting.Priority || !r.isStoppableBy(waiting.Workspace) {
+		return false
+	}
+
+	// Only an admin can grant a priority above 0, so such a run doesn't have to be overdue to preempt lower
+	// priorities that were placed while it waited.
+	if waiting.Priority > 0 && waiting.Priority > r.Priority {
 		return !r.Times.Assigned.Before(waiting.Since)
 	}
 	return !waiting.OverdueSince.IsZero() && !r.OvertookAt.Before(waiting.OverdueSince)
@@ -24,19 +30,21 @@ func (r *Run) HasOvertaken(waiting *Run) bool {
 
 // IsOfSameJob reports whether r and other are the same run, or ranks of the same gang.
 func (r *Run) IsOfSameJob(other *Run) bool {
-	return r.ID == other.ID || r.Group != "" && r.Group == other.Group
+	return r.ID == other.ID || (r.Group != "" && r.Group == other.Group)
 }
 
 // IsOwnSweepOf reports whether r is an active array task and waiting is an interactive run of the same user. Such a
 // task can be preempted when a limit holds back the interactive run.
 func (r *Run) IsOwnSweepOf(waiting *Run) bool {
-	return waiting.Kind == KindInteractive && r.Array != "" && r.User == waiting.User && r.isStoppableBy(waiting.Workspace)
+	ownTask := r.Array != "" && r.User == waiting.User
+	return waiting.Kind == KindInteractive && ownTask && r.isStoppableBy(waiting.Workspace)
 }
 
 // isStoppableBy reports whether r is active, isn't already being stopped, and isn't protected from the given workspace
 // by a guarantee.
 func (r *Run) isStoppableBy(workspace string) bool {
-	return r.Phase.IsActive() && r.Desired == RunDesiredRunning && (!r.Guaranteed || r.Workspace == workspace)
+	protected := r.Guaranteed && r.Workspace != workspace
+	return r.Phase.IsActive() && r.Desired == RunDesiredRunning && !protected
 }
 
 // IsPreempting reports whether r is pending and waiting for the runs that it has preempted to stop.

@@ -41,24 +41,39 @@ type PreemptRule struct {
 
 var preemptRules = [...]PreemptRule{
 	PreemptForGuarantee: {
-		covers:      func(victim, waiting *Run) bool { return victim.yieldsToGuaranteeOf(waiting.Workspace) },
-		WarningTime: PreemptWarningTime, StopReason: ReasonGPUsReclaimed, StopsNotebooks: true,
-		StopMessage: "borrowed GPUs reclaimed for another workspace's guarantee", Victims: "runs on borrowed GPUs",
+		covers: func(victim, waiting *Run) bool {
+			return victim.yieldsToGuaranteeOf(waiting.Workspace)
+		},
+		WarningTime:    PreemptWarningTime,
+		StopReason:     ReasonGPUsReclaimed,
+		StopsNotebooks: true,
+		StopMessage:    "borrowed GPUs reclaimed for another workspace's guarantee",
+		Victims:        "runs on borrowed GPUs",
 	},
 	PreemptForPriority: {
-		covers:     func(victim, waiting *Run) bool { return victim.IsPreemptibleBy(waiting.Workspace, waiting.Priority) },
-		StopReason: ReasonPreempted, FollowsQueue: true,
-		StopMessage: "preempted by a higher-priority run", Victims: "lower-priority runs",
+		covers: func(victim, waiting *Run) bool {
+			return victim.IsPreemptibleBy(waiting.Workspace, waiting.Priority)
+		},
+		StopReason:   ReasonPreempted,
+		FollowsQueue: true,
+		StopMessage:  "preempted by a higher-priority run",
+		Victims:      "lower-priority runs",
 	},
 	PreemptOvertakers: {
-		covers: (*Run).HasOvertaken, Includes: PreemptForPriority,
-		WarningTime: PreemptWarningTime, StopReason: ReasonGPUsReclaimed,
-		StopMessage: "preempted by a run that was ahead of it in the queue", Victims: "runs that overtook it",
+		covers:      (*Run).HasOvertaken,
+		Includes:    PreemptForPriority,
+		WarningTime: PreemptWarningTime,
+		StopReason:  ReasonGPUsReclaimed,
+		StopMessage: "preempted by a run that was ahead of it in the queue",
+		Victims:     "runs that overtook it",
 	},
 	PreemptOwnArray: {
-		covers: (*Run).IsOwnSweepOf, Includes: PreemptOvertakers,
-		WarningTime: PreemptWarningTime, StopReason: ReasonGPUsReclaimed,
-		StopMessage: "preempted by {run} (same user)", Victims: "the same user's newest array tasks",
+		covers:      (*Run).IsOwnSweepOf,
+		Includes:    PreemptOvertakers,
+		WarningTime: PreemptWarningTime,
+		StopReason:  ReasonGPUsReclaimed,
+		StopMessage: "preempted by {run} (same user)",
+		Victims:     "the same user's newest array tasks",
 	},
 }
 
@@ -68,7 +83,7 @@ func (p PreemptReason) IsValid() bool { return p > 0 && int(p) < len(preemptRule
 // Rule returns the rule for p, or an empty rule if p is invalid.
 func (p PreemptReason) Rule() *PreemptRule {
 	if !p.IsValid() {
-		p = 0
+		return &preemptRules[0]
 	}
 	return &preemptRules[p]
 }
@@ -76,9 +91,9 @@ func (p PreemptReason) Rule() *PreemptRule {
 // Against returns the reason that allows waiting to stop victim: either p or a reason that p includes. It returns 0
 // if none of them applies.
 func (p PreemptReason) Against(victim, waiting *Run) PreemptReason {
-	for ; p.IsValid(); p = p.Rule().Includes {
-		if p.Rule().covers(victim, waiting) {
-			return p
+	for reason := p; reason.IsValid(); reason = reason.Rule().Includes {
+		if reason.Rule().covers(victim, waiting) {
+			return reason
 		}
 	}
 	return 0
@@ -86,7 +101,10 @@ func (p PreemptReason) Against(victim, waiting *Run) PreemptReason {
 
 // Requeues reports whether a victim's instance goes back in the queue, as opposed to staying stopped.
 func (r *PreemptRule) Requeues(inst *Instance) bool {
-	return !r.StopsNotebooks || inst.Kind == KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
+	if !r.StopsNotebooks || inst.Kind == KindJob {
+		return true
+	}
+	return inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
 }
 
 // ActivePreemptReason returns why a pending run is preempting other runs, or 0 if it isn't.

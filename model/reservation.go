@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -99,8 +98,10 @@ const ReasonWaitingForReservation = "waiting_for_reservation"
 // the change, or nil if it's new.
 func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
+
+	startChanged := old == nil || !old.From.Equal(r.From)
 	switch {
-	case r.From.Before(now.Add(-time.Minute)) && (old == nil || !old.From.Equal(r.From)):
+	case startChanged && r.From.Before(now.Add(-time.Minute)):
 		return InvalidField("from", "%s is in the past", words.Time(r.From))
 	case r.From.After(now.Add(MaxReservationPeriod)):
 		return InvalidField("from", "%s is more than %d days from now", words.Time(r.From), days)
@@ -110,11 +111,13 @@ func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 		return InvalidField("until", "%s is more than %d days after the start", words.Time(r.Until), days)
 	}
 
-	return cmp.Or(
-		ValidateLabel("name", r.Name, MaxSlug),
-		ValidateRange("gpu_count", r.GPUCount, 1, MaxReservedGPUs),
-		validateName("gpu_type", r.GPUType, MaxName),
-	)
+	if err := ValidateLabel("name", r.Name, MaxSlug); err != nil {
+		return err
+	}
+	if err := ValidateRange("gpu_count", r.GPUCount, 1, MaxReservedGPUs); err != nil {
+		return err
+	}
+	return validateName("gpu_type", r.GPUType, MaxName)
 }
 
 // IsHeldBy reports whether the given user's runs in the given workspace can use the reservation.

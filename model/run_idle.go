@@ -36,7 +36,9 @@ func (r *Run) IsIdle() bool {
 // IdleWarningTime returns the time between warning an idle run and stopping it. That's 10 minutes, except that it's
 // half of an idle timeout under 20 minutes and a twelfth of one over two hours.
 func (s *RunSpec) IdleWarningTime() time.Duration {
-	return max(min(defaultIdleWarning, s.idleTimeout()/2), s.idleTimeout()/12)
+	timeout := s.idleTimeout()
+	warning := min(defaultIdleWarning, timeout/2)
+	return max(warning, timeout/12)
 }
 
 // IdleWarningAfter returns how long a run must be idle before its node reports it.
@@ -67,7 +69,8 @@ func (s *RunSpec) GetsDefaultIdleTimeout(kind RunKind, gpuCount int) bool {
 // CheckIdleTimeout returns an error if the request sets an idle timeout on an instance that has no GPUs and isn't a
 // service.
 func (s *Spec) CheckIdleTimeout(final *RunSpec, gpuCount int) error {
-	if s.IdleTimeout != nil && *s.IdleTimeout > 0 && gpuCount == 0 && !final.IsService() {
+	setsTimeout := s.IdleTimeout != nil && *s.IdleTimeout > 0
+	if setsTimeout && gpuCount == 0 && !final.IsService() {
 		return InvalidField("idle_timeout_seconds", "must be 0 for an instance without GPUs")
 	}
 	return nil

@@ -48,6 +48,7 @@ func (p Phase) CanBecome(next Phase) bool {
 
 // IsReportedByAgent reports whether a node's agent is allowed to set the phase.
 func (p Phase) IsReportedByAgent() bool {
-	return slices.Contains([]Phase{PhasePulling, PhaseStarting, PhaseRunning, PhaseStopping,
-		PhaseSucceeded, PhaseFailed, PhaseStopped}, p)
+	return slices.Contains([]Phase{
+		PhasePulling, PhaseStarting, PhaseRunning, PhaseStopping, PhaseSucceeded, PhaseFailed, PhaseStopped,
+	}, p)
 }

@@ -18,40 +18,50 @@ type Remedy struct {
 // RemedyFor suggests doubling the limit that the instance's latest run has hit, up to the most that berth, the node or
 // the workspace allows. It returns nil if the run hasn't hit a limit or the limit can't be raised.
 func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
-	var r *Remedy
-	var flag string
+	if run.Phase != PhaseFailed && run.ResourcePressure() == "" {
+		return nil
+	}
 
-	// double sets r and flag. had is the value of the run, and has is the value that the instance has by now.
-	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
-		if value := max(has, min(2*had, most)); value > had {
-			r = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}
-			flag = "--" + name + " " + format(value)
+	// double builds the remedy for one limit. hit is the value that the run had. current is the instance's value,
+	// which the owner may have raised since.
+	double := func(field, flagName, noun string, hit, current, maximum int64, format func(int64) string) *Remedy {
+		value := max(current, min(2*hit, maximum))
+		if value <= hit {
+			return nil
 		}
+
+		remedy := &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}
+		flag := "--" + flagName + " " + format(value)
+		if i.Kind == KindJob && run.Phase.IsTerminal() {
+			remedy.Command = fmt.Sprintf("berth start %s %s", i.Name, flag)
+		} else {
+			remedy.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
+		}
+		return remedy
 	}
 
-	had := &run.Resources
-	has := &i.Resources
-	switch reason := run.Reason; {
-	case run.Phase != PhaseFailed && run.ResourcePressure() == "":
-	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
-		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, cmp.Or(has.MemoryMiB, had.MemoryMiB), words.FlagSize)
-	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
-		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, words.FlagSize)
-	case reason == ReasonStorageFull:
-		double("resources.storage_mib", "storage", "of storage", had.StorageMiB, has.StorageMiB, node.StorageMiB, words.FlagSize)
-	case reason == ReasonPidsLimit:
-		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
-	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
-		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
-		double("max_duration_seconds", "max-duration", "of run time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
-	}
+	// By default, /dev/shm gets half of the memory, so the way to enlarge it is to add memory.
+	defaultShmFull := run.Reason == ReasonShmFull && run.Spec.ShmMiB == 0
+	customShmFull := run.Reason == ReasonShmFull && run.Spec.ShmMiB != 0
 
 	switch {
-	case r == nil:
-	case i.Kind == KindJob && run.Phase.IsTerminal():
-		r.Command = fmt.Sprintf("berth start %s %s", i.Name, flag)
-	default:
-		r.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
+	case customShmFull && run.Spec.ShmMiB < run.Resources.MemoryMiB:
+		memoryMiB := cmp.Or(i.Resources.MemoryMiB, run.Resources.MemoryMiB)
+		return double("shm_mib", "shm-size", "in /dev/shm",
+			run.Spec.ShmMiB, i.Spec.ShmMiB, memoryMiB, words.FlagSize)
+	case run.Reason == ReasonOOM || run.Reason == ReasonChildOOM || defaultShmFull:
+		return double("resources.memory_mib", "memory", "of memory",
+			run.Resources.MemoryMiB, i.Resources.MemoryMiB, node.MemoryMiB, words.FlagSize)
+	case run.Reason == ReasonStorageFull:
+		return double("resources.storage_mib", "storage", "of storage",
+			run.Resources.StorageMiB, i.Resources.StorageMiB, node.StorageMiB, words.FlagSize)
+	case run.Reason == ReasonPidsLimit:
+		return double("pids_limit", "pids-limit", "processes",
+			run.Spec.MaxPids(run.Resources.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
+	case run.Reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
+		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
+		return double("max_duration_seconds", "max-duration", "of run time",
+			run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
 	}
-	return r
+	return nil
 }

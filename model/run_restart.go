@@ -59,8 +59,16 @@ func (i *Instance) DescribeRestart() string {
 	if i.ChangeableOptions != nil { // API responses carry the option here instead of in Spec
 		onFault = i.OnFault
 	}
-	if onFault != "" {
-		text += "," + RestartOnGPUFault + map[FaultPolicy]string{FaultExclude: ":never", FaultObserve: ":observe"}[onFault]
+	if onFault == "" {
+		return text
+	}
+
+	text += "," + RestartOnGPUFault
+	switch onFault {
+	case FaultExclude:
+		text += ":never"
+	case FaultObserve:
+		text += ":observe"
 	}
 	return text
 }
@@ -102,7 +110,10 @@ type CrashLoop struct {
 // IsDelayed reports whether a restart is being held back on purpose: for its backoff, for a different node or GPU, or
 // to avoid preempting other runs. A user can end the wait by starting the instance.
 func (r *Run) IsDelayed(at time.Time) bool {
-	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace || r.Reason == ReasonCrashLoop)
+	if r.Phase != PhasePending {
+		return false
+	}
+	return r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace || r.Reason == ReasonCrashLoop
 }
 
 // WithDefault returns the policy with an empty mode replaced by the default for the given kind of run.

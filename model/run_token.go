@@ -64,7 +64,8 @@ func IsRunToken(text string) bool { return strings.HasPrefix(text, runTokenPrefi
 
 // InsideError returns the error for an action that a run token isn't allowed to take. what is a verb phrase.
 func InsideError(what string) *Error {
-	return Errorf(CodeDenied, "can't %s from inside an instance", what).Advise("Run the command outside, with your own login")
+	return Errorf(CodeDenied, "can't %s from inside an instance", what).
+		Advise("Run the command outside, with your own login")
 }
 
 // CallingInstance describes the instance that a request comes from. Its settings are the defaults for its jobs.
@@ -81,17 +82,30 @@ func (i *Instance) AdmitsOthers() bool {
 }
 
 func (i *Instance) validateAPI() error {
+	if i.Spec.API == "" {
+		return nil
+	}
+
+	insidePort := strconv.Itoa(InsidePort)
+	if slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Number == insidePort }) {
+		return InvalidField("api", "needs port %d in the container", InsidePort).
+			Advise("Use another port for your program")
+	}
+
+	// The remaining rules apply only to instances that can submit jobs.
+	if i.Spec.API != APIJobs {
+		return nil
+	}
 	switch {
-	case i.Spec.API == "":
-	case slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Number == strconv.Itoa(InsidePort) }):
-		return InvalidField("api", "needs port %d in the container", InsidePort).Advise("Use another port for your program")
-	case i.Spec.API == APIJobs && i.Parent != "":
-		return InvalidField("api", "a job submitted from inside an instance can't submit jobs itself").Advise("Use --api services or --api none")
-	case i.Spec.API == APIJobs && i.Budget != nil:
+	case i.Parent != "":
+		return InvalidField("api", "a job submitted from inside an instance can't submit jobs itself").
+			Advise("Use --api services or --api none")
+	case i.Budget != nil:
 		return InvalidField("api", "a job with a budget can't submit jobs: its budget wouldn't cover them").
 			Advise("To cap the total cost, use a separate workspace with its own budget")
-	case i.Spec.API == APIJobs && i.AdmitsOthers():
-		return InvalidField("api", "can't allow jobs with a shared web app or a public port: visitors could submit jobs as %s", i.Owner).
+	case i.AdmitsOthers():
+		return InvalidField("api",
+			"can't allow jobs with a shared web app or a public port: visitors could submit jobs as %s", i.Owner).
 			Advise("Restrict access to the owner, or use --api services")
 	}
 	return nil

@@ -46,7 +46,9 @@ type Warnings []Warning
 const ReasonAnyBudget = string(CodeWorkspaceBudget)
 
 func (all Warnings) indexOf(reason string) int {
-	return slices.IndexFunc(all, func(w Warning) bool { return w.Reason == reason || w.IsOfBudget() && Code(reason).IsOfBudget() })
+	return slices.IndexFunc(all, func(w Warning) bool {
+		return w.Reason == reason || (w.IsOfBudget() && Code(reason).IsOfBudget())
+	})
 }
 
 // Of returns the warning with the given reason, or nil if there is none.

@@ -34,7 +34,8 @@ func (s *RunSpec) SetWorkDir(dir string) error {
 
 	clean := path.Clean(dir)
 	if path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
-		return InvalidField("work_dir", "must be a relative path inside the data directory, e.g. train (got %.80q)", dir)
+		return InvalidField("work_dir",
+			"must be a relative path inside the data directory, e.g. train (got %.80q)", dir)
 	}
 
 	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
@@ -42,13 +43,20 @@ func (s *RunSpec) SetWorkDir(dir string) error {
 }
 
 func (s *RunSpec) validateResultsDir() error {
-	switch dir := path.Clean(s.ResultsDir); {
-	case s.ResultsDir == "":
-	case dir == "." || !fs.ValidPath(dir) || strings.ContainsAny(dir, `~$*?{},\`):
-		return InvalidField("results_dir", "must be one subdirectory of the working directory, without variables or patterns (got %.80q)", s.ResultsDir).
+	if s.ResultsDir == "" {
+		return nil
+	}
+
+	dir := path.Clean(s.ResultsDir)
+	if dir == "." || !fs.ValidPath(dir) || strings.ContainsAny(dir, `~$*?{},\`) {
+		return InvalidField("results_dir",
+			"must be one subdirectory of the working directory, without variables or patterns (got %.80q)",
+			s.ResultsDir).
 			Advise("Use a path like outputs, or have your program write to $BERTH_RESULTS")
-	case s.Init != nil && !*s.Init:
-		return InvalidField("results_dir", "requires berth's init").Advise("Have your program write to $BERTH_RESULTS instead")
+	}
+	if s.Init != nil && !*s.Init {
+		return InvalidField("results_dir", "requires berth's init").
+			Advise("Have your program write to $BERTH_RESULTS instead")
 	}
 	return validateName("results_dir", s.ResultsDir, MaxName)
 }

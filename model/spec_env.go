@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"regexp"
 	"strings"
 
@@ -32,14 +31,18 @@ func validateEnvName(field, name string) error {
 		return InvalidField(field, "invalid environment variable name %q", name).
 			Advise("Use letters, digits, '_', '.' and '-', starting with a letter or '_'")
 	case gpu.IsRuntimeVariable(name):
-		return InvalidField(field, "can't set %s: berth manages the container's GPUs and driver", name).Advise("Use --gpus to request GPUs")
+		return InvalidField(field, "can't set %s: berth manages the container's GPUs and driver", name).
+			Advise("Use --gpus to request GPUs")
 	}
 	return nil
 }
 
 func validateEnvTexts(env []process.EnvVar) error {
 	for _, v := range env {
-		if err := cmp.Or(validateName("env", v.Name, MaxName), validateText("env."+v.Name, v.Value, MaxArgumentSize)); err != nil {
+		if err := validateName("env", v.Name, MaxName); err != nil {
+			return err
+		}
+		if err := validateText("env."+v.Name, v.Value, MaxArgumentSize); err != nil {
 			return err
 		}
 	}

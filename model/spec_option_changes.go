@@ -29,19 +29,25 @@ func ChangesTo(have, want, layer any) []Change {
 }
 
 func changes(have, want reflect.Value, layer reflect.Type) (all []Change) {
-	for i, o := range layerTypes[layer] {
+	for i, option := range layerTypes[layer] {
 		a := have.Field(i)
 		b := want.Field(i)
-		switch {
-		case layerTypes[a.Type()] != nil:
+		if layerTypes[a.Type()] != nil {
 			all = append(all, changes(a, b, layer.Field(i).Type)...)
-		case o.Flag == "" || isUnset(a) && isUnset(b) || reflect.DeepEqual(a.Interface(), b.Interface()):
-		case a.Kind() == reflect.Slice:
+			continue
+		}
+
+		bothUnset := isUnset(a) && isUnset(b)
+		if option.Flag == "" || bothUnset || reflect.DeepEqual(a.Interface(), b.Interface()) {
+			continue
+		}
+
+		if a.Kind() == reflect.Slice {
 			for _, key := range changedKeys(a, b) {
-				all = append(all, Change{Flag: o.Flag, Item: key})
+				all = append(all, Change{Flag: option.Flag, Item: key})
 			}
-		default:
-			all = append(all, Change{Flag: o.Flag, Has: o.show(a), Wants: o.show(b)})
+		} else {
+			all = append(all, Change{Flag: option.Flag, Has: option.show(a), Wants: option.show(b)})
 		}
 	}
 	return all
@@ -52,9 +58,11 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	all := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
 	if i.Template.Name == next.Template.Name {
 		for _, name := range slices.Sorted(maps.Keys(next.Template.Variables)) {
-			// A change of the image is reported as such, also if the image of the template is a variable.
-			if value := next.Template.Variables[name]; value != i.Template.Variables[name] && value != next.Spec.Image {
-				all = append(all, Change{Flag: "var", Item: name, Has: i.Template.Variables[name], Wants: value})
+			old := i.Template.Variables[name]
+			value := next.Template.Variables[name]
+			// A new image is reported as a change of image, even if the template takes it from a variable.
+			if value != old && value != next.Spec.Image {
+				all = append(all, Change{Flag: "var", Item: name, Has: old, Wants: value})
 			}
 		}
 	}
@@ -62,16 +70,25 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	// Normalize the GPU fractions, because both 0 and 1000 mean a whole GPU.
 	have := i.Resources
 	want := next.Resources
-	have.GPUFraction, want.GPUFraction = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
-	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
-		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
+	have.GPUFraction = have.MilliPerGPU()
+	want.GPUFraction = want.MilliPerGPU()
+
+	all = slices.Concat(
+		all,
+		ChangesTo(&have, &want, &ResourceRequest{}),
+		ChangesTo(&i.Spec, &next.Spec, &i.Spec),
+		ChangesTo(&i.Policies, &next.Policies, &i.Policies),
+		[]Change{
 			{Flag: "restart", Has: i.DescribeRestart(), Wants: next.DescribeRestart()},
 			{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
 			{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
 			{Flag: "access web users", Has: strings.Join(i.WebUsers, ","), Wants: strings.Join(next.WebUsers, ",")},
 			{Flag: "project", Has: i.Project, Wants: next.Project},
 			{Flag: "description", Has: i.Description, Wants: next.Description},
-		})
+		},
+	)
+
+	// Some settings were added above without comparing them, so drop the ones that are unchanged.
 	return slices.DeleteFunc(all, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
 }
 
@@ -95,21 +112,32 @@ func (o *Option) show(v reflect.Value) any {
 // changedKeys returns the keys of the items that appear in only one of the two slices. An item that has no key is used
 // as its own key.
 func changedKeys(a, b reflect.Value) (keys []string) {
-	for _, lists := range [][2]reflect.Value{{a, b}, {b, a}} {
-		for _, item := range lists[0].Seq2() {
-			equal := false
-			for _, other := range lists[1].Seq2() {
-				equal = equal || reflect.DeepEqual(item.Interface(), other.Interface())
+	addMissing := func(items, others reflect.Value) {
+		for _, item := range items.Seq2() {
+			if containsDeepEqual(others, item) {
+				continue
 			}
 
 			key, keyed := keyOf(item.Interface())
 			if !keyed {
 				key = item.String()
 			}
-			if !equal && !slices.Contains(keys, key) {
+			if !slices.Contains(keys, key) {
 				keys = append(keys, key)
 			}
 		}
 	}
+
+	addMissing(a, b)
+	addMissing(b, a)
 	return keys
+}
+
+func containsDeepEqual(list, item reflect.Value) bool {
+	for _, other := range list.Seq2() {
+		if reflect.DeepEqual(item.Interface(), other.Interface()) {
+			return true
+		}
+	}
+	return false
 }

@@ -14,30 +14,38 @@ import (
 // Overlay copies the options that layer sets into below, which is either another layer or the final options. Both
 // arguments must point to structs with the same fields in the same order, such as *RunSpec and *Spec. Slices, maps and
 // nested objects in below are copied before they're changed, because they may be shared with the cluster state.
-func Overlay(below, layer any) { overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem()) }
+func Overlay(below, layer any) {
+	overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem())
+}
 
 func overlay(below, layer reflect.Value) {
 	if spec, isSpec := layer.Addr().Interface().(*Spec); isSpec {
 		removeReplaced(below.Addr().Interface(), spec)
 	}
 
-	for i, o := range layerTypes[layer.Type()] {
+	for i, option := range layerTypes[layer.Type()] {
 		to := below.Field(i)
 		from := layer.Field(i)
+		if isUnset(from) {
+			continue
+		}
+
+		bothPointers := from.Kind() == reflect.Pointer && to.Kind() == reflect.Pointer
 		switch {
-		case isUnset(from):
 		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:
 			overlay(to, from)
-		case from.Kind() == reflect.Pointer && to.Kind() == from.Kind() && layerTypes[from.Type().Elem()] != nil && !to.IsNil():
-			// Both have a nested object, such as a probe: merge into a copy.
+		case bothPointers && layerTypes[from.Type().Elem()] != nil && !to.IsNil():
+			// Both set a nested object, such as a probe. Merge them into a copy.
 			merged := reflect.New(from.Type().Elem())
 			merged.Elem().Set(to.Elem())
 			overlay(merged.Elem(), from.Elem())
 			to.Set(merged)
-		case from.Kind() == reflect.Pointer && to.Kind() != from.Kind(): // such as *int64 into int64
-			setFinalOption(to, from.Elem(), o.Zero)
-		case from.Kind() == reflect.String && below.Type() != layer.Type(): // a text into the final options
-			setFinalOption(to, from, o.Zero)
+		case from.Kind() == reflect.Pointer && !bothPointers:
+			// An optional value is going into the final options, such as an *int64 into an int64.
+			setFinalOption(to, from.Elem(), option.Zero)
+		case from.Kind() == reflect.String && below.Type() != layer.Type():
+			// A string is going into the final options.
+			setFinalOption(to, from, option.Zero)
 		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
 			to.Set(mergeLists(to, from))
 		case from.Kind() == reflect.Map:
@@ -76,7 +84,10 @@ func hasKeys(list reflect.Type) bool {
 
 // isUnset reports whether a layer leaves an option unset, so that the value from the layer below applies.
 func isUnset(v reflect.Value) bool {
-	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
+		return v.Len() == 0
+	}
+	return v.IsZero()
 }
 
 // setFinalOption copies a layer's value into a final option. zero is the word in the option's "zero" tag, such as
@@ -108,7 +119,8 @@ func removeReplaced(below any, layer *Spec) {
 	if len(layer.Entrypoint) > 0 {
 		*command = nil
 	}
-	*env, *secrets = withoutKeys(*env, layer.Secrets), withoutKeys(*secrets, layer.Env)
+	*env = withoutKeys(*env, layer.Secrets)
+	*secrets = withoutKeys(*secrets, layer.Env)
 }
 
 // withoutKeys returns a copy of items, leaving out those that have the same key as one of others.
@@ -128,30 +140,35 @@ func withoutKeys[T, O keyed](items []T, others []O) []T {
 // same key in place. The order matters, because the first port serves the instance's web app. A port in layer that has
 // no number only sets Publish on the port with the same name.
 func mergeLists(below, layer reflect.Value) reflect.Value {
-	merged := reflect.AppendSlice(reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len()), below)
-	indexByKey := map[string]int{} // a map, because the lists of a request can be long
+	merged := reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len())
+	merged = reflect.AppendSlice(merged, below)
+
+	// The lists in a request can be long, so use an index. Going backward makes the first of any duplicates win.
+	indexByKey := map[string]int{}
 	for i := below.Len() - 1; i >= 0; i-- {
 		key, _ := keyOf(below.Index(i).Interface())
 		indexByKey[key] = i
 	}
 
-	for _, publishes := range []bool{false, true} { // ports without a number come last, when the named port is there
+	// Ports without a number are handled in a second pass, once the ports that they refer to have been added.
+	for _, publishPass := range []bool{false, true} {
 		for _, item := range layer.Seq2() {
 			port, isPort := item.Interface().(Port)
 			onlyPublishes := isPort && port.Number == ""
-			if onlyPublishes != publishes {
+			if onlyPublishes != publishPass {
 				continue
 			}
 
 			key, _ := keyOf(item.Interface())
-			switch at, exists := indexByKey[key]; {
+			index, exists := indexByKey[key]
+			switch {
 			case !exists:
 				indexByKey[key] = merged.Len()
 				merged = reflect.Append(merged, item)
-			case publishes:
-				merged.Index(at).FieldByName("Publish").SetBool(true)
+			case onlyPublishes:
+				merged.Index(index).FieldByName("Publish").SetBool(true)
 			default:
-				merged.Index(at).Set(item)
+				merged.Index(index).Set(item)
 			}
 		}
 	}

@@ -31,8 +31,13 @@ type Option struct {
 
 // layerTypes maps each layer type to its fields. A layer type is a struct that holds options, either directly or in
 // nested structs.
-var layerTypes = readTags(Spec{}, RunSpec{}, PolicyRequest{}, Policies{}, RestartRequest{}, RestartPolicy{}, ResourceRequest{}, Resources{},
-	CreateInstanceRequest{}, TemplateChoice{}, Probe{})
+var layerTypes = readTags(
+	Spec{}, RunSpec{},
+	PolicyRequest{}, Policies{},
+	RestartRequest{}, RestartPolicy{},
+	ResourceRequest{}, Resources{},
+	CreateInstanceRequest{}, TemplateChoice{}, Probe{},
+)
 
 // readTags returns the options of each type in the order of its fields.
 func readTags(layers ...any) map[reflect.Type][]Option {
@@ -70,12 +75,14 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 func OptionsOf(layer any) (options []Option) {
 	v := reflect.ValueOf(layer).Elem()
 	for i, o := range layerTypes[v.Type()] {
+		field := v.Field(i)
 		switch {
 		case o.Flag != "":
-			o.Value = v.Field(i).Addr().Interface()
+			o.Value = field.Addr().Interface()
 			options = append(options, o)
-		case layerTypes[v.Field(i).Type()] != nil:
-			options = append(options, OptionsOf(v.Field(i).Addr().Interface())...)
+		case layerTypes[field.Type()] != nil:
+			nested := OptionsOf(field.Addr().Interface())
+			options = append(options, nested...)
 		}
 	}
 	return options
@@ -120,8 +127,13 @@ func checkOptions(options any) error { return checkFields(reflect.ValueOf(option
 
 func checkFields(v reflect.Value, prefix string) error {
 	for i, o := range layerTypes[v.Type()] {
-		switch field, name := v.Field(i), prefix+o.Name; {
-		case field.IsZero():
+		field := v.Field(i)
+		if field.IsZero() {
+			continue
+		}
+
+		name := prefix + o.Name
+		switch {
 		case layerTypes[field.Type()] != nil:
 			if err := checkFields(field, name+"."); err != nil {
 				return err

@@ -26,8 +26,9 @@ var markedName = regexp.MustCompile(`\$*` + secretMark + `?\{[a-z][a-zA-Z0-9_]*\
 // placeholderNames returns the names of the variables that text refers to, skipping escaped placeholders.
 func placeholderNames(text string) (names []string) {
 	for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
-		if len(m[1])%2 == 1 {
-			names = append(names, m[2])
+		dollars, name := m[1], m[2]
+		if len(dollars)%2 == 1 {
+			names = append(names, name)
 		}
 	}
 	return names
@@ -45,7 +46,9 @@ func Expand(text string, values map[string]string) string {
 
 // expandAll is like Expand, but treats names that aren't in values as having an empty value.
 func expandAll(text string, values map[string]string) string {
-	return placeholder.ReplaceAllStringFunc(text, func(match string) string { return expandMatch(match, values) })
+	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
+		return expandMatch(match, values)
+	})
 }
 
 // expandMatch expands a single placeholder. Each pair of dollar signs becomes one, and the variable is replaced only
@@ -62,12 +65,16 @@ func expandMatch(match string, values map[string]string) string {
 // escape doubles the dollar signs of every placeholder, so that expandAll turns the result back into text.
 func escape(text string) string {
 	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
-		return strings.Repeat("$", strings.IndexByte(match, '{')) + match
+		dollars := strings.IndexByte(match, '{')
+		return strings.Repeat("$", dollars) + match
 	})
 }
 
 // nameIn returns the name between the braces of a match.
-func nameIn(match string) string { return match[strings.IndexByte(match, '{')+1 : len(match)-1] }
+func nameIn(match string) string {
+	open := strings.IndexByte(match, '{')
+	return match[open+1 : len(match)-1]
+}
 
 // expandForNode replaces all variables except secrets, which the node replaces with Expand.
 func expandForNode(text string, values map[string]string, secrets map[string]Secret) string {

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,16 +42,19 @@ func (t *Template) validatePorts() error {
 		}
 	}
 
-	p := t.Probe
-	switch {
-	case p == nil:
-		return nil
-	case p.Port == "" && len(t.Ports) == 0:
-		return InvalidField("probe.port", "is required when the template has no ports")
-	case p.Port == "" || placeholder.MatchString(p.Port) || slices.ContainsFunc(t.Ports, func(o Port) bool { return o.Name == p.Port }):
+	probe := t.Probe
+	if probe == nil {
 		return nil
 	}
-	return validatePort("probe.port", p.Port)
+	if probe.Port == "" && len(t.Ports) == 0 {
+		return InvalidField("probe.port", "is required when the template has no ports")
+	}
+
+	namesPort := slices.ContainsFunc(t.Ports, func(p Port) bool { return p.Name == probe.Port })
+	if probe.Port == "" || namesPort || placeholder.MatchString(probe.Port) {
+		return nil
+	}
+	return validatePort("probe.port", probe.Port)
 }
 
 // validate checks all fields except the port. A nil probe is valid.
@@ -90,7 +92,9 @@ func (p *Port) IsPublished() bool { return p.Publish || p.Protocol == "SSH" }
 // the app controls access itself.
 func (t *Template) HasSecretPath(p *Port) bool {
 	return slices.ContainsFunc(placeholderNames(p.Path), func(name string) bool {
-		return slices.ContainsFunc(t.Variables, func(v Variable) bool { return v.Name == name && v.Type == VarSecret })
+		return slices.ContainsFunc(t.Variables, func(v Variable) bool {
+			return v.Name == name && v.Type == VarSecret
+		})
 	})
 }
 
@@ -102,17 +106,26 @@ func validateRequestPorts(ports []Port) error {
 	}
 
 	for i, p := range ports {
-		isSame := func(other Port) bool { return other.Name == p.Name && other.Number != "" }
-		switch {
-		case p.Number == "" && p.Publish: // opens a port of the template
-			continue
-		case slices.ContainsFunc(ports[:i], isSame):
-			return InvalidField("ports."+p.Name, "duplicate port name")
-		case !slices.Contains(portProtocols, p.Protocol):
-			return InvalidField("ports."+p.Name, "protocol must be one of %s (got %.40q)", strings.Join(portProtocols, ", "), p.Protocol)
+		if p.Number == "" && p.Publish {
+			continue // only publishes one of the template's ports
 		}
 
-		if err := cmp.Or(validatePort("ports.number", p.Number), ValidateLabel("ports.name", p.Name, MaxInstanceName), p.validatePath()); err != nil {
+		sameName := func(other Port) bool { return other.Name == p.Name && other.Number != "" }
+		if slices.ContainsFunc(ports[:i], sameName) {
+			return InvalidField("ports."+p.Name, "duplicate port name")
+		}
+		if !slices.Contains(portProtocols, p.Protocol) {
+			return InvalidField("ports."+p.Name, "protocol must be one of %s (got %.40q)",
+				strings.Join(portProtocols, ", "), p.Protocol)
+		}
+
+		if err := validatePort("ports.number", p.Number); err != nil {
+			return err
+		}
+		if err := ValidateLabel("ports.name", p.Name, MaxInstanceName); err != nil {
+			return err
+		}
+		if err := p.validatePath(); err != nil {
 			return err
 		}
 	}
@@ -123,9 +136,13 @@ func validateRequestPorts(ports []Port) error {
 func (s *RunSpec) validatePorts() error {
 	for _, p := range s.Ports {
 		if p.Number == "" && p.Publish {
-			return InvalidField("ports."+p.Name, "the template has no port with this name").Advise("Specify a port number to publish")
+			return InvalidField("ports."+p.Name, "the template has no port with this name").
+				Advise("Specify a port number to publish")
 		}
-		if err := cmp.Or(validatePort("ports."+p.Name, p.Number), p.validatePath()); err != nil {
+		if err := validatePort("ports."+p.Name, p.Number); err != nil {
+			return err
+		}
+		if err := p.validatePath(); err != nil {
 			return err
 		}
 	}
@@ -137,7 +154,8 @@ func (s *RunSpec) validatePorts() error {
 }
 
 func validatePort(field, number string) error {
-	if n, err := strconv.Atoi(number); err != nil || n < 1 || n > 65535 {
+	n, err := strconv.Atoi(number)
+	if err != nil || n < 1 || n > 65535 {
 		return InvalidField(field, "must be a port number between 1 and 65535 (got %q)", number)
 	}
 	return nil
@@ -146,8 +164,12 @@ func validatePort(field, number string) error {
 // probeWithPortName returns the probe with its port given by name instead of by number, so that the probe follows the
 // port if a request renumbers it.
 func (t *Template) probeWithPortName() *Probe {
+	if t.Probe == nil {
+		return nil
+	}
+
 	for _, port := range t.Ports {
-		if t.Probe != nil && t.Probe.Port == port.Number {
+		if t.Probe.Port == port.Number {
 			named := *t.Probe
 			named.Port = port.Name
 			return &named

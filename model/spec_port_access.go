@@ -23,16 +23,19 @@ func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, er
 			return nil, InvalidField("port_access", "must be owner or public (got %.40q)", access[ref])
 		}
 		if !slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Name == ref || p.Number == ref }) {
-			return nil, Errorf(CodeInvalid, "%s has no port %.40q", i.Name, ref).Advise("To see its ports: `berth get %s`", i.Name)
+			return nil, Errorf(CodeInvalid, "%s has no port %.40q", i.Name, ref).
+				Advise("To see its ports: `berth get %s`", i.Name)
 		}
 	}
 
 	for _, p := range i.Spec.Ports {
+		opens := access[p.Name] == PortPublic || access[p.Number] == PortPublic
 		closes := access[p.Name] == PortOwner || access[p.Number] == PortOwner
 		if closes && p.Protocol == "SSH" {
-			return nil, Errorf(CodeInvalid, "can't make port %s private: SSH ports are always published and require a key", p.Name)
+			return nil, Errorf(CodeInvalid,
+				"can't make port %s private: SSH ports are always published and require a key", p.Name)
 		}
-		if closes || access[p.Name] == PortPublic || access[p.Number] == PortPublic {
+		if opens || closes {
 			p.Publish = !closes
 			changed = append(changed, p)
 		}
@@ -62,9 +65,11 @@ func equalExceptAccess(a, b []Port) bool {
 func portAccessChanges(have, want *RunSpec) (all []Change) {
 	public := have.PublicPorts()
 	for _, p := range want.Ports {
-		if was := slices.Contains(public, p.Name); was && !p.Publish {
+		wasPublic := slices.Contains(public, p.Name)
+		switch {
+		case wasPublic && !p.Publish:
 			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortOwner})
-		} else if !was && p.Publish {
+		case !wasPublic && p.Publish:
 			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortPublic})
 		}
 	}

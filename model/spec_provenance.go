@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"strings"
 )
 
@@ -15,18 +14,30 @@ type Provenance struct {
 
 // WithUpload returns a copy of p that records the upload's digest. p may be nil.
 func (p *Provenance) WithUpload(u *Upload) *Provenance {
-	n := *cmp.Or(p, &Provenance{})
+	var updated Provenance
+	if p != nil {
+		updated = *p
+	}
+
 	_, digest, _ := strings.Cut(u.ID, "-")
-	n.Upload = "sha256:" + digest
-	return &n
+	updated.Upload = "sha256:" + digest
+	return &updated
 }
 
 func (p *Provenance) validate() error {
 	if p == nil {
 		return nil
 	}
-	if n := len(p.Commit); n != 0 && n != 40 && n != 64 || strings.Trim(p.Commit, "0123456789abcdef") != "" {
+
+	const sha1Digits, sha256Digits = 40, 64
+	fullLength := len(p.Commit) == sha1Digits || len(p.Commit) == sha256Digits
+	onlyHex := strings.Trim(p.Commit, "0123456789abcdef") == ""
+	if p.Commit != "" && (!fullLength || !onlyHex) {
 		return InvalidField("provenance.commit", "must be a full commit hash (got %.70q)", p.Commit)
 	}
-	return cmp.Or(validateName("provenance.branch", p.Branch, MaxName), validateName("provenance.upload_digest", p.Upload, MaxName))
+
+	if err := validateName("provenance.branch", p.Branch, MaxName); err != nil {
+		return err
+	}
+	return validateName("provenance.upload_digest", p.Upload, MaxName)
 }

@@ -15,10 +15,13 @@ const CommandVariable = "command"
 // public holds the value of every variable that isn't a secret, including defaults. secrets holds the plaintext of the
 // secret variables, which the caller must encrypt. The spec still refers to those as ${name}, and the node fills them
 // in when the container starts. random generates the values of secrets that have Variable.Generate set.
-func (t *Template) Render(values map[string]string, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
+func (t *Template) Render(
+	values map[string]string, random func() string,
+) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
 	for name := range values {
 		if t.variable(name) == nil {
-			return spec, nil, nil, InvalidField("template.variables."+name, "not defined by template %s (available: %s)", t.Name, t.variableNames())
+			return spec, nil, nil, InvalidField("template.variables."+name,
+				"not defined by template %s (available: %s)", t.Name, t.variableNames())
 		}
 	}
 
@@ -58,9 +61,11 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		}
 		return expandAll(withoutExec(text, public[CommandVariable]), public)
 	})
-
 	spec = layer.WithDefaults()
-	if line, declared := public[CommandVariable]; declared && line == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
+
+	// If the command line was left empty, let the image's default command run.
+	commandLine, declared := public[CommandVariable]
+	if declared && commandLine == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
 		spec.Command = nil
 	}
 
@@ -73,7 +78,8 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 }
 
 // execOfCommand matches a shell's exec whose arguments include CommandVariable.
-var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exec[ \t]+((?:[^;&|\n'"]|\\\n|"[^"]*"|'[^']*')*\$\{` + CommandVariable + `\})`)
+var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exec[ \t]+((?:[^;&|\n'"]|\\\n|"[^"]*"|'[^']*')*\$\{` +
+	CommandVariable + `\})`)
 
 // withoutExec removes the exec that a template's script runs the user's command line with, if line contains more than
 // one command. Otherwise "exec a && b" would skip b and still succeed.
@@ -92,12 +98,12 @@ func (t *Template) WithStoredKeys() *Template {
 
 // withOptionalVariables returns a copy of the template in which the variables that match isOptional aren't required.
 func (t *Template) withOptionalVariables(isOptional func(Variable) bool) *Template {
-	n := *t
-	n.Variables = slices.Clone(t.Variables)
-	for i, v := range n.Variables {
-		n.Variables[i].Required = v.Required && !isOptional(v)
+	updated := *t
+	updated.Variables = slices.Clone(t.Variables)
+	for i, v := range updated.Variables {
+		updated.Variables[i].Required = v.Required && !isOptional(v)
 	}
-	return &n
+	return &updated
 }
 
 // WithDefaults returns the final options: berth's defaults, overridden by whatever s sets.
@@ -114,14 +120,15 @@ func (t *Template) ForKind(kind RunKind) *Template {
 	if kind == "" || kind == t.Kind {
 		return t
 	}
-	n := *t
-	n.Kind = kind
-	n.PolicyRequest = PolicyRequest{}
-	n.Probe = nil
-	n.IdleTimeout = nil
-	n.Serve = nil
-	n.Models = nil
-	return &n
+
+	adapted := *t
+	adapted.Kind = kind
+	adapted.PolicyRequest = PolicyRequest{}
+	adapted.Probe = nil
+	adapted.IdleTimeout = nil
+	adapted.Serve = nil
+	adapted.Models = nil
+	return &adapted
 }
 
 // PoliciesFor returns the policies of an instance: the template's policies, overridden by the request.

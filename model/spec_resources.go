@@ -71,44 +71,63 @@ func (r *Resources) Known() *Resources {
 
 // IsWithin reports whether a run that needs r is sure to fit anywhere that a run that needs other fits.
 func (r *Resources) IsWithin(other *Resources) bool {
-	isNoStricter := func(filter, otherFilter string) bool { return filter == "" || filter == otherFilter }
+	isNoStricter := func(filter, otherFilter string) bool {
+		return filter == "" || filter == otherFilter
+	}
 
 	// An amount of 0 ("auto") depends on the node, so it's only known to fit within another 0.
 	isNoLarger := func(amount, otherAmount, otherMinimum int64) bool {
-		return amount == otherAmount || amount != 0 && amount <= otherMinimum
+		return amount == otherAmount || (amount != 0 && amount <= otherMinimum)
 	}
 
-	r, least := r.Known(), other.AtLeast()
-	return r.GPUCount <= other.GPUCount &&
-		r.MilliPerGPU() <= other.MilliPerGPU() &&
-		r.GPUMemoryMiB <= other.GPUMemoryMiB &&
-		r.StorageMiB <= other.StorageMiB &&
-		isNoLarger(r.CPUMilli, other.CPUMilli, least.CPUMilli) &&
-		isNoLarger(r.MemoryMiB, other.MemoryMiB, least.MemoryMiB) &&
-		isNoStricter(r.GPUType, other.GPUType) &&
-		isNoStricter(r.GPUVendor, other.GPUVendor) &&
-		isNoStricter(r.NodeSelector, other.NodeSelector)
+	known := r.Known()
+	least := other.AtLeast()
+	return known.GPUCount <= other.GPUCount &&
+		known.MilliPerGPU() <= other.MilliPerGPU() &&
+		known.GPUMemoryMiB <= other.GPUMemoryMiB &&
+		known.StorageMiB <= other.StorageMiB &&
+		isNoLarger(known.CPUMilli, other.CPUMilli, least.CPUMilli) &&
+		isNoLarger(known.MemoryMiB, other.MemoryMiB, least.MemoryMiB) &&
+		isNoStricter(known.GPUType, other.GPUType) &&
+		isNoStricter(known.GPUVendor, other.GPUVendor) &&
+		isNoStricter(known.NodeSelector, other.NodeSelector)
 }
 
 // Validate checks that every resource is within its allowed range.
 func (r *Resources) Validate() error {
 	switch {
 	case r.GPUFraction < 0 || r.GPUFraction > 1000:
-		return InvalidField("resources.gpu_fraction", "must be between 0.1%% and 100%% (got %s)", words.Percent(int64(r.GPUFraction)))
+		return InvalidField("resources.gpu_fraction", "must be between 0.1%% and 100%% (got %s)",
+			words.Percent(int64(r.GPUFraction)))
 	case r.IsShared() && r.GPUCount != 1:
 		return InvalidField("resources.gpu_fraction", "requires exactly 1 GPU (got %d)", r.GPUCount)
 	}
 
-	return cmp.Or(
-		ValidateRange("resources.cpu_milli", r.AtLeast().CPUMilli, 10, MaxCPUMilli),
-		ValidateRange("resources.gpu_count", r.GPUCount, 0, MaxGPUCount),
-		ValidateRange("resources.gpu_memory_mib", r.GPUMemoryMiB, 0, MaxMemoryMiB),
-		ValidateRange("resources.memory_mib", r.AtLeast().MemoryMiB, 16, MaxMemoryMiB),
-		ValidateRange("resources.storage_mib", r.StorageMiB, 0, MaxStorageMiB),
-		validateName("resources.gpu_vendor", r.GPUVendor, MaxName),
-		validateName("resources.gpu_type", r.GPUType, MaxName),
-		validateSelector(r.NodeSelector),
-	)
+	const minCPUMilli, minMemoryMiB = 10, 16
+	least := r.AtLeast()
+	if err := ValidateRange("resources.cpu_milli", least.CPUMilli, minCPUMilli, MaxCPUMilli); err != nil {
+		return err
+	}
+	if err := ValidateRange("resources.gpu_count", r.GPUCount, 0, MaxGPUCount); err != nil {
+		return err
+	}
+	if err := ValidateRange("resources.gpu_memory_mib", r.GPUMemoryMiB, 0, MaxMemoryMiB); err != nil {
+		return err
+	}
+	if err := ValidateRange("resources.memory_mib", least.MemoryMiB, minMemoryMiB, MaxMemoryMiB); err != nil {
+		return err
+	}
+	if err := ValidateRange("resources.storage_mib", r.StorageMiB, 0, MaxStorageMiB); err != nil {
+		return err
+	}
+
+	if err := validateName("resources.gpu_vendor", r.GPUVendor, MaxName); err != nil {
+		return err
+	}
+	if err := validateName("resources.gpu_type", r.GPUType, MaxName); err != nil {
+		return err
+	}
+	return validateSelector(r.NodeSelector)
 }
 
 func validateSelector(text string) error {

@@ -118,7 +118,10 @@ func validateSecretRefs(refs []SecretRef) error {
 	}
 
 	for i, r := range refs {
-		if err := cmp.Or(ValidateEnvName("secrets", r.Name), ValidateEnvName("secrets", r.EnvName())); err != nil {
+		if err := ValidateEnvName("secrets", r.Name); err != nil {
+			return err
+		}
+		if err := ValidateEnvName("secrets", r.EnvName()); err != nil {
 			return err
 		}
 		if hasSecretFor(refs[:i], r.EnvName()) {

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"path"
 	"time"
 )
@@ -31,16 +30,20 @@ func (t *Template) Validate() error {
 	if t.Image == "" {
 		return InvalidField("image", "is required, e.g. demo:latest")
 	}
-	if err := cmp.Or(t.Kind.validate(), validateCount("variables", len(t.Variables), MaxVariables)); err != nil {
+	if err := t.Kind.validate(); err != nil {
 		return err
 	}
 
+	if err := validateCount("variables", len(t.Variables), MaxVariables); err != nil {
+		return err
+	}
 	for i := range t.Variables {
-		if err := t.Variables[i].validate(); err != nil {
+		v := &t.Variables[i]
+		if err := v.validate(); err != nil {
 			return err
 		}
-		if t.variable(t.Variables[i].Name) != &t.Variables[i] {
-			return InvalidField("variables."+t.Variables[i].Name, "is defined twice")
+		if first := t.variable(v.Name); first != v {
+			return InvalidField("variables."+v.Name, "is defined twice")
 		}
 	}
 
@@ -53,14 +56,43 @@ func (t *Template) Validate() error {
 	if t.VolumePath != "" && !path.IsAbs(t.VolumePath) {
 		return InvalidField("volume_path", "must be an absolute path (got %q)", t.VolumePath)
 	}
+	if err := t.checkLayer("template"); err != nil {
+		return err
+	}
+	if err := checkKeys("env", t.Env); err != nil {
+		return err
+	}
+	if err := checkKeys("ports", t.Ports); err != nil {
+		return err
+	}
+	if err := checkKeys("shares", t.Shares); err != nil {
+		return err
+	}
+	if err := validateText("description", t.Description, MaxText); err != nil {
+		return err
+	}
 
 	// Check the options, policies and resources that an instance would get if its request overrode nothing.
 	unrendered := t.WithDefaults()
+	if err := unrendered.validateOptions(); err != nil {
+		return err
+	}
+	if err := t.validatePorts(); err != nil {
+		return err
+	}
+
+	if err := validateStoragePolicy(t.StoragePolicy); err != nil {
+		return err
+	}
 	policies := t.PoliciesFor(&PolicyRequest{})
+	if err := checkOptions(&policies); err != nil {
+		return err
+	}
+
 	resources := (&ResourceRequest{}).WithDefaults(t.Resources)
-	return cmp.Or(
-		t.checkLayer("template"), checkKeys("env", t.Env), checkKeys("ports", t.Ports), checkKeys("shares", t.Shares),
-		validateText("description", t.Description, MaxText), unrendered.validateOptions(), t.validatePorts(),
-		validateStoragePolicy(t.StoragePolicy), checkOptions(&policies), resources.Validate(), t.validatePlaceholders(),
-	)
+	if err := resources.Validate(); err != nil {
+		return err
+	}
+
+	return t.validatePlaceholders()
 }

@@ -44,7 +44,8 @@ var variableName = regexp.MustCompile(`^[a-z][a-zA-Z0-9_]{0,62}$`)
 func (v *Variable) validate() error {
 	field := "variables." + v.Name
 	if !variableName.MatchString(v.Name) {
-		return InvalidField("variables", "name %q must start with a lowercase letter and contain only letters, digits and underscores", v.Name)
+		return InvalidField("variables",
+			"name %q must start with a lowercase letter and contain only letters, digits and underscores", v.Name)
 	}
 	if !slices.Contains([]VariableType{VarString, VarInt, VarBool, VarSecret, VarPublicKey}, v.Type) {
 		return InvalidField(field, "type must be string, int, bool, secret or public_key (got %q)", v.Type)
@@ -56,19 +57,22 @@ func (v *Variable) validate() error {
 		return InvalidField(field, "only secrets can be generated (got type %s)", v.Type)
 	}
 
-	err := cmp.Or(
-		validateText(field, v.Description, MaxText),
-		validateCount(field+".options", len(v.Options), MaxOptions),
-	)
-
+	if err := validateText(field, v.Description, MaxText); err != nil {
+		return err
+	}
+	if err := validateCount(field+".options", len(v.Options), MaxOptions); err != nil {
+		return err
+	}
 	for _, option := range v.Options {
-		err = cmp.Or(err, validateText(field+".options", option, MaxText))
+		if err := validateText(field+".options", option, MaxText); err != nil {
+			return err
+		}
 	}
 
-	if err == nil && v.Default != "" {
+	if v.Default != "" {
 		return v.validateValue(v.Default)
 	}
-	return err
+	return nil
 }
 
 // validateValue checks a value against the variable's type and options.
@@ -123,7 +127,11 @@ type variableUse struct {
 func (s *Spec) variableUses() (uses []variableUse) {
 	s.mapTexts(func(field, text string, forNode bool) string {
 		for _, name := range placeholderNames(text) {
-			uses = append(uses, variableUse{name, field, forNode && field != "probe.http_path"})
+			uses = append(uses, variableUse{
+				name:          name,
+				field:         field,
+				allowsSecrets: forNode && field != "probe.http_path",
+			})
 		}
 		return text
 	})
@@ -133,48 +141,51 @@ func (s *Spec) variableUses() (uses []variableUse) {
 // mapTexts returns a copy of the spec with replace applied to every string that can contain template variables.
 // forNode is true for the strings in which the node later fills in secrets.
 func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
-	t := *s
-	t.Image = replace("image", t.Image, false)
-	t.Entrypoint = slices.Clone(t.Entrypoint)
-	t.Command = slices.Clone(t.Command)
-	t.Env = slices.Clone(t.Env)
-	t.Ports = slices.Clone(t.Ports)
-	for i := range t.Entrypoint {
-		t.Entrypoint[i] = replace("entrypoint", t.Entrypoint[i], false)
+	mapped := *s
+	mapped.Image = replace("image", s.Image, false)
+
+	mapped.Entrypoint = slices.Clone(s.Entrypoint)
+	for i, arg := range s.Entrypoint {
+		mapped.Entrypoint[i] = replace("entrypoint", arg, false)
 	}
 
-	for i := range t.Command {
-		t.Command[i] = replace("command", t.Command[i], false)
+	mapped.Command = slices.Clone(s.Command)
+	for i, arg := range s.Command {
+		mapped.Command[i] = replace("command", arg, false)
 	}
 
-	for i := range t.Env {
-		e := &t.Env[i]
-		e.Value = replace("env."+e.Name, e.Value, true)
+	mapped.Env = slices.Clone(s.Env)
+	for i, e := range s.Env {
+		mapped.Env[i].Value = replace("env."+e.Name, e.Value, true)
 	}
 
-	for i := range t.Ports {
-		p := &t.Ports[i]
-		p.Path, p.Number = replace("ports."+p.Name, p.Path, true), replace("ports."+p.Name, p.Number, false)
+	mapped.Ports = slices.Clone(s.Ports)
+	for i, p := range s.Ports {
+		mapped.Ports[i].Path = replace("ports."+p.Name, p.Path, true)
+		mapped.Ports[i].Number = replace("ports."+p.Name, p.Number, false)
 	}
 
-	if t.Probe != nil {
-		p := *t.Probe
-		p.HTTPPath, p.Port = replace("probe.http_path", p.HTTPPath, true), replace("probe.port", p.Port, false)
-		t.Probe = &p
+	if s.Probe != nil {
+		probe := *s.Probe
+		probe.HTTPPath = replace("probe.http_path", probe.HTTPPath, true)
+		probe.Port = replace("probe.port", probe.Port, false)
+		mapped.Probe = &probe
 	}
-	return t
+	return mapped
 }
 
 func (t *Template) validatePlaceholders() error {
 	uses := t.variableUses()
 	for _, use := range uses {
-		switch v := t.variable(use.name); {
-		case v == nil:
+		v := t.variable(use.name)
+		if v == nil {
 			return InvalidField(use.field, "undefined template variable ${%s}", use.name).
 				Advise("Define it, or write $${%[1]s} for a literal ${%[1]s}", use.name)
-		case v.Type == VarSecret && !use.allowsSecrets:
+		}
+		if v.Type == VarSecret && !use.allowsSecrets {
 			return InvalidField(use.field,
-				"secret ${%s} can only be used in env and port paths, because other users can see commands and images", use.name)
+				"secret ${%s} can only be used in env and port paths, because other users can see commands and images",
+				use.name)
 		}
 	}
 

@@ -58,7 +58,10 @@ const (
 
 // IsImpossible reports whether the code means that no node in the cluster could ever run the request.
 func (c Code) IsImpossible() bool {
-	return slices.Contains([]Code{CodeGPUKindAbsent, CodeGPUCountImpossible, CodeResourcesImpossible, CodeGPUSharingOff, CodeShareAbsent, CodeNoMatchingNode}, c)
+	return slices.Contains([]Code{
+		CodeGPUKindAbsent, CodeGPUCountImpossible, CodeResourcesImpossible,
+		CodeGPUSharingOff, CodeShareAbsent, CodeNoMatchingNode,
+	}, c)
 }
 
 // budgetCodes lists the codes that mean that a budget has run out.
@@ -66,7 +69,8 @@ var budgetCodes = []Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget,
 
 // AdmissionCodes lists every code with which admission can refuse to start a run.
 var AdmissionCodes = slices.Concat(budgetCodes, []Code{
-	CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh,
+	CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency,
+	CodeMissingPrice, CodeCostTooHigh,
 })
 
 // IsAdmission reports whether the code comes from admission, which means that a limit was reached and nothing is
@@ -124,9 +128,14 @@ func limitText(text string) string {
 // ErrorOf converts err to an *Error that can be sent to another process. If err's chain already contains one, it
 // returns the first. It returns nil if err is nil.
 func ErrorOf(err error) *Error {
-	switch e, known := errors.AsType[*Error](err); {
-	case err == nil || known:
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
+	}
+
+	switch {
 	case errors.Is(err, context.Canceled):
 		return Errorf(CodeUnavailable, "request canceled: %v", err)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -19,7 +19,8 @@ var idForm = regexp.MustCompile(`(?i)^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
 
 // CanonicalID lowercases ref if it's an ID, since that's how IDs are stored. Anything else is returned unchanged.
 func CanonicalID(ref string) string {
-	if lower := strings.ToLower(ref); lower != ref && idForm.MatchString(ref) {
+	lower := strings.ToLower(ref)
+	if lower != ref && idForm.MatchString(ref) {
 		return lower
 	}
 	return ref
@@ -63,8 +64,10 @@ func validateWord(field, s string, longest int, separators, allowed string) erro
 
 // ValidateDomain checks that s is a lowercase domain name with at least two labels.
 func ValidateDomain(field, s string) error {
+	const maxDomainLength = 253
+
 	labels := strings.Split(s, ".")
-	if len(labels) < 2 || len(s) > 253 {
+	if len(labels) < 2 || len(s) > maxDomainLength {
 		return InvalidField(field, "must be a fully qualified domain name, e.g. gpu.lab (got %q)", s)
 	}
 
@@ -79,8 +82,10 @@ func ValidateDomain(field, s string) error {
 // Slugify converts a name to a DNS label. It returns "" if the name has no ASCII letters or digits, or if the result
 // would look like an ID.
 func Slugify(name string) string {
-	slug := strings.TrimLeft(nonLabelText.ReplaceAllString(strings.ToLower(name), "-"), "-")
-	slug = strings.TrimRight(slug[:min(len(slug), MaxSlug)], "-")
+	slug := nonLabelText.ReplaceAllString(strings.ToLower(name), "-")
+	slug = strings.TrimLeft(slug, "-")
+	slug = slug[:min(len(slug), MaxSlug)]
+	slug = strings.TrimRight(slug, "-")
 	if idForm.MatchString(slug) {
 		return ""
 	}
@@ -113,5 +118,8 @@ func OwnedRef(owner, name string) string { return owner + "/" + name }
 // SplitOwnedRef is the inverse of OwnedRef. owner is empty if ref is just a name.
 func SplitOwnedRef(ref string) (owner, name string) {
 	slash := strings.LastIndexByte(ref, '/')
-	return ref[:max(0, slash)], ref[slash+1:]
+	if slash < 0 {
+		return "", ref
+	}
+	return ref[:slash], ref[slash+1:]
 }

@@ -80,7 +80,8 @@ func IsWithinJSONDepth(text []byte) bool {
 	depth := 0
 	inString := false
 	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
+		c := text[i]
+		switch {
 		case inString && c == '\\':
 			i++ // skip the escaped character, which may be a quote
 		case c == '"':

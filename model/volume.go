@@ -117,12 +117,17 @@ func ResultsFolder(volume string, attempt int) string {
 // PurgeTime returns when the storage policy deletes a volume that's detached at the given time. If when is zero and
 // atOnce is false, the volume is never deleted.
 func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
-	days, limited := strings.CutPrefix(policy, "retain:")
-	n, err := strconv.Atoi(days)
-	if !limited || err != nil { // an invalid policy deletes nothing
-		return time.Time{}, policy == "delete"
+	if policy == "delete" {
+		return time.Time{}, true
 	}
-	return at.AddDate(0, 0, n), false
+
+	suffix, limited := strings.CutPrefix(policy, "retain:")
+	days, err := strconv.Atoi(suffix)
+	if !limited || err != nil {
+		// The policy sets no deadline, or it's invalid. Data is only deleted if the policy clearly asks for that.
+		return time.Time{}, false
+	}
+	return at.AddDate(0, 0, days), false
 }
 
 // Validate checks the storage policy, which is required.
@@ -135,13 +140,16 @@ func (v *Volume) Validate() error {
 
 // validateStoragePolicy accepts retain, delete, retain:<days>, and "" for the default.
 func validateStoragePolicy(policy string) error {
-	days, limited := strings.CutPrefix(policy, "retain:")
-	n, err := strconv.Atoi(days)
-	switch {
-	case policy == "", policy == "retain", policy == "delete":
-	case limited && err == nil && n >= 1 && n <= MaxRetentionDays && strconv.Itoa(n) == days:
-	default:
-		return InvalidField("storage_policy", "must be retain, delete or retain:DAYS with 1 to %d days (got %.40q)", MaxRetentionDays, policy)
+	if policy == "" || policy == "retain" || policy == "delete" {
+		return nil
+	}
+
+	suffix, limited := strings.CutPrefix(policy, "retain:")
+	days, err := strconv.Atoi(suffix)
+	wellFormed := limited && err == nil && strconv.Itoa(days) == suffix // no sign or leading zeros
+	if !wellFormed || days < 1 || days > MaxRetentionDays {
+		return InvalidField("storage_policy",
+			"must be retain, delete or retain:DAYS with 1 to %d days (got %.40q)", MaxRetentionDays, policy)
 	}
 	return nil
 }

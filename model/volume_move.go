@@ -21,7 +21,9 @@ type Move struct {
 
 // Percent returns how much of the data has arrived, from 0 to 100.
 func (a *Move) Percent() int {
-	return int(100 * min(max(a.ReceivedMiB, 0), a.DataMiB) / max(a.DataMiB, 1))
+	received := min(max(a.ReceivedMiB, 0), a.DataMiB)
+	total := max(a.DataMiB, 1) // avoid dividing by zero
+	return int(100 * received / total)
 }
 
 // MoveVolumeRequest moves a volume that isn't in use.
@@ -52,7 +54,10 @@ func (f *TransferFailure) RetryAt() time.Time {
 	if f == nil {
 		return time.Time{}
 	}
-	return f.At.Add(5 * time.Minute << min(f.Count, 7))
+
+	const maxDoublings = 7
+	delay := (5 * time.Minute) << min(f.Count, maxDoublings)
+	return f.At.Add(delay)
 }
 
 // Run reasons that have to do with moving and restoring volumes.

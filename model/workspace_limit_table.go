@@ -93,7 +93,8 @@ func describeLimits() []*Limit {
 
 // LimitIn returns a pointer to the field for l in table.
 func LimitIn[V any](table *LimitTable[V], l *Limit) *V {
-	return reflect.ValueOf(table).Elem().Field(l.index).Addr().Interface().(*V)
+	field := reflect.ValueOf(table).Elem().Field(l.index)
+	return field.Addr().Interface().(*V)
 }
 
 // IsMoney reports whether the limit is an amount in micro-USD.
@@ -139,25 +140,31 @@ func FormatLimit(n *int64, format func(int64) string) string {
 // ChangeLimits applies change to limits. path is prepended to field names in errors. Each new value must be within its
 // limit's range. If check isn't nil, it's called first and can reject the value by returning an error.
 func ChangeLimits(limits *LimitValues, change *LimitChanges, path string, check func(*Limit, *int64) error) error {
-	for _, l := range Limits {
-		n := LimitIn(change, l)
-		if !n.Set {
+	for _, limit := range Limits {
+		requested := LimitIn(change, limit)
+		if !requested.Set {
 			continue
 		}
+		value := requested.Value
 
 		if check != nil {
-			if err := check(l, n.Value); err != nil {
+			if err := check(limit, value); err != nil {
 				return err
 			}
 		}
-
-		if n.Value != nil && (*n.Value < l.least || *n.Value > l.most) {
-			return InvalidField(path+l.Name, "%s", words.OutOfRange(l.Name, *n.Value, l.least, l.most))
+		if value != nil && (*value < limit.least || *value > limit.most) {
+			return InvalidField(path+limit.Name, "%s", words.OutOfRange(limit.Name, *value, limit.least, limit.most))
 		}
-		*LimitIn(limits, l) = n.Value
+
+		*LimitIn(limits, limit) = value
 	}
 	return nil
 }
 
 // IsAbove reports whether limit is higher than other. A nil limit is unlimited, and so higher than any number.
-func IsAbove(limit, other *int64) bool { return other != nil && (limit == nil || *limit > *other) }
+func IsAbove(limit, other *int64) bool {
+	if other == nil {
+		return false
+	}
+	return limit == nil || *limit > *other
+}

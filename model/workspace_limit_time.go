@@ -1,8 +1,6 @@
 package model
 
 import (
-	"cmp"
-
 	"berth/internal/words"
 )
 
@@ -46,12 +44,16 @@ func (r *Run) AskedDuration(inst *Instance) int64 {
 // WithTimeLimits returns a copy of the instance with the max duration and idle timeout that its next run will get. A
 // nil workspace has no limits.
 func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
-	n := *i
+	if w == nil {
+		w = &Workspace{}
+	}
 	next := Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
-	next.FollowWorkspace(cmp.Or(w, &Workspace{}))
-	n.Spec.MaxDuration = next.Spec.MaxDuration
-	n.Spec.IdleTimeout = next.Spec.IdleTimeout
-	return &n
+	next.FollowWorkspace(w)
+
+	capped := *i
+	capped.Spec.MaxDuration = next.Spec.MaxDuration
+	capped.Spec.IdleTimeout = next.Spec.IdleTimeout
+	return &capped
 }
 
 // CheckTimeLimits returns an error if the request asks for more time than the workspace allows.
@@ -65,12 +67,18 @@ func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 		if *seconds == 0 {
 			wanted = "unlimited"
 		}
-		return InvalidField(field, "workspace %s allows at most %s (requested %s)", w.Slug, words.Seconds(*limit), wanted).
-			Advise("Use --%s %s or less, or ask a workspace admin to raise the limit", flag, words.Seconds(*limit))
+		allowed := words.Seconds(*limit)
+		return InvalidField(field, "workspace %s allows at most %s (requested %s)", w.Slug, allowed, wanted).
+			Advise("Use --%s %s or less, or ask a workspace admin to raise the limit", flag, allowed)
 	}
 
-	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil || gpuCount == 0 {
+	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil {
 		return err
+	}
+
+	// The idle timeout limit applies only to runs with GPUs.
+	if gpuCount == 0 {
+		return nil
 	}
 	return check("idle_timeout_seconds", "idle-timeout", requested.IdleTimeout, w.Limits.IdleTimeout)
 }

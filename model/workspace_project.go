@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"encoding/json"
 	"time"
 )
@@ -31,17 +30,28 @@ func (p *Project) Validate() error {
 	if p.Status == "" {
 		return InvalidField("status", "can't be empty (new projects start as %s)", ProjectActive)
 	}
-
-	return cmp.Or(
-		validateRequiredName("title", p.Title),
-		validateNotID("title", p.Title),
-		validateText("description", TextOf(p.Description), MaxText),
-		validateName("icon", TextOf(p.Icon), MaxName),
-		validateName("lead_type", TextOf(p.LeadType), MaxName),
-		validateName("lead_id", TextOf(p.LeadID), MaxName),
-		validateName("status", p.Status, MaxName),
-		validateSettings(p.Settings),
-	)
+	if err := validateRequiredName("title", p.Title); err != nil {
+		return err
+	}
+	if err := validateNotID("title", p.Title); err != nil {
+		return err
+	}
+	if err := validateText("description", TextOf(p.Description), MaxText); err != nil {
+		return err
+	}
+	if err := validateName("icon", TextOf(p.Icon), MaxName); err != nil {
+		return err
+	}
+	if err := validateName("lead_type", TextOf(p.LeadType), MaxName); err != nil {
+		return err
+	}
+	if err := validateName("lead_id", TextOf(p.LeadID), MaxName); err != nil {
+		return err
+	}
+	if err := validateName("status", p.Status, MaxName); err != nil {
+		return err
+	}
+	return validateSettings(p.Settings)
 }
 
 // CreateProjectRequest creates a project.

@@ -12,29 +12,35 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	}
 
 	inner := points[1 : len(points)-1]
-	intervals := float64((limit - 2) / 2)
-	first, _ := xy(inner[0])
-	last, _ := xy(inner[len(inner)-1])
+	intervals := float64((limit - 2) / 2) // two points each, after setting aside the first and last
+	firstX, _ := xy(inner[0])
+	lastX, _ := xy(inner[len(inner)-1])
+
 	intervalOf := func(i int) float64 {
 		x, _ := xy(inner[i])
-		if share := (x - first) / (last - first); !math.IsNaN(share) {
-			return min(math.Floor(share*intervals), intervals-1)
+		fraction := (x - firstX) / (lastX - firstX)
+		if math.IsNaN(fraction) { // for example, if all points have the same x
+			return 0
 		}
-		return 0
+		return min(math.Floor(fraction*intervals), intervals-1)
 	}
 
 	valueOf := func(i int) float64 {
-		if _, y := xy(inner[i]); !math.IsNaN(y) {
-			return y
+		_, y := xy(inner[i])
+		if math.IsNaN(y) {
+			return math.Inf(1)
 		}
-		return math.Inf(1)
+		return y
 	}
 
-	kept := append(make([]P, 0, limit), points[0])
+	kept := make([]P, 0, limit)
+	kept = append(kept, points[0])
 	for i := 0; i < len(inner); {
+		// Find the lowest and highest points in the next interval.
+		interval := intervalOf(i)
 		low := i
 		high := i
-		for interval := intervalOf(i); i < len(inner) && intervalOf(i) == interval; i++ {
+		for ; i < len(inner) && intervalOf(i) == interval; i++ {
 			if valueOf(i) < valueOf(low) {
 				low = i
 			}
@@ -43,7 +49,9 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 			}
 		}
 
-		if kept = append(kept, inner[min(low, high)]); low != high {
+		// Keep them in their original order.
+		kept = append(kept, inner[min(low, high)])
+		if low != high {
 			kept = append(kept, inner[max(low, high)])
 		}
 	}

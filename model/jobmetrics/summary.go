@@ -81,7 +81,8 @@ func (s Summary) WithCurve(name string) Summary {
 	s.Metrics = slices.Clone(s.Metrics)
 	s.Files = nil
 	for i := range s.Metrics {
-		if m := &s.Metrics[i]; m.Name == name {
+		m := &s.Metrics[i]
+		if m.Name == name {
 			m.Curve = m.Curve.downsampled(MaxComparedPoints)
 		} else {
 			m.Curve = nil
@@ -93,15 +94,16 @@ func (s Summary) WithCurve(name string) Summary {
 // Format formats a metric's last value with the given number of significant digits, or with all of them if digits is
 // -1. Whole numbers are never rounded. It returns "" if there is no such metric.
 func (s *Summary) Format(name string, digits int) string {
-	at := s.indexOf(name)
-	switch {
-	case at < 0:
+	i := s.indexOf(name)
+	if i < 0 {
 		return ""
-	case s.Metrics[at].Value == nil:
-		return s.Metrics[at].Text
+	}
+	metric := &s.Metrics[i]
+	if metric.Value == nil {
+		return metric.Text
 	}
 
-	value := *s.Metrics[at].Value
+	value := *metric.Value
 	if value == float64(int64(value)) {
 		return strconv.FormatInt(int64(value), 10)
 	}
@@ -116,12 +118,13 @@ func (s *Summary) indexOf(name string) int {
 // metric, the existing curve is kept.
 func (s *Summary) Merge(second Summary) {
 	for _, m := range second.Metrics {
-		switch at := s.indexOf(m.Name); {
-		case at >= 0 && m.Curve == nil:
-			s.Metrics[at].Value = m.Value
-			s.Metrics[at].Text = m.Text
-		case at >= 0:
-			s.Metrics[at] = m
+		i := s.indexOf(m.Name)
+		switch {
+		case i >= 0 && m.Curve == nil:
+			s.Metrics[i].Value = m.Value
+			s.Metrics[i].Text = m.Text
+		case i >= 0:
+			s.Metrics[i] = m
 		case len(s.Metrics) < MaxMetrics:
 			s.Metrics = append(s.Metrics, m)
 		}
@@ -139,11 +142,11 @@ func (s *Summary) AddProblem(problem string) {
 
 // Names returns up to MaxMetrics distinct metric names from the reports, in order of first appearance.
 func Names(reports []Report) (names []string) {
-	isKnown := map[string]bool{}
+	seen := map[string]bool{}
 	for i := range reports {
 		for _, m := range reports[i].Metrics {
-			if !isKnown[m.Name] && len(names) < MaxMetrics {
-				isKnown[m.Name] = true
+			if !seen[m.Name] && len(names) < MaxMetrics {
+				seen[m.Name] = true
 				names = append(names, m.Name)
 			}
 		}

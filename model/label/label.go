@@ -38,21 +38,25 @@ func ValidateKey(key string) error {
 	case key == Node:
 		return fmt.Errorf("label key %q is reserved for the node name", Node)
 	case !keyPattern.MatchString(key):
-		return fmt.Errorf("invalid label key %.70q: use 1 to 63 lowercase letters and digits, optionally separated by . _ - or /", key)
+		return fmt.Errorf(
+			"invalid label key %.70q: use 1 to 63 lowercase letters and digits, optionally separated by . _ - or /", key)
 	}
 	return nil
 }
 
 func validateValue(key, value string) error {
 	if !valuePattern.MatchString(value) {
-		return fmt.Errorf("invalid value %.70q for label %s: use 1 to 63 letters and digits, optionally separated by . _ or -", value, key)
+		return fmt.Errorf(
+			"invalid value %.70q for label %s: use 1 to 63 letters and digits, optionally separated by . _ or -",
+			value, key)
 	}
 	return nil
 }
 
 // ValidatePool checks a pool name. It also accepts Open.
 func ValidatePool(name string) error {
-	if lower := strings.ToLower(name); lower != name && valuePattern.MatchString(name) {
+	lower := strings.ToLower(name)
+	if lower != name && valuePattern.MatchString(name) {
 		return fmt.Errorf("pool names must be lowercase (did you mean %s?)", lower)
 	}
 	return validateValue(Pool, name)
@@ -73,7 +77,8 @@ func Validate(labels map[string]string) error {
 		}
 	}
 
-	switch pool := labels[Pool]; pool {
+	pool := labels[Pool]
+	switch pool {
 	case "":
 		return nil
 	case Open:
@@ -127,21 +132,27 @@ func Parse(text string) (s Selector, err error) {
 
 		value = strings.TrimSpace(value)
 		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
-			return nil, fmt.Errorf("invalid selector %.70q: expected KEY=VALUE, KEY!=VALUE or node names, e.g. pool=teaching or gpu-1,gpu-2", word)
+			return nil, fmt.Errorf(
+				"invalid selector %.70q: expected KEY=VALUE, KEY!=VALUE or node names, e.g. pool=teaching or gpu-1,gpu-2",
+				word)
 		}
 
-		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == negated })
-		if at < 0 {
-			at, s = len(s), append(s, Term{Key: strings.ToLower(key), IsNegated: negated})
+		lowerKey := strings.ToLower(key)
+		i := slices.IndexFunc(s, func(t Term) bool { return t.Key == lowerKey && t.IsNegated == negated })
+		if i < 0 {
+			i = len(s)
+			s = append(s, Term{Key: lowerKey, IsNegated: negated})
 		}
-		s[at].Values = append(s[at].Values, value)
+		s[i].Values = append(s[i].Values, value)
 	}
 	return s, nil
 }
 
 // isInvalidCharacter reports whether r can't appear in either a label or a node name.
 func isInvalidCharacter(r rune) bool {
-	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/", r)
+	letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+	digit := '0' <= r && r <= '9'
+	return !letter && !digit && !strings.ContainsRune("._-/", r)
 }
 
 // ValueOf returns a node's value for a selector key, or "" if it has none.
@@ -155,8 +166,10 @@ func ValueOf(key, node string, labels map[string]string) string {
 // Matches reports whether a node with the given name and labels satisfies every term. Values are case-insensitive.
 func (s Selector) Matches(node string, labels map[string]string) bool {
 	for _, t := range s {
-		has := ValueOf(t.Key, node, labels)
-		if slices.ContainsFunc(t.Values, func(value string) bool { return strings.EqualFold(value, has) }) == t.IsNegated {
+		actual := ValueOf(t.Key, node, labels)
+		listed := slices.ContainsFunc(t.Values, func(value string) bool { return strings.EqualFold(value, actual) })
+		mustBeListed := !t.IsNegated
+		if listed != mustBeListed {
 			return false
 		}
 	}
@@ -168,8 +181,10 @@ func Join(first, second string) string {
 	if first == "" {
 		return second
 	}
-	// If second begins with the name of a node, Parse would read that name as another value of the last term of first.
-	if word, _, _ := strings.Cut(second, ","); !strings.Contains(word, "=") {
+
+	// If second starts with a node name, Parse would take that name as another value for the last term of first.
+	word, _, _ := strings.Cut(second, ",")
+	if !strings.Contains(word, "=") {
 		second = Node + "=" + second
 	}
 	return first + "," + second

@@ -13,7 +13,8 @@ var notInHostName = regexp.MustCompile(`[^a-z0-9]+`)
 // publisherRegistry returns the made-up registry for the images that user publishes. Users with similar names can end
 // up with the same one.
 func publisherRegistry(user string) string {
-	label := strings.Trim(notInHostName.ReplaceAllString(strings.ToLower(user), "-"), "-")
+	label := notInHostName.ReplaceAllString(strings.ToLower(user), "-")
+	label = strings.Trim(label, "-")
 	if label == "" {
 		label = "user"
 	}
@@ -22,7 +23,8 @@ func publisherRegistry(user string) string {
 
 // PublishedBy returns the reference that the image gets when user publishes it to a workspace.
 func (r Reference) PublishedBy(user string) Reference {
-	r.registry, r.repository = publisherRegistry(user), strings.TrimPrefix(r.repository, "library/")
+	r.registry = publisherRegistry(user)
+	r.repository = strings.TrimPrefix(r.repository, "library/")
 	return r
 }
 
@@ -33,8 +35,7 @@ func (r Reference) IsPublishedBy(user string) bool { return r.registry == publis
 // anna.berth/env:0123456789ab. The tag comes from the digest, so the image can't replace any other, whether that's the
 // new owner's env, python:3.12 from a registry, or another version of itself.
 func (r Reference) TransferredFrom(user, digest string) Reference {
-	_, hex, _ := strings.Cut(digest, ":")
-	r.tag = hex[:min(len(hex), 12)]
+	r.tag = shortDigest(digest)
 	r.digest = ""
 	return r.PublishedBy(user)
 }

@@ -39,7 +39,8 @@ func ParseReference(text string) (Reference, error) {
 
 	host := strings.ToLower(reference.Domain(named))
 	if host != "localhost" && !strings.ContainsAny(host, ".:") {
-		return Reference{}, newReferenceError(text, "repository names must be lowercase, and a registry host must include a dot or port")
+		return Reference{}, newReferenceError(text,
+			"repository names must be lowercase, and a registry host must include a dot or port")
 	}
 
 	r := Reference{registry: canonicalRegistry(host), repository: reference.Path(named)}
@@ -64,11 +65,13 @@ func newReferenceError(text, reason string) error {
 // ParseRegistry parses a registry host as it's written in references, such as ghcr.io or registry.lab:5000. All names
 // for the same registry give the same result.
 func ParseRegistry(host string) (string, error) {
+	// The host is valid if a reference that starts with it treats it as the registry, and not as part of the path.
+	registry := canonicalRegistry(host)
 	parsed, err := ParseReference(host + "/x")
-	if registry := canonicalRegistry(host); err == nil && parsed.registry == registry {
-		return registry, nil
+	if err != nil || parsed.registry != registry {
+		return "", fmt.Errorf("invalid registry %.80q: expected a host, e.g. ghcr.io or registry.lab:5000", host)
 	}
-	return "", fmt.Errorf("invalid registry %.80q: expected a host, e.g. ghcr.io or registry.lab:5000", host)
+	return registry, nil
 }
 
 // canonicalRegistry lowercases a registry host, and maps all of Docker Hub's hosts to DefaultRegistry.
@@ -100,7 +103,8 @@ func (r Reference) WithDigest(text string) (Reference, error) {
 		return Reference{}, newReferenceError(r.repository+"@"+text, "digest must be sha256 with 64 hex digits")
 	}
 	if r.digest != "" && r.digest != text {
-		return Reference{}, newReferenceError(r.String(), fmt.Sprintf("digest doesn't match the required digest %s", text))
+		reason := fmt.Sprintf("digest doesn't match the required digest %s", text)
+		return Reference{}, newReferenceError(r.String(), reason)
 	}
 
 	r.tag = ""
@@ -127,4 +131,10 @@ func IsSameName(a, b string) bool {
 func IsDigest(text string) bool {
 	parsed := digest.Digest(text)
 	return parsed.Validate() == nil && parsed.Algorithm() == digest.SHA256
+}
+
+// shortDigest returns the first 12 hex digits of a digest, for use in a tag.
+func shortDigest(full string) string {
+	_, hex, _ := strings.Cut(full, ":")
+	return hex[:min(len(hex), 12)]
 }

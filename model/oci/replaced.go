@@ -13,8 +13,9 @@ func ReplacedName(stored, digest string) string {
 	if err != nil {
 		return ""
 	}
-	_, hex, _ := strings.Cut(digest, ":")
-	return strings.TrimSuffix(stored, name) + reference.Repository() + replacedTag + hex[:min(len(hex), 12)]
+
+	scopePrefix := strings.TrimSuffix(stored, name)
+	return scopePrefix + reference.Repository() + replacedTag + shortDigest(digest)
 }
 
 // IsReplaced reports whether stored is the ReplacedName of the image with the given digest.

@@ -43,7 +43,11 @@ func (s Scope) Has(stored string) bool {
 
 // MayUse reports whether the stored image was imported either for s.Owner or for the whole workspace.
 func (s Scope) MayUse(stored string) bool {
-	return s.Workspace != "" && (s.Has(stored) || Scope{Workspace: s.Workspace}.Has(stored))
+	if s.Workspace == "" {
+		return false
+	}
+	wholeWorkspace := Scope{Workspace: s.Workspace}
+	return s.Has(stored) || wholeWorkspace.Has(stored)
 }
 
 // CutScope splits a stored image's name into its scope and reference. The scope is empty for a cluster-wide image.

@@ -63,7 +63,13 @@ type EnvVar struct {
 // NeedsExpansion reports whether the value refers to other variables. A search path that extends itself, such as
 // PATH=/opt/bin:$PATH, can't be meant literally, so it doesn't need Expand.
 func (v EnvVar) NeedsExpansion() bool {
-	return v.Expand || IsSearchPath(v.Name) && (strings.Contains(v.Value, "$"+v.Name) || strings.Contains(v.Value, "${"+v.Name))
+	if v.Expand {
+		return true
+	}
+	if !IsSearchPath(v.Name) {
+		return false
+	}
+	return strings.Contains(v.Value, "$"+v.Name) || strings.Contains(v.Value, "${"+v.Name)
 }
 
 // IsSearchPath reports whether a variable is named like PATH, PYTHONPATH or LD_LIBRARY_PATH.

@@ -3,7 +3,6 @@ package redact
 import (
 	"archive/tar"
 	"bufio"
-	"cmp"
 	"errors"
 	"io"
 	"slices"
@@ -26,15 +25,16 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 	slices.SortFunc(forms, longestFirst)
 
 	from, to := io.Pipe()
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		to.CloseWithError(write(to))
+		defer close(done)
+		err := write(to)
+		to.CloseWithError(err)
 	}()
 
 	err := maskEntries(w, from, forms)
-	from.CloseWithError(err)
-	<-ended
+	from.CloseWithError(err) // unblocks write if masking failed
+	<-done
 	return err
 }
 
@@ -45,25 +45,26 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	for _, form := range forms {
 		pairs = append(pairs, form, mask(len(form)))
 	}
-
 	names := strings.NewReplacer(pairs...)
+
 	in := tar.NewReader(bufio.NewReader(from))
 	out := tar.NewWriter(w)
 	content := newWriter(out, forms, mask)
 	buffer := make([]byte, 32<<10)
-	for empty := true; ; empty = false {
+	empty := true
+	for {
 		entry, err := in.Next()
 		if errors.Is(err, io.EOF) {
-			if err = nil; !empty {
-				err = out.Close()
-			}
-			_, late := io.Copy(io.Discard, from) // write may still fail
-			return cmp.Or(err, late)
-		} else if err != nil {
+			break
+		}
+		if err != nil {
 			return err
 		}
+		empty = false
 
-		entry.Name, entry.Linkname, entry.PAXRecords = names.Replace(entry.Name), names.Replace(entry.Linkname), nil
+		entry.Name = names.Replace(entry.Name)
+		entry.Linkname = names.Replace(entry.Linkname)
+		entry.PAXRecords = nil
 		if err := out.WriteHeader(entry); err != nil {
 			return err
 		}
@@ -74,4 +75,17 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 			return err
 		}
 	}
+
+	// If there were no entries, write nothing, not even the end-of-archive marker.
+	var closeErr error
+	if !empty {
+		closeErr = out.Close()
+	}
+
+	// Read the rest of the input, because its producer can still fail after the last entry.
+	_, drainErr := io.Copy(io.Discard, from)
+	if closeErr != nil {
+		return closeErr
+	}
+	return drainErr
 }

@@ -12,15 +12,21 @@ var (
 	secretName = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
 
 	passwordInURL = regexp.MustCompile(`://[^/@:]*:([^/@]+)@`)
-	// harmlessValue matches a tokenizer's special token, the path of a key file, and a template's reference to a variable.
-	harmlessValue = regexp.MustCompile(`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|^[\w./-]+\.(json|pem|key|txt|toml|ya?ml)$|\$\{\w+\}`)
+
+	// harmlessValue matches values that aren't secrets even if the variable is named like one: a tokenizer's special
+	// token, the path of a key file, or a reference to a template variable.
+	harmlessValue = regexp.MustCompile(
+		`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|^[\w./-]+\.(json|pem|key|txt|toml|ya?ml)$|\$\{\w+\}`)
 )
 
 // IsSecretVariable reports whether text contains a URL with a password, or is NAME=VALUE with a name that's typical of
 // a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY.
 func IsSecretVariable(text string) bool {
 	name, _, hasValue := strings.Cut(text, "=")
-	return hasValue && secretName.MatchString(name) || passwordInURL.MatchString(text)
+	if hasValue && secretName.MatchString(name) {
+		return true
+	}
+	return passwordInURL.MatchString(text)
 }
 
 // EnvSecrets finds credentials in plain environment variables, and returns them keyed by variable name. People who are

@@ -54,7 +54,8 @@ func formsOf(secrets map[string]model.Secret) (forms []string) {
 		}
 		forms = append(forms, secretscan.Forms(secret.Reveal())...)
 		for line := range strings.Lines(secret.Reveal()) {
-			if line = strings.TrimSpace(line); len(line) >= minLineBytes {
+			line = strings.TrimSpace(line)
+			if len(line) >= minLineBytes {
 				forms = append(forms, line)
 			}
 		}

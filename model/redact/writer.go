@@ -18,7 +18,8 @@ type Writer struct {
 
 // NewWriter returns a Writer that writes to the given writer. Close it once the stream is complete.
 func NewWriter(to io.Writer, secrets map[string]model.Secret) *Writer {
-	return newWriter(to, formsOf(secrets), func(int) string { return model.Secret{}.String() })
+	mask := func(int) string { return model.Secret{}.String() }
+	return newWriter(to, formsOf(secrets), mask)
 }
 
 func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer {
@@ -29,18 +30,24 @@ func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer
 	return w
 }
 
-func (w *Writer) Write(p []byte) (int, error) { return len(p), w.replace(w.rest+string(p), false) }
+func (w *Writer) Write(p []byte) (int, error) {
+	err := w.replace(w.rest+string(p), false)
+	return len(p), err
+}
 
 // Close flushes the buffered bytes. It doesn't close the underlying writer.
 func (w *Writer) Close() error { return w.replace(w.rest, true) }
 
-func (w *Writer) replace(text string, isEnd bool) (err error) {
+// replace writes text with its secrets masked. Unless atEOF is set, it saves a possible partial secret in w.rest.
+func (w *Writer) replace(text string, atEOF bool) error {
 	out := make([]byte, 0, len(text))
 	for text != "" {
-		size, undecided := w.match(text, isEnd)
+		size, undecided := w.match(text, atEOF)
 		if undecided {
 			break
-		} else if size > 0 {
+		}
+
+		if size > 0 {
 			out = append(out, w.mask(size)...)
 			text = text[size:]
 		} else {
@@ -48,20 +55,23 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 			text = text[1:]
 		}
 	}
+	w.rest = text
 
-	if w.rest = text; len(out) > 0 {
-		_, err = w.to.Write(out)
+	if len(out) == 0 {
+		return nil
 	}
+	_, err := w.to.Write(out)
 	return err
 }
 
 // match returns the length of the secret that text starts with, or 0 if there is none. undecided is true if it takes
 // more input to tell.
-func (w *Writer) match(text string, isEnd bool) (size int, undecided bool) {
+func (w *Writer) match(text string, atEOF bool) (size int, undecided bool) {
 	for _, form := range w.forms[text[0]] {
 		if strings.HasPrefix(text, form) {
 			return len(form), false
-		} else if !isEnd && strings.HasPrefix(form, text) {
+		}
+		if !atEOF && strings.HasPrefix(form, text) {
 			return 0, true
 		}
 	}

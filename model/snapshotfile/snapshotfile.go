@@ -71,7 +71,8 @@ func Open(r io.Reader) (*Reader, error) {
 		}
 	}
 
-	if sum := sha256.Sum256(bytes.Join(lines[:2], nil)); string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
+	sum := sha256.Sum256(bytes.Join(lines[:2], nil))
+	if string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
 		return nil, Errorf("header checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
 
@@ -105,16 +106,23 @@ func (s *Reader) Read(p []byte) (int, error) {
 		return 0, s.verify()
 	}
 
-	n, err := s.from.Read(p[:min(int64(len(p)), s.Header.Bytes-s.read)])
+	remaining := s.Header.Bytes - s.read
+	if int64(len(p)) > remaining {
+		p = p[:remaining]
+	}
+
+	n, err := s.from.Read(p)
 	s.hash.Write(p[:n])
 	s.read += int64(n)
-	switch {
-	case !errors.Is(err, io.EOF):
+	if !errors.Is(err, io.EOF) {
 		return n, err
-	case s.read < s.Header.Bytes:
-		return n, Errorf("truncated after %d of %d bytes", s.read, s.Header.Bytes).Advise("Try another copy of the file")
 	}
-	return n, nil
+
+	if s.read < s.Header.Bytes {
+		return n, Errorf("truncated after %d of %d bytes", s.read, s.Header.Bytes).
+			Advise("Try another copy of the file")
+	}
+	return n, nil // hold back io.EOF until the next call has verified the checksum
 }
 
 // verify checks the file once all of the state has been read. It returns io.EOF if the file is intact.

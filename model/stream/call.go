@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,18 +19,20 @@ import (
 // Dial opens a WebSocket. If the server rejects the handshake, Dial passes the complete response to readRefusal and
 // returns the result as refusal.
 func Dial(
-	ctx context.Context, transport http.RoundTripper, address string, header http.Header, readRefusal func(*http.Response) error,
+	ctx context.Context, transport http.RoundTripper, address string, header http.Header,
+	readRefusal func(*http.Response) error,
 ) (ws *websocket.Conn, refusal, err error) {
-	answer := &handshake{next: transport, readRefusal: readRefusal}
+	upgrade := &handshake{next: transport, readRefusal: readRefusal}
 	ws, res, err := websocket.Dial(ctx, address, &websocket.DialOptions{
-		HTTPClient: &http.Client{Transport: answer},
+		HTTPClient: &http.Client{Transport: upgrade},
 		HTTPHeader: header,
 	})
 	if err != nil && res != nil && res.Body != nil {
 		res.Body.Close()
 	}
-	if answer.refusal != nil {
-		return nil, answer.refusal, nil
+
+	if upgrade.refusal != nil {
+		return nil, upgrade.refusal, nil
 	}
 	return ws, nil, err
 }
@@ -58,13 +59,10 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // Exec runs a process over a WebSocket whose other end is handled by Serve, and returns the exit code. The process is
 // killed when ctx is done. Exec doesn't wait for a pending Read on Stdin to return.
-func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
-	text, err := json.Marshal(spec)
-	if err == nil {
-		err = ws.Write(ctx, websocket.MessageText, text)
-	}
-
-	if err != nil {
+func Exec(
+	ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, streams process.ExecStreams,
+) (code int, err error) {
+	if err := writeSpec(ctx, ws, spec); err != nil {
 		_ = ws.CloseNow() // the connection is broken
 		return 0, sessionError(ctx, fmt.Errorf("%w: %w", ErrBroken, err))
 	}
@@ -72,7 +70,8 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 	end := &receivedEnd{}
 	s := New(ws, Config{Receive: []Channel{Stdout, Stderr}, Send: []Channel{Stdin}, OnFrame: end.onFrame})
 	defer s.Close()
-	defer context.AfterFunc(ctx, s.Abort)()
+	stop := context.AfterFunc(ctx, s.Abort)
+	defer stop()
 
 	go sendInput(s, streams.Stdin)
 	go sendSizes(s, streams.Resize)
@@ -90,6 +89,16 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 	return end.Load().Code, nil
 }
 
+// writeSpec sends the first message of an Exec session, which readSpec reads.
+func writeSpec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec) error {
+	text, err := json.Marshal(spec)
+	if err != nil {
+		return err
+	}
+	return ws.Write(ctx, websocket.MessageText, text)
+}
+
+// sendInput sends stdin, followed by the end of input. It ignores errors, because a broken session reports its own.
 func sendInput(s *Session, stdin io.Reader) {
 	if stdin != nil {
 		if _, err := io.Copy(s.Writer(Stdin), stdin); err != nil {
@@ -103,8 +112,11 @@ func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
 	for {
 		select {
 		case size, ok := <-sizes:
-			if !ok || s.SendJSON(Resize, size) != nil {
+			if !ok {
 				return
+			}
+			if err := s.SendJSON(Resize, size); err != nil {
+				return // a broken session reports its own error
 			}
 		case <-s.Done():
 			return
@@ -114,9 +126,13 @@ func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
 
 func receiveOutput(s *Session, streams process.ExecStreams) error {
 	var copies errgroup.Group
-	for channel, w := range map[Channel]io.Writer{Stdout: streams.Stdout, Stderr: streams.Stderr} {
+	outputs := map[Channel]io.Writer{Stdout: streams.Stdout, Stderr: streams.Stderr}
+	for channel, w := range outputs {
+		if w == nil {
+			w = io.Discard
+		}
 		copies.Go(func() error {
-			_, err := io.Copy(cmp.Or(w, io.Discard), s.Reader(channel))
+			_, err := io.Copy(w, s.Reader(channel))
 			if err != nil {
 				s.Interrupt(err) // a process with unread output would hang
 			}
@@ -164,7 +180,8 @@ func sessionError(ctx context.Context, err error) error {
 func Connection(ws *websocket.Conn) model.Stream {
 	c := &connection{}
 	c.session = New(ws, Config{Receive: []Channel{Data}, Send: []Channel{Data}, OnFrame: c.end.onFrame})
-	c.reader, c.Writer = c.session.Reader(Data), c.session.Writer(Data)
+	c.reader = c.session.Reader(Data)
+	c.Writer = c.session.Writer(Data)
 	return c
 }
 
@@ -179,7 +196,9 @@ type connection struct {
 func (c *connection) Read(p []byte) (int, error) {
 	n, err := c.reader.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = cmp.Or(c.end.err(), err)
+		if peerErr := c.end.err(); peerErr != nil {
+			return n, peerErr
+		}
 	}
 	return n, err
 }
@@ -187,7 +206,10 @@ func (c *connection) Read(p []byte) (int, error) {
 // WriteTo, like ReadFrom, exists to make io.Copy faster.
 func (c *connection) WriteTo(w io.Writer) (int64, error) {
 	n, err := io.Copy(w, c.reader)
-	return n, cmp.Or(err, c.end.err())
+	if err != nil {
+		return n, err
+	}
+	return n, c.end.err()
 }
 
 func (c *connection) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Writer, r) }

@@ -30,7 +30,8 @@ func appendFrame(to []byte, first byte, content []byte) []byte {
 	if len(content) < length16 {
 		to = append(to, first, byte(len(content)))
 	} else {
-		to = binary.BigEndian.AppendUint16(append(to, first, length16), uint16(len(content))) // #nosec G115 -- see above
+		to = append(to, first, length16)
+		to = binary.BigEndian.AppendUint16(to, uint16(len(content))) // #nosec G115 -- see above
 	}
 	return append(to, content...)
 }
@@ -67,7 +68,8 @@ func frameSizes(p []byte) (header, content int) {
 // response is the response to the opening handshake. Every message must be a single frame, as sent by
 // websocket.Conn.Write, because the library can put several frames of a longer message in the same piece.
 func coalesceWrites(response *http.Response) {
-	if conn, ok := response.Body.(io.ReadWriteCloser); ok && response.StatusCode == http.StatusSwitchingProtocols {
+	conn, ok := response.Body.(io.ReadWriteCloser)
+	if ok && response.StatusCode == http.StatusSwitchingProtocols {
 		response.Body = &frameWriter{ReadWriteCloser: conn}
 	}
 }
@@ -95,8 +97,9 @@ func (w *frameWriter) Write(p []byte) (int, error) {
 		header, content := frameSizes(p)
 		w.missing = header + maskSize + content
 	}
-
 	w.missing -= len(p)
+
+	// A frame that arrives in one piece needs no buffering.
 	if w.pieces == nil && w.missing <= 0 {
 		return w.ReadWriteCloser.Write(p)
 	}

@@ -30,17 +30,21 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	defer receiving.Wait()
 	defer client.Close()
 
-	end := func() {
-		_ = client.SetDeadline(time.Now().Add(endTimeout)) // fails if the client is gone
+	// shutDown unblocks the copies in both directions. Its calls can fail if a side is already gone, which is fine.
+	shutDown := func() {
+		_ = client.SetDeadline(time.Now().Add(endTimeout))
 		_ = node.Close()
 	}
-	defer end()
-	defer context.AfterFunc(ctx, end)()
+	defer shutDown()
+	stop := context.AfterFunc(ctx, shutDown)
+	defer stop()
 
 	receiving.Go(func() {
-		_, _ = io.Copy(node, fromClient)
-		end()
-		_, _ = io.Copy(io.Discard, fromClient) // closing with unread bytes sends a TCP reset, which drops the last output
+		_, _ = io.Copy(node, fromClient) // the relay is over whether or not this fails
+		shutDown()
+
+		// Closing a socket that has unread data sends a TCP reset, which would drop the last of the output.
+		_, _ = io.Copy(io.Discard, fromClient)
 	})
 
 	frames := &frameScanner{}
@@ -53,14 +57,20 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	if err == nil {
 		err = model.Errorf(model.CodeUnavailable, "lost connection to the node")
 	}
+	shutDown()
 
-	end()
-	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings only
-	last := appendFrame(nil, finalBinary, append([]byte{byte(Ended)}, content...))
-	last = appendFrame(last, finalClose, binary.BigEndian.AppendUint16(nil, uint16(websocket.StatusNormalClosure)))
-	if _, err := client.Write(last); err == nil {
-		receiving.Wait()
+	// Send the End message and the close frame that the node didn't send.
+	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings and numbers always encode
+	endMessage := append([]byte{byte(Ended)}, content...)
+	closeStatus := binary.BigEndian.AppendUint16(nil, uint16(websocket.StatusNormalClosure))
+	last := appendFrame(nil, finalBinary, endMessage)
+	last = appendFrame(last, finalClose, closeStatus)
+	if _, err := client.Write(last); err != nil {
+		return // the client is gone
 	}
+
+	// Let the client hang up first, so that it gets to read those frames.
+	receiving.Wait()
 }
 
 // frameScanner tracks the frame boundaries in a byte stream, and validates each frame's header.
@@ -81,14 +91,14 @@ func (f *frameScanner) copy(to io.Writer, from io.Reader) error {
 	defer blockPool.Put(buffer)
 
 	for {
-		n, err := from.Read(buffer[:])
-		if bad := f.scan(buffer[:n]); bad != nil {
-			return bad
+		n, readErr := from.Read(buffer[:])
+		if err := f.scan(buffer[:n]); err != nil {
+			return err
 		}
-		if _, failed := to.Write(buffer[:n]); failed != nil {
-			return failed
+		if _, err := to.Write(buffer[:n]); err != nil {
+			return err
 		}
-		if err != nil {
+		if readErr != nil {
 			return nil
 		}
 	}
@@ -100,7 +110,7 @@ func (f *frameScanner) scan(p []byte) error {
 		// Skip over the payload.
 		if f.missing > 0 {
 			n := min(f.missing, len(p))
-			f.missing = f.missing - n
+			f.missing -= n
 			p = p[n:]
 			continue
 		}
@@ -108,14 +118,16 @@ func (f *frameScanner) scan(p []byte) error {
 		// Collect the header one byte at a time, checking as much of it as has arrived.
 		f.header = append(f.header, p[0])
 		p = p[1:]
-		switch header, content := frameSizes(f.header); {
-		case !slices.Contains([]byte{finalBinary, finalClose, finalPing, finalPong}, f.header[0]),
-			len(f.header) > 1 && f.header[1]&maskBit != 0, // only clients mask their frames
-			content > maxMessage:
+		headerSize, contentSize := frameSizes(f.header)
+		knownType := slices.Contains([]byte{finalBinary, finalClose, finalPing, finalPong}, f.header[0])
+		masked := len(f.header) > 1 && f.header[1]&maskBit != 0 // only clients may mask their frames
+		if !knownType || masked || contentSize > maxMessage {
 			return errBadFrame
-		case len(f.header) == header:
+		}
+
+		if len(f.header) == headerSize {
 			f.closed = f.header[0] == finalClose
-			f.missing = content
+			f.missing = contentSize
 			f.header = f.header[:0]
 		}
 	}

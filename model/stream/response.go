@@ -2,7 +2,6 @@ package stream
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -72,7 +71,11 @@ func (r *Response) Write(p []byte) (int, error) {
 
 	r.begin()
 	n, err := r.Writer.Write(p)
-	return n, cmp.Or(err, r.flush())
+	flushErr := r.flush() // even after an error, send whatever was written
+	if err != nil {
+		return n, err
+	}
+	return n, flushErr
 }
 
 // End finishes the response, reporting err to the client if it isn't nil. It returns false if there's an error and
@@ -117,10 +120,13 @@ func EndError(res *http.Response) error {
 func CopyBody(w io.Writer, res *http.Response) error {
 	out := &errorRecorder{w: w}
 	_, err := io.Copy(out, res.Body)
-	if err != nil && out.err == nil {
+	if out.err != nil {
+		return out.err
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBroken, err)
 	}
-	return cmp.Or(out.err, EndError(res))
+	return EndError(res)
 }
 
 // errorRecorder remembers a writer's error, so that it can be told apart from a broken connection.
@@ -153,5 +159,14 @@ func ReadPull(res *http.Response, progress func(oci.PullProgress)) (*model.NodeI
 			progress(*e.Progress)
 		}
 	}
-	return nil, cmp.Or(EndError(res), fmt.Errorf("%w: %w", ErrBroken, cmp.Or(lines.Err(), io.ErrUnexpectedEOF)))
+
+	// The response ended without a result.
+	if err := EndError(res); err != nil {
+		return nil, err
+	}
+	err := lines.Err()
+	if err == nil {
+		err = io.ErrUnexpectedEOF
+	}
+	return nil, fmt.Errorf("%w: %w", ErrBroken, err)
 }

@@ -47,9 +47,11 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	}
 
 	if to.Port == 0 {
-		if ws, err := websocket.Accept(w, r, nil); err == nil { // otherwise Accept has sent the error
-			serveExec(r.Context(), ws, node, to)
+		ws, err := websocket.Accept(w, r, nil)
+		if err != nil {
+			return nil // Accept has already sent the error to the client
 		}
+		serveExec(r.Context(), ws, node, to)
 		return nil
 	}
 
@@ -59,16 +61,19 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	}
 	defer conn.Close()
 
-	if ws, err := websocket.Accept(w, r, nil); err == nil {
-		serveConnection(r.Context(), ws, conn)
+	ws, err := websocket.Accept(w, r, nil)
+	if err != nil {
+		return nil // Accept has already sent the error to the client
 	}
+	serveConnection(r.Context(), ws, conn)
 	return nil
 }
 
 // serveExec runs the process that the client describes. The process is killed when ctx is done or the client
 // disconnects.
 func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
-	spec, err := readSpec(ctx, ws)
+	// Even if the spec is invalid, it takes a session to send the error back.
+	spec, specErr := readSpec(ctx, ws)
 	if to.Terminal != "" {
 		spec = spec.InKeptTerminal(to.Terminal)
 	}
@@ -81,20 +86,26 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	})
 	defer s.Close()
 
-	end := End{}
-	if err == nil {
-		running, cancel := s.withSession(ctx)
-		end.Code, err = node.Exec(running, to.Run, spec, process.ExecStreams{
-			Stdin:  s.Reader(Stdin),
-			Stdout: s.Writer(Stdout),
-			Stderr: s.Writer(Stderr),
-			Resize: resize,
-		})
-		cancel()
+	if specErr != nil {
+		sendEnd(ctx, s, 0, specErr)
+		return
 	}
 
-	end.Error = errorFor(ctx, err)
-	_ = s.SendJSON(Ended, end) // an error means that the client is gone
+	execCtx, cancel := s.withSession(ctx)
+	code, err := node.Exec(execCtx, to.Run, spec, process.ExecStreams{
+		Stdin:  s.Reader(Stdin),
+		Stdout: s.Writer(Stdout),
+		Stderr: s.Writer(Stderr),
+		Resize: resize,
+	})
+	cancel()
+	sendEnd(ctx, s, code, err)
+}
+
+// sendEnd sends the client the result of its process or connection.
+func sendEnd(ctx context.Context, s *Session, code int, err error) {
+	end := End{Code: code, Error: errorFor(ctx, err)}
+	_ = s.SendJSON(Ended, end) // fails only if the client is gone
 }
 
 const specTimeout = 10 * time.Second
@@ -119,10 +130,12 @@ func readSpec(ctx context.Context, ws *websocket.Conn) (spec process.ExecSpec, e
 func serveConnection(ctx context.Context, ws *websocket.Conn, conn model.Stream) {
 	s := New(ws, Config{Receive: []Channel{Data}, Send: []Channel{Data}})
 	defer s.Close()
-	copying, cancel := s.withSession(ctx)
+
+	copyCtx, cancel := s.withSession(ctx)
 	defer cancel()
-	err := copyBoth(copying, conn, s)
-	_ = s.SendJSON(Ended, End{Error: errorFor(ctx, err)}) // an error means that the client is gone
+
+	err := copyBoth(copyCtx, conn, s)
+	sendEnd(ctx, s, 0, err)
 }
 
 // errorFor converts a stream's error for sending to the client. If ctx is done, the client gets its cause instead.
@@ -146,17 +159,25 @@ func (s *Session) withSession(ctx context.Context) (context.Context, context.Can
 		case <-ctx.Done():
 		}
 	}()
-	unhook := context.AfterFunc(ctx, func() { s.Interrupt(context.Cause(ctx)) })
-	return ctx, func() { unhook(); cancel(nil) }
+
+	stop := context.AfterFunc(ctx, func() { s.Interrupt(context.Cause(ctx)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
 }
 
 // onResize puts the size from a Resize frame in the resize channel, replacing any size that hasn't been read yet. It
 // ignores other frames and malformed ones.
 func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
-	var size process.TerminalSize
-	if c != Resize || json.Unmarshal(content, &size) != nil {
+	if c != Resize {
 		return
 	}
+	var size process.TerminalSize
+	if err := json.Unmarshal(content, &size); err != nil {
+		return
+	}
+
 	select {
 	case <-resize:
 	default:
@@ -166,23 +187,26 @@ func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
 
 // copyBoth copies between conn and the session in both directions. An error in one direction aborts the other.
 func copyBoth(ctx context.Context, conn model.Stream, s *Session) error {
-	var both errgroup.Group
-	abortOnError := func(err error) error {
-		if err != nil {
-			_ = conn.Close() // ends the copy in the other direction
-			s.Interrupt(err)
-		}
-		return err
+	abort := func(err error) {
+		_ = conn.Close() // only meant to unblock the copy in the other direction
+		s.Interrupt(err)
 	}
-	defer context.AfterFunc(ctx, func() { _ = abortOnError(context.Cause(ctx)) })()
+	stop := context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })
+	defer stop()
 
 	copyAll := func(to io.Writer, from io.Reader, closeWrite func() error) error {
 		if _, err := io.Copy(to, from); err != nil {
-			return abortOnError(err)
+			abort(err)
+			return err
 		}
-		return abortOnError(closeWrite())
+		if err := closeWrite(); err != nil {
+			abort(err)
+			return err
+		}
+		return nil
 	}
 
+	var both errgroup.Group
 	both.Go(func() error { return copyAll(conn, s.Reader(Data), conn.CloseWrite) })
 	both.Go(func() error { return copyAll(s.Writer(Data), conn, s.CloseWrite) })
 	if err := both.Wait(); err != nil {

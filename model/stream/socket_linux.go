@@ -24,12 +24,15 @@ func PrepareSocket(conn net.Conn) {
 		return
 	}
 
-	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // the connection also works without the options
-			// SO_SNDBUF instead of SO_SNDBUFFORCE would make the buffer smaller on most hosts, where
-			// net.core.wmem_max is 208 KiB. Without the right to use SO_SNDBUFFORCE, the kernel chooses the size.
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer)
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes)
-		})
+	// The connection works without these options, so errors are ignored.
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return
 	}
+	_ = raw.Control(func(fd uintptr) {
+		// Plain SO_SNDBUF would shrink the buffer on most hosts, where net.core.wmem_max is 208 KiB. If
+		// SO_SNDBUFFORCE isn't permitted, the kernel goes on choosing the size.
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes)
+	})
 }

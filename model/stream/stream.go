@@ -100,10 +100,12 @@ func New(ws *websocket.Conn, c Config) *Session {
 		s.sending[channel] = newSendWindow()
 	}
 
-	interval := cmp.Or(c.PingInterval, 30*time.Second)
+	pingInterval := cmp.Or(c.PingInterval, 30*time.Second)
+	pongTimeout := cmp.Or(c.PongTimeout, pingInterval)
+
 	ws.SetReadLimit(maxMessage)
 	s.tasks.Go(s.readFrames)
-	s.tasks.Go(func() { s.runPings(interval, cmp.Or(c.PongTimeout, interval)) })
+	s.tasks.Go(func() { s.runPings(pingInterval, pongTimeout) })
 	return s
 }
 
@@ -156,33 +158,36 @@ func (s *Session) finish(err error) {
 
 // readFrames handles incoming frames until the connection closes or fails, and then ends the session.
 func (s *Session) readFrames() {
-	for {
-		kind, message, err := s.ws.Reader(context.Background())
-		if err == nil {
-			err = s.readFrame(kind, message)
-		}
-		if err == nil {
-			continue
-		}
-
-		if websocket.CloseStatus(err) == websocket.StatusNormalClosure {
-			s.finish(nil)
-		} else {
-			// Don't wrap err: an io.EOF in the chain would look as if all the data had arrived.
-			s.finish(fmt.Errorf("%w: %v", ErrBroken, err))
-		}
-
-		_ = s.ws.Close(websocket.StatusPolicyViolation, "") // fails if the connection is broken
-		return
+	var err error
+	for err == nil {
+		err = s.readFrame()
 	}
+
+	if websocket.CloseStatus(err) == websocket.StatusNormalClosure {
+		s.finish(nil)
+	} else {
+		// Don't wrap err: an io.EOF in the chain would look as if all the data had arrived.
+		s.finish(fmt.Errorf("%w: %v", ErrBroken, err))
+	}
+
+	_ = s.ws.Close(websocket.StatusPolicyViolation, "") // fails if the connection is broken
 }
 
-func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error {
+// readFrame waits for the next frame and handles it.
+func (s *Session) readFrame() error {
+	kind, message, err := s.ws.Reader(context.Background())
+	if err != nil {
+		return err
+	}
+
 	var channel [1]byte
-	if _, err := io.ReadFull(message, channel[:]); errors.Is(err, io.EOF) || err == nil && kind != websocket.MessageBinary {
-		return errors.New("invalid frame: expected a binary message that starts with a channel byte")
-	} else if err != nil {
+	_, err = io.ReadFull(message, channel[:])
+	empty := errors.Is(err, io.EOF)
+	if err != nil && !empty {
 		return fmt.Errorf("read frame channel: %w", err)
+	}
+	if empty || kind != websocket.MessageBinary {
+		return errors.New("invalid frame: expected a binary message that starts with a channel byte")
 	}
 
 	c := Channel(channel[0])
@@ -220,17 +225,22 @@ func (s *Session) handleFrame(c Channel, content []byte) error {
 }
 
 func (s *Session) handleWindowUpdate(content []byte) error {
-	if len(content) != 5 || s.sending[Channel(content[0])] == nil {
+	const size = 1 + 4 // a channel byte and a uint32
+	if len(content) != size || s.sending[Channel(content[0])] == nil {
 		return errors.New("invalid window update: wrong length or channel")
 	}
-	s.sending[Channel(content[0])].add(int(binary.BigEndian.Uint32(content[1:])))
+
+	channel := Channel(content[0])
+	credit := binary.BigEndian.Uint32(content[1:])
+	s.sending[channel].add(int(credit))
 	return nil
 }
 
 // runPings sends pings, so that proxies keep the connection open, and ends the session if the
 // peer doesn't answer.
 func (s *Session) runPings(interval, timeout time.Duration) {
-	for tick := time.Tick(interval); ; {
+	tick := time.Tick(interval)
+	for {
 		select {
 		case <-s.ended:
 			return
@@ -252,7 +262,9 @@ func (s *Session) runPings(interval, timeout time.Duration) {
 func (s *Session) Send(c Channel, content []byte) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	s.frame = append(append(s.frame[:0], byte(c)), content...)
+
+	s.frame = append(s.frame[:0], byte(c))
+	s.frame = append(s.frame, content...)
 	return s.sendFrame(s.frame)
 }
 
@@ -288,14 +300,14 @@ type writer struct {
 func (w *writer) Write(p []byte) (written int, err error) {
 	for len(p) > 0 {
 		n, err := w.window.reserve(min(len(p), maxFrame))
-		if err == nil {
-			err = w.s.Send(w.channel, p[:n])
-		}
 		if err != nil {
 			return written, err
 		}
+		if err := w.s.Send(w.channel, p[:n]); err != nil {
+			return written, err
+		}
 		p = p[n:]
-		written = written + n
+		written += n
 	}
 	return written, nil
 }
@@ -372,8 +384,12 @@ func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 
 // advance consumes n bytes, and sends the peer a WindowUpdate if one is due.
 func (r *reader) advance(n int) {
-	if credit := r.window.advance(n); credit > 0 {
-		// After an error the peer is gone and doesn't wait for the update.
-		_ = r.s.Send(WindowUpdate, binary.BigEndian.AppendUint32([]byte{byte(r.channel)}, uint32(credit))) // #nosec G115 -- at most MaxWindow
+	credit := r.window.advance(n)
+	if credit <= 0 {
+		return
 	}
+
+	update := binary.BigEndian.AppendUint32([]byte{byte(r.channel)}, uint32(credit)) // #nosec G115 -- at most MaxWindow
+	// If this fails, the peer is gone and isn't waiting for the update.
+	_ = r.s.Send(WindowUpdate, update)
 }

@@ -48,15 +48,15 @@ func newReceiveWindow() *receiveWindow {
 func (w *receiveWindow) fill(r io.Reader) error {
 	defer w.stopFilling()
 	for {
-		n, err := r.Read(w.space())
-		if tooMany := w.add(n); tooMany != nil {
-			return tooMany
+		n, readErr := r.Read(w.space())
+		if err := w.add(n); err != nil {
+			return err
 		}
-		if errors.Is(err, io.EOF) {
+		if errors.Is(readErr, io.EOF) {
 			return nil
 		}
-		if err != nil {
-			return err //nolint:wrapcheck // the caller knows what r is
+		if readErr != nil {
+			return readErr //nolint:wrapcheck // the caller knows what r is
 		}
 	}
 }
@@ -81,8 +81,8 @@ func (w *receiveWindow) add(n int) error {
 		return errors.New("peer exceeded the flow control window")
 	}
 	if !w.ended {
-		w.end = w.end + n
-		w.unread = w.unread + n
+		w.end += n
+		w.unread += n
 		w.wake.Broadcast()
 	}
 	return nil
@@ -98,8 +98,12 @@ func (w *receiveWindow) stopFilling() {
 // freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory.
 func (w *receiveWindow) freeBlocks() {
 	for len(w.blocks) > 0 {
-		isLast := len(w.blocks) == 1
-		if isLast && (w.filling || w.unread > 0) || !isLast && w.begin < blockSize {
+		inUse := w.begin < blockSize
+		if len(w.blocks) == 1 {
+			// The last block may be only partly full, and fill may still be writing to it.
+			inUse = w.filling || w.unread > 0
+		}
+		if inUse {
 			return
 		}
 
@@ -135,8 +139,8 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.begin = w.begin + n
-	w.unread = w.unread - n
+	w.begin += n
+	w.unread -= n
 	w.freeBlocks()
 
 	w.unacknowledged += n
@@ -156,7 +160,8 @@ func (w *receiveWindow) grow() int {
 	if w.unread > 0 || w.size+more > MaxWindow {
 		return 0
 	}
-	if extraWindows.Add(int64(more)) > maxExtraWindows {
+	total := extraWindows.Add(int64(more))
+	if total > maxExtraWindows {
 		extraWindows.Add(int64(-more))
 		return 0
 	}
