@@ -23,16 +23,16 @@ type Response struct {
 	Writer      http.ResponseWriter
 	ContentType string
 
-	mu                 sync.Mutex
-	hasBegun, hasEnded bool
+	mu             sync.Mutex
+	started, ended bool
 }
 
 // Begin sends the header without waiting for the first byte.
 func (r *Response) Begin() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.hasEnded {
-		r.begin()
+	if !r.ended {
+		r.sendHeader()
 		_ = r.flush() // the next write returns the error
 	}
 }
@@ -41,14 +41,14 @@ func (r *Response) Begin() {
 func (r *Response) HasBegun() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.hasBegun
+	return r.started
 }
 
-func (r *Response) begin() {
-	if r.hasBegun {
+func (r *Response) sendHeader() {
+	if r.started {
 		return
 	}
-	r.hasBegun = true
+	r.started = true
 
 	header := r.Writer.Header()
 	header.Set("Content-Type", r.ContentType)
@@ -69,7 +69,7 @@ func (r *Response) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.begin()
+	r.sendHeader()
 	n, err := r.Writer.Write(p)
 	flushErr := r.flush() // even after an error, send whatever was written
 	if err != nil {
@@ -84,12 +84,12 @@ func (r *Response) End(err *model.Error) (answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.hasEnded = true
-	if err != nil && !r.hasBegun {
+	r.ended = true
+	if err != nil && !r.started {
 		return false
 	}
 
-	r.begin()
+	r.sendHeader()
 	if err != nil {
 		text, _ := json.Marshal(err) // strings always encode
 		r.Writer.Header().Set(http.TrailerPrefix+errorTrailer, strconv.QuoteToASCII(string(text)))

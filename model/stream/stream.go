@@ -74,12 +74,12 @@ type Session struct {
 	sending   map[Channel]*sendWindow
 	tasks     sync.WaitGroup
 
-	writing sync.Mutex // guards frame
+	frameMu sync.Mutex // guards frame
 	frame   []byte     // buffer reused by Send
 
-	ended chan struct{}
-	end   sync.Once
-	err   error // valid once ended is closed
+	ended   chan struct{}
+	endOnce sync.Once
+	err     error // valid once ended is closed
 }
 
 // New starts a session on a WebSocket. The caller must Close it.
@@ -149,7 +149,7 @@ var errClosed = fmt.Errorf("connection closed: %w", io.ErrClosedPipe)
 
 // finish ends the session with err. Only the first call has any effect.
 func (s *Session) finish(err error) {
-	s.end.Do(func() {
+	s.endOnce.Do(func() {
 		s.err = err
 		close(s.ended)
 		s.Interrupt(err)
@@ -260,8 +260,8 @@ func (s *Session) runPings(interval, timeout time.Duration) {
 
 // Send sends one frame on a channel that has no Writer, such as Resize.
 func (s *Session) Send(c Channel, content []byte) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.frameMu.Lock()
+	defer s.frameMu.Unlock()
 
 	s.frame = append(s.frame[:0], byte(c))
 	s.frame = append(s.frame, content...)

@@ -30,7 +30,7 @@ type receiveWindow struct {
 	wake           sync.Cond
 	size           int
 	blocks         []*block
-	begin, end     int // the unread bytes run from begin in the first block to end in the last
+	start, end     int // the unread bytes run from start in the first block to end in the last
 	unread         int
 	unacknowledged int  // bytes read since the last WindowUpdate
 	filling        bool // fill is writing to the last block, past end
@@ -98,7 +98,7 @@ func (w *receiveWindow) stopFilling() {
 // freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory.
 func (w *receiveWindow) freeBlocks() {
 	for len(w.blocks) > 0 {
-		inUse := w.begin < blockSize
+		inUse := w.start < blockSize
 		if len(w.blocks) == 1 {
 			// The last block may be only partly full, and fill may still be writing to it.
 			inUse = w.filling || w.unread > 0
@@ -109,7 +109,7 @@ func (w *receiveWindow) freeBlocks() {
 
 		blockPool.Put(w.blocks[0])
 		w.blocks = w.blocks[1:]
-		w.begin = 0
+		w.start = 0
 	}
 	w.blocks = nil
 	w.end = 0
@@ -127,10 +127,10 @@ func (w *receiveWindow) next() ([]byte, error) {
 		return nil, cmp.Or(w.err, io.EOF)
 	}
 
-	if w.begin == blockSize { // fill was using the block when its last byte was read
+	if w.start == blockSize { // fill was using the block when its last byte was read
 		w.freeBlocks()
 	}
-	return w.blocks[0][w.begin:min(blockSize, w.begin+w.unread)], nil
+	return w.blocks[0][w.start:min(blockSize, w.start+w.unread)], nil
 }
 
 // advance consumes the first n bytes. If it returns a nonzero credit, which happens a few times per window, the caller
@@ -139,7 +139,7 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.begin += n
+	w.start += n
 	w.unread -= n
 	w.freeBlocks()
 
@@ -185,7 +185,7 @@ type sendWindow struct {
 	mu   sync.Mutex
 	wake sync.Cond
 	left int
-	end  error
+	err  error
 }
 
 func newSendWindow() *sendWindow {
@@ -199,11 +199,11 @@ func newSendWindow() *sendWindow {
 func (w *sendWindow) reserve(limit int) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.left == 0 && w.end == nil {
+	for w.left == 0 && w.err == nil {
 		w.wake.Wait()
 	}
-	if w.end != nil {
-		return 0, w.end
+	if w.err != nil {
+		return 0, w.err
 	}
 	n := min(limit, w.left)
 	w.left -= n
@@ -220,6 +220,6 @@ func (w *sendWindow) add(n int) {
 func (w *sendWindow) close(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.end = cmp.Or(w.end, err, io.ErrClosedPipe)
+	w.err = cmp.Or(w.err, err, io.ErrClosedPipe)
 	w.wake.Broadcast()
 }
