@@ -49,9 +49,11 @@ type Reader struct {
 func Open(r io.Reader) (*Reader, error) {
 	s := &Reader{from: bufio.NewReaderSize(r, MaxHeaderLine), hash: sha256.New()}
 
-	// Peek fails on a short file, but still returns the bytes that are there, which is enough to tell its type.
-	start, _ := s.from.Peek(len(FileType))
+	// On a short file, Peek returns io.EOF along with the bytes that are there, which is enough to tell its type.
+	start, err := s.from.Peek(len(FileType))
 	switch {
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, fmt.Errorf("read snapshot: %w", err)
 	case len(start) == 0:
 		return nil, Errorf("file is empty")
 	case !strings.HasPrefix(FileType, string(start)):
