@@ -100,8 +100,10 @@ func (p *preparer) addUploadOnce(
 		marker = p.assignment.Spec.Upload.ID
 	}
 
-	// A marker that can't be read counts as missing.
-	existing, _ := os.ReadFile(markerPath) // #nosec G304 -- users can't write there
+	existing, err := os.ReadFile(markerPath) // #nosec G304 -- users can't write there
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("check whether the upload is already unpacked: %w", err)
+	}
 	if string(existing) == marker {
 		return p.openCode(ctx, image, resources)
 	}
@@ -110,8 +112,9 @@ func (p *preparer) addUploadOnce(
 		return err
 	}
 
+	// Without the marker, the run must not start, because the next one would overwrite its changes.
 	if err := durablefile.Write(markerPath, []byte(marker)); err != nil {
-		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
+		return fmt.Errorf("mark upload as unpacked: %w", err)
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -96,6 +98,42 @@ func TestUploadAfterACrash(t *testing.T) {
 		}
 		d.stop(t)
 		h.cluster.check(t)
+	})
+}
+
+// TestUploadWithABrokenMarker checks that a run doesn't start if its upload can't be marked as unpacked, and that the
+// upload isn't unpacked again while the marker can't be read. Either could overwrite the user's changes.
+func TestUploadWithABrokenMarker(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		h.cluster.uploads = map[string]string{"run-1": "archive"}
+		unpacked := 0
+		h.OnExec(runtime.HelperPath, func(ctx context.Context, _ runtimetest.ExecCall) int {
+			unpacked++
+			mounted, err := h.volumes.ListMounted(ctx)
+			if err != nil || len(mounted) != 1 {
+				t.Errorf("mounted volumes: %v, %v", mounted, err)
+				return 1
+			}
+			disk, err := h.volumes.Mount(ctx, runtime.VolumeSpec{ID: mounted[0].ID, SizeMiB: mounted[0].SizeMiB})
+			if err != nil {
+				t.Error(err)
+				return 1
+			}
+
+			// A directory can be neither read nor replaced like a file.
+			marker := filepath.Join(disk, runtime.DiskUploadMark)
+			if err := os.MkdirAll(filepath.Join(marker, "obstacle"), 0o700); err != nil {
+				t.Error(err)
+			}
+			return 0
+		})
+
+		d := h.startPrepared(t, withUpload)
+		advance(10 * time.Second)
+		if left := h.containers(); len(left) != 0 || unpacked != 1 {
+			t.Errorf("the archive was unpacked %d times, and the containers are %v", unpacked, left)
+		}
+		d.stop(t)
 	})
 }
 
