@@ -17,6 +17,7 @@ import (
 	"berth/model"
 )
 
+// ClusterGetCommand returns the "berth admin cluster get" command.
 func ClusterGetCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "get",
@@ -89,6 +90,7 @@ can stop the job during that time.
 
 --bucket reads its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
+// ClusterSetCommand returns the "berth admin cluster set" command.
 func ClusterSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateClusterRequest
 	var holdsVersion, requiresLogin bool
@@ -131,13 +133,11 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who can create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"when to accept worker hardware automatically: never, joining or always")
-
 	f.Var(quantity.NumberFlag(&change.OfflineLimitSeconds, "seconds", ""), "offline-limit",
 		"how long prepaid jobs keep running on an unreachable node, 1h to 30d (default 24h)")
 	addBackupFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"disallow public web apps and published ports, including SSH ports")
-
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep new features off after an upgrade so you can roll back")
 	f.Func("server-addresses",
@@ -154,7 +154,8 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// parseServerAddresses refuses an empty text, so that an unset variable in a script doesn't delete the addresses.
+// parseServerAddresses parses the value of --server-addresses. It rejects an empty string, so that an unset variable
+// in a script doesn't delete the addresses.
 func parseServerAddresses(text string) ([]string, error) {
 	addresses := strings.Fields(strings.ReplaceAll(text, ",", " "))
 	switch {

@@ -45,12 +45,14 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "", "confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
 	f.Func("bucket", "S3 bucket `URL` for volume backups, or none",
 		func(text string) error {
+			// Validation is left to completeBucket. An error from here would quote the URL, which may
+			// contain a password.
 			change.Bucket = &model.BucketRequest{URL: text}
-			return nil // the error of a flag would repeat the text, which may contain a password
+			return nil
 		})
 }
 
-// completeBucket checks the value of --bucket, and adds the login. b may be nil.
+// completeBucket validates the value of --bucket and adds the credentials from the environment. b may be nil.
 func completeBucket(env local.Env, b *model.BucketRequest) error {
 	if b == nil {
 		return nil

@@ -18,6 +18,7 @@ import (
 	"berth/model"
 )
 
+// KeyCommand returns the "berth key" command group.
 func KeyCommand(a *cli.App) *cobra.Command {
 	return a.Group("key", "Manage API keys", []string{"keys"},
 		keyIDs, keyCreateCommand(a), keyListCommand(a), keyRotateCommand(a), keyRevokeCommand(a))
@@ -43,7 +44,7 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 	}
 }
 
-// keyLimits says which clients may use a key, and which rights the key lacks.
+// keyLimits lists a key's restrictions: the IP addresses that may use it, and any limit on its permissions.
 func keyLimits(k *model.Key) string {
 	limits := slices.Clone(k.AllowedIPs)
 	switch {
@@ -123,8 +124,8 @@ Revoking your own key also revokes the new one.`,
 	return c
 }
 
-// showKey prints a new API key. A terminal gets the login command for the key's user; scripts get the secret alone.
-// workspace names the key's workspace; empty: unknown.
+// showKey prints a new API key: as a login command on a terminal, and as the bare secret in scripts. workspace is the
+// name of the key's workspace, or empty if it's unknown.
 func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
 	forLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain && !made.ServicesOnly
 	if forLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
@@ -133,7 +134,7 @@ func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.Iss
 	return a.PrintResult(made, made.ID, "%s", made.Secret)
 }
 
-// printLogin prints the commands with which the user of a key logs in, on this host and on others.
+// printLogin prints the commands to log in with a key, both on this node and from other machines.
 func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
 	status, err := cl.Status(ctx)
 	if err != nil {
@@ -211,18 +212,20 @@ To see each key's issuer: berth key ls -o wide`,
 			})
 		}),
 	}
+
 	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "don't revoke keys and tokens issued with this key")
 	return a.WithYesFlag(c)
 }
 
-// confirmRevocation asks for a confirmation if revoking the keys with the given ids also revokes keys of other users.
+// confirmRevocation asks for confirmation if revoking the given keys would also revoke other users' keys.
 func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids []string) error {
 	keys, err := cli.Keys.All()(ctx, cl)
 	if err != nil {
 		return err
 	}
 
-	var others []*model.Key // the key of the request stays valid, with the keys that it has issued
+	// Leave out the key that we're logged in with. It stays valid, and so do the keys it issued.
+	var others []*model.Key
 	for i := range keys {
 		if keys[i].ID != cl.KeyID {
 			others = append(others, &keys[i])
@@ -235,6 +238,7 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 			continue
 		}
 
+		// A key's family is the key itself and all keys issued through it.
 		var users []string
 		for _, k := range first.Family(slices.Values(others)) { // the key, and all keys that were issued through it
 			if k.User != first.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {

@@ -20,12 +20,14 @@ func workspaceKillSwitchCommand(a *cli.App) *cobra.Command {
   berth workspace kill-switch off vision`)
 }
 
+// ClusterKillSwitchCommand returns the "berth admin cluster kill-switch" command.
 func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
 	return killSwitchCommand(a, "cluster", "the cluster", `  berth admin cluster kill-switch on --yes
   berth admin cluster kill-switch off`)
 }
 
-// killSwitchCommand makes the command for the scope "workspace" or "cluster". scopeText names the scope in the help.
+// killSwitchCommand returns the kill-switch command for scope, which is "workspace" or "cluster". scopeText is how
+// the help refers to that scope.
 func killSwitchCommand(a *cli.App, scope, scopeText, example string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "kill-switch on|off",
@@ -42,10 +44,12 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 	if scope == "workspace" {
 		c.Use += " [WORKSPACE]"
 	}
+
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		if args[0] != "on" && args[0] != "off" {
 			return cli.Usagef(`invalid argument %q: must be "on" or "off"`, args[0])
 		}
+
 		get := cl.ClusterKillSwitch
 		set := cl.SetClusterKillSwitch
 		if scope == "workspace" {
@@ -56,6 +60,7 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 			get = func(ctx context.Context) (*model.KillSwitch, error) { return cl.KillSwitch(ctx, ref) }
 			set = func(ctx context.Context, on bool) (*model.KillSwitch, error) { return cl.SetKillSwitch(ctx, ref, on) }
 		}
+
 		on := args[0] == "on"
 		if on && !a.Yes {
 			preview, err := get(c.Context())
@@ -67,10 +72,12 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 				return err
 			}
 		}
+
 		done, err := set(c.Context(), on)
 		if err != nil {
 			return err
 		}
+
 		state := "queued jobs can start, but stopped runs won't restart"
 		if done.Active {
 			state = stoppedRunsText(done, "stopping")
@@ -80,7 +87,7 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 	return a.WithYesFlag(c)
 }
 
-// stoppedRunsText lists the runs that a kill switch stops.
+// stoppedRunsText lists the runs that a kill switch stops. how is the verb phrase to use, such as "will be stopped".
 func stoppedRunsText(k *model.KillSwitch, how string) string {
 	var parts []string
 	if len(k.Runs) > 0 {
@@ -103,7 +110,7 @@ func unreachableRunText(r model.StoppedRun) string {
 	return stoppedRunText(r) + " with deadline " + output.Time(r.Deadline)
 }
 
-// stoppedRunText returns a run with its user and its host.
+// stoppedRunText describes a run as "NAME by USER on NODE".
 func stoppedRunText(r model.StoppedRun) string {
 	about := r.User
 	if host := cmp.Or(r.NodeName, r.Node); host != "" {

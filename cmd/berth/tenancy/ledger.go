@@ -18,6 +18,7 @@ import (
 	"berth/model"
 )
 
+// LedgerCommand returns the "berth admin ledger" command group.
 func LedgerCommand(a *cli.App) *cobra.Command {
 	return a.Group("ledger", "Export per-run costs", nil, nil, ledgerExportCommand(a))
 }
@@ -56,12 +57,13 @@ The total is printed last, on stderr if the rows go to stdout.`,
 			return nil
 		}),
 	}
+
 	days.addTo(c)
 	c.Flags().StringVar(&file, "file", "", "write to this file (replaced only if the export completes)")
 	return c
 }
 
-// ledgerExporter writes rows of the ledger and adds up their amounts.
+// ledgerExporter writes ledger rows and keeps a running total.
 type ledgerExporter struct {
 	csv, headers bool
 	progress     *output.Progress
@@ -78,11 +80,12 @@ func (e *ledgerExporter) summary() string {
 	return text
 }
 
-// progressRows is the number of rows between two updates of the progress.
+// progressRows is how many rows are written between progress updates.
 const progressRows = 1000
 
 func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.UsageQuery, to io.Writer) error {
 	defer e.progress.Clear()
+
 	out := bufio.NewWriter(to)
 	table := output.NewCSVWriter(out)
 	lines := output.NewJSONEncoder(out)
@@ -99,7 +102,6 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 		default:
 			err = lines.Encode(&entry)
 		}
-
 		if err != nil {
 			return err
 		}
@@ -118,7 +120,7 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 	return cmp.Or(table.Error(), out.Flush())
 }
 
-// ledgerHeader has the names of the cells of ledgerCells.
+// ledgerHeader is the CSV header row. Its order must match ledgerCells.
 var ledgerHeader = []string{"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
 	"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final", "model", "prompt_tokens", "completion_tokens",
 	"idle_ms", "broken_ms", "broken_reason"}

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 )
 
+// MemberCommand returns the "berth member" command group.
 func MemberCommand(a *cli.App) *cobra.Command {
 	return a.Group("member", "Manage workspace members and roles", []string{"members"}, memberNames,
 		memberListCommand(a), memberAddCommand(a), memberSetCommand(a), memberRemoveCommand(a))
@@ -46,12 +47,13 @@ they're blocked.`,
 	}, cli.Members.All(), memberView)
 }
 
-// addRoleFlag adds --role to a command. The returned function returns the role of the flag, or of the argument after USER;
-// empty: the command line has no role.
+// addRoleFlag adds --role to a command. The role can also be given as the argument after USER. The returned function
+// gets it from either place, and returns an empty role if there is none.
 func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (model.Role, error)) {
 	var role model.Role
 	value := quantity.WordFlag(&role, "owner", "admin", "member")
 	c.Flags().Var(value, "role", "owner, admin or member"+help)
+
 	return func(args []string) (model.Role, error) {
 		if len(args) == 1 {
 			return role, nil
@@ -88,12 +90,14 @@ already taken. If it's the same person, add them without --key.`,
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	roleOf := addRoleFlag(c, " (default: member)")
 	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 		role, err := roleOf(args)
 		if err != nil {
 			return err
 		}
+
 		request := model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember), NewLogin: withKey}
 		m, err := cl.Members(ref).Create(c.Context(), request)
 		needsOnlyKey := model.CodeOf(err) == model.CodeExists && role == "" // a member already, who keeps the role
@@ -105,6 +109,7 @@ already taken. If it's the same person, add them without --key.`,
 		}
 		return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
 	})
+
 	c.Flags().BoolVar(&withKey, "key", false, "also create an API key and print a login command")
 	return c
 }
@@ -113,12 +118,13 @@ already taken. If it's the same person, add them without --key.`,
 func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, user string) error {
 	made, err := cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, Name: "login", User: user})
 	if model.CodeOf(err) == model.CodeDenied {
-		return model.Errorf(model.CodeDenied, "%s is a member of workspace %s, but creating their key requires cluster admin rights",
-			user, workspace)
+		return model.Errorf(model.CodeDenied,
+			"%s is a member of workspace %s, but creating their key requires cluster admin rights", user, workspace)
 	}
 	if err != nil {
 		return err
 	}
+
 	if !a.IsForPeople() {
 		return showKey(ctx, a, cl, made, workspace)
 	}

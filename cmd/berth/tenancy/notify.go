@@ -17,6 +17,7 @@ import (
 	"berth/model"
 )
 
+// NotifyCommand returns the "berth notify" command group.
 func NotifyCommand(a *cli.App) *cobra.Command {
 	names := cli.Targets.All().Names(func(t *model.NotificationTarget) string { return t.Name })
 	return a.Group("notify", "Get notifications by chat, email or webhook", []string{"notifications"}, names,
@@ -171,7 +172,8 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 	return nil
 }
 
-// refuseURLs refuses URLs in place of the names of targets. A URL is a secret, and must not get into the path of a request.
+// refuseURLs is like cli.Args, but also rejects a URL given in place of a target name. URLs contain secrets, so they
+// must not end up in a request path.
 func refuseURLs(names string) cobra.PositionalArgs {
 	return cobra.MatchAll(cli.Args(names), func(_ *cobra.Command, args []string) error {
 		if strings.ContainsAny(strings.Join(args, ""), ":@") {
@@ -217,7 +219,7 @@ cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 	}
 }
 
-// ownTargets returns the ids of the caller's targets.
+// ownTargets returns the IDs of the caller's notification targets, or an error if there are none.
 func ownTargets(ctx context.Context, cl *client.Client) (ids []string, err error) {
 	me, err := cl.Identity(ctx)
 	if err != nil {
@@ -239,10 +241,12 @@ func ownTargets(ctx context.Context, cl *client.Client) (ids []string, err error
 
 const (
 	testPollInterval = 200 * time.Millisecond
-	testTimeout      = 2 * time.Minute // a test waits for the current attempt, and for the limit on messages
+
+	// testTimeout is long because a test message has to wait for any delivery in progress, and for the rate limit.
+	testTimeout = 2 * time.Minute
 )
 
-// testTarget starts a test and waits for its result.
+// testTarget sends a test message to a target and waits for the result.
 func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.NotificationTarget, error) {
 	t, err := cl.Targets.Do(ctx, ref, "test")
 	start := time.Now()

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 )
 
+// PriceCommand returns the "berth admin price" command group.
 func PriceCommand(a *cli.App) *cobra.Command {
 	return a.Group("price", "Manage GPU, CPU and memory prices", []string{"prices"}, nil,
 		priceListCommand(a), priceSetCommand(a), priceRemoveCommand(a))
@@ -33,7 +34,7 @@ func priceView(n *cli.NameResolver) output.View[model.Price] {
 	}
 }
 
-// priceName returns the arguments that name a price, as price set and price rm take them.
+// priceName returns the arguments that identify a price in "price set" and "price rm", such as "gpu a100".
 func priceName(p *model.Price) string { return strings.TrimSpace(p.Resource + " " + p.GPUType) }
 
 func priceListCommand(a *cli.App) *cobra.Command {
@@ -59,12 +60,13 @@ use GPUs that have no price.`,
 	}
 }
 
-// readPriceBook returns all prices of the cluster, and warns of GPU types without a price.
+// readPriceBook returns all of the cluster's prices, and warns about GPU types that have none.
 func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.PriceBook, error) {
 	book, err := cl.Prices(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, gpuType := range book.Unpriced {
 		a.PrintNote("WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it", gpuType)
 		a.PrintNote("To set one: berth admin price set gpu %s AMOUNT", model.ShellWord(gpuType))
@@ -72,7 +74,7 @@ func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.P
 	return book, nil
 }
 
-// printUnusedWarning warns that a price applies to no GPU, and names the types that exist.
+// printUnusedWarning warns that a price matches no GPU, and lists the GPU types that the cluster has.
 func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuType string) error {
 	types, err := gpuTypes(ctx, cl)
 	if err != nil {
@@ -86,8 +88,8 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 	return nil
 }
 
-// parsePriceArgs reads the resource of a price and, for a GPU, its type. more is the number of arguments that the
-// command expects after these, such as 1 for the amount. rest has these arguments.
+// parsePriceArgs parses the arguments that identify a price: the resource and, for a GPU, its type. The command
+// expects wantRest more arguments after those, such as the amount. They're returned in rest.
 func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, rest []string, err error) {
 	p.Resource = args[0]
 	rest = args[1:]
@@ -132,11 +134,13 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 			if p.Amount, err = quantity.ParseUSD(rest[0]); err != nil {
 				return cli.Usagef("invalid price: %v", err)
 			}
+
 			p.Node = node
 			set, err := cl.SetPrice(c.Context(), p)
 			if err != nil {
 				return err
 			}
+
 			book, err := readPriceBook(c.Context(), a, cl)
 			if err != nil {
 				return err
@@ -146,10 +150,12 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 					return err
 				}
 			}
+
 			n := cli.NewNameResolver(c.Context(), cl)
 			return a.PrintResult(set, priceName(set), "price for %s%s set to %s/h", priceName(set), nodeSuffix(n, set), words.ExactMoney(set.Amount))
 		}),
 	}
+
 	addNodeFlag(c, &node)
 	return c
 }
@@ -184,6 +190,8 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			if err := cl.RemovePrice(c.Context(), p); err != nil {
 				return err
 			}
+
+			// Warn if this leaves a GPU type without a price.
 			if _, err := readPriceBook(c.Context(), a, cl); err != nil {
 				return err
 			}
@@ -197,7 +205,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// completeResource offers resources, then the GPU types of the cluster.
+// completeResource completes the resource argument and, after "gpu", the cluster's GPU types.
 func completeResource(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		switch {

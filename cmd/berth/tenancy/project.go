@@ -17,6 +17,7 @@ import (
 	"berth/model"
 )
 
+// ProjectCommand returns the "berth project" command group.
 func ProjectCommand(a *cli.App) *cobra.Command {
 	return a.Group("project", "Group instances and jobs into projects", []string{"projects"}, cli.ProjectTitles,
 		projectListCommand(a), projectGetCommand(a), projectCreateCommand(a), projectSetCommand(a), projectRemoveCommand(a))
@@ -43,7 +44,7 @@ func projectListCommand(a *cli.App) *cobra.Command {
 	}, cli.Projects.All(), projectView)
 }
 
-// projectWithStats is a project with the number of its runs by phase.
+// projectWithStats is a project together with its run counts by phase.
 type projectWithStats struct {
 	*model.Project
 	Stats *model.ProjectStats `json:"stats"`
@@ -155,6 +156,7 @@ func projectSetCommand(a *cli.App) *cobra.Command {
 			if err := cli.RequireChange(c, change); err != nil {
 				return err
 			}
+
 			p, err := cl.Projects(ref).Update(c.Context(), args[0], change, 0)
 			if err != nil {
 				return err

@@ -12,6 +12,7 @@ import (
 	"berth/model"
 )
 
+// SecretCommand returns the "berth secret" command group.
 func SecretCommand(a *cli.App) *cobra.Command {
 	return a.Group("secret", "Manage secrets for instances and jobs", []string{"secrets"}, cli.SecretNames,
 		secretListCommand(a), secretSetCommand(a), secretRemoveCommand(a))
@@ -66,10 +67,12 @@ Secrets are private by default. Add --shared to make one available to all worksp
 				return cli.Usagef("don't pass secret values on the command line, where other users can see them").
 					Advise("If that was a real secret, rotate it. To be prompted for the value: `%s %s`", c.CommandPath(), name)
 			}
+
 			value, err := a.ReadSecret("Value for "+args[0]+": ", file)
 			if err != nil {
 				return err
 			}
+
 			s, err := cl.Secrets(ref).Put(c.Context(), args[0], model.SetSecretRequest{Value: value, Shared: shared})
 			if err != nil {
 				return err
@@ -77,6 +80,7 @@ Secrets are private by default. Add --shared to make one available to all worksp
 			return a.PrintResult(s, s.Name, "secret %s saved for %s in workspace %s", s.Name, usersText(s), ref)
 		}),
 	}
+
 	c.Flags().StringVar(&file, "from-file", "", "read the value from this file (- for stdin)")
 	c.Flags().BoolVar(&shared, "shared", false, sharedFlagHelp)
 	return c

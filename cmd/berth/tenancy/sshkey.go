@@ -13,6 +13,7 @@ import (
 	"berth/model"
 )
 
+// SSHKeyCommand returns the "berth ssh-key" command group.
 func SSHKeyCommand(a *cli.App) *cobra.Command {
 	return a.Group("ssh-key", "Manage SSH keys for your instances", []string{"ssh-keys"}, sshKeyNames,
 		sshKeyListCommand(a), sshKeyAddCommand(a), sshKeyRemoveCommand(a))
@@ -66,6 +67,7 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
 			case strings.Contains(text, "PRIVATE KEY-----"):
 				return cli.Usagef("%s is a private key", args[0]).Advise("Add the matching .pub file instead")
 			}
+
 			k, err := cl.SSHKeys(ref).Create(c.Context(), model.AddSSHKeyRequest{Name: name, PublicKey: text})
 			if err != nil {
 				return err
@@ -73,6 +75,7 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
 			return a.PrintResult(k, k.Name, "SSH key %s added to workspace %s", k.Name, ref)
 		}),
 	}
+
 	c.Flags().StringVar(&name, "name", "", "key name (default: the key's comment)")
 	return c
 }

@@ -39,6 +39,7 @@ Each future day is estimated at no less than the 14-day average.
 With --fair, POSITION is where the user's next run is in the cluster-wide queue. Users who
 weren't added by a cluster admin compete with other workspaces as one group (GROUP SCORE).`
 
+// UsageCommand returns the "berth usage" command.
 func UsageCommand(a *cli.App) *cobra.Command {
 	var days daysFlags
 	var by []string
@@ -103,6 +104,7 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 	case len(report.By) == 0:
 		rows = []model.UsageRow{report.Total}
 	case !a.NoHeaders:
+		// Add the total as a last row, labeled in its first column.
 		rows = append(rows, report.Total)
 		total := &rows[len(rows)-1]
 		firstCell := columns[0].Cell
@@ -116,11 +118,13 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 	return output.PrintList(a.Printer, output.View[model.UsageRow]{Columns: columns}, rows)
 }
 
-// showForecast prints what today and this month have cost and are expected to cost.
+// showForecast prints the cost so far and the forecast, for today and for this month.
 func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
-	if cl.IsInside() { // the forecast covers other users
+	// The forecast includes other users' costs, so it isn't shown inside a container.
+	if cl.IsInside() {
 		return nil
 	}
+
 	s, err := cl.Spending(ctx)
 	if err != nil || s.Month.Forecast == 0 {
 		return err
@@ -142,7 +146,7 @@ func forecastText(period, end string, p *model.SpendingPeriod) string {
 	return text + " (" + words.ExactMoney(*p.Limit) + " budget runs out around " + words.Time(p.UsedUpAt) + ")"
 }
 
-// dimensionCells maps a dimension of --by to its cell.
+// dimensionCells maps each --by dimension to a function that returns its value in a row.
 var dimensionCells = map[string]func(*cli.NameResolver, *model.UsageRow) string{
 	"workspace": func(n *cli.NameResolver, r *model.UsageRow) string { return n.Workspace(r.Workspace) },
 	"user":      func(_ *cli.NameResolver, r *model.UsageRow) string { return r.User },
@@ -162,7 +166,7 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 	var columns []output.Column[model.UsageRow]
 	for _, d := range by {
 		cell := dimensionCells[d]
-		if d == "hour" { // dimensionCells has the form for CSV
+		if d == "hour" { // dimensionCells formats the hour for CSV
 			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
 		}
 
@@ -190,7 +194,7 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 		})
 }
 
-// unusedColumns returns the columns for the time in which GPUs of runs were idle or broken, if there was such time.
+// unusedColumns returns the columns for idle and broken GPU time, leaving out those whose total is zero.
 func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRow]) {
 	if total.IdleGPUMS > 0 {
 		columns = append(columns,
@@ -260,6 +264,7 @@ func (d *daysFlags) query(now time.Time) client.UsageQuery {
 	return client.UsageQuery{Since: absoluteDay(now, d.since), Until: absoluteDay(now, d.until)}
 }
 
+// absoluteDay converts a relative day, such as "7d" for a week ago, to a UTC date. It returns anything else unchanged.
 func absoluteDay(now time.Time, text string) string {
 	days, isRelative := strings.CutSuffix(text, "d")
 	n, err := strconv.ParseUint(days, 10, 16)

@@ -12,10 +12,11 @@ import (
 	"berth/model"
 )
 
-// showFairShare is berth usage --fair: it prints whose turn is next in the queue, and why. The score of a user is the
-// recent GPU time, plus a GPU time for what the user holds now. The lowest score goes first. Some users, such as those
-// whom a workspace admin has added, compete with other workspaces by their joint use, the group score. So invented users
-// give a workspace no extra turns.
+// showFairShare implements "berth usage --fair", which shows who is next in the queue and why.
+//
+// A user's score is their recent GPU time, plus an amount for what they're using now. The lowest score goes first.
+// Some users, such as those added by a workspace admin, compete with other workspaces by their combined usage, the
+// group score. That way a workspace can't get ahead by making up users.
 func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	report, err := cl.FairShare(ctx)
 	if err != nil {
@@ -43,7 +44,8 @@ func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	return nil
 }
 
-// fairShareColumns returns the columns of the table. Workspace and group score are shown only where they differ.
+// fairShareColumns returns the table's columns. It leaves out the workspace, group score and expected start unless
+// they add information.
 func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns []output.Column[model.FairShareUser]) {
 	add := func(title string, cell func(*model.FairShareUser) string) {
 		columns = append(columns, output.Column[model.FairShareUser]{
@@ -81,13 +83,13 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 
 	add("QUEUED", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
+
 	start := func(r *model.FairShareUser) string {
 		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {
 			return output.Remaining(e.StartsAt)
 		}
 		return ""
 	}
-
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Position > 0 && start(&r) != "" }) {
 		add("EXPECTED START", start)
 	}

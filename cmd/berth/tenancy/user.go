@@ -12,6 +12,7 @@ import (
 	"berth/model"
 )
 
+// UserCommand returns the "berth admin user" command group.
 func UserCommand(a *cli.App) *cobra.Command {
 	return a.Group("user", "List and remove users", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
 }
@@ -42,6 +43,7 @@ A future user with the same name inherits nothing.`,
 			if err := a.ConfirmOnTerminal(question, strings.Join(args, ", ")); err != nil {
 				return err
 			}
+
 			return a.ForEach(c.Context(), args, "%s removed from the cluster", func(user string) error {
 				return cl.Users.DeleteWith(c.Context(), user, map[string]any{"keep_issued": keepIssued})
 			})
@@ -63,7 +65,7 @@ func userView(n *cli.NameResolver) output.View[model.User] {
 	}
 }
 
-// membershipText returns the role of a member, and whether the member is blocked.
+// membershipText returns a member's role in parentheses, with a note if they're blocked.
 func membershipText(m model.Member) string {
 	switch {
 	case !m.Blocked:

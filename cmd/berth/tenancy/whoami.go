@@ -9,6 +9,7 @@ import (
 	"berth/model"
 )
 
+// WhoamiCommand returns the "berth whoami" command.
 func WhoamiCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "whoami",
@@ -34,9 +35,7 @@ func identityDetail(me *model.Identity) []output.Section {
 	if me.ReadOnly {
 		rights += ", read-only"
 	}
-
-	// Contents are data such as logs and files. Without this right, the caller reads only metadata.
-	if !me.ReadContents {
+	if !me.ReadContents { // can't read data such as logs and files
 		rights += ", metadata only"
 	}
 	if me.HasMore {

@@ -19,6 +19,7 @@ import (
 	"berth/model/label"
 )
 
+// WorkspaceCommand returns the "berth workspace" command group.
 func WorkspaceCommand(a *cli.App) *cobra.Command {
 	c := a.Group("workspace", "Manage workspaces (team spaces with members, limits and a budget)", []string{"workspaces", "ws"},
 		cli.WorkspaceNames, workspaceListCommand(a), workspaceGetCommand(a), workspaceCreateCommand(a), workspaceSetCommand(a),
@@ -29,8 +30,8 @@ instances (notebooks, dev boxes, services) and jobs. Use -w to pick one for any 
 	return c
 }
 
-// parsePools splits a list of node pools. It refuses "none" and "any", with which other flags return to their defaults.
-// As names of pools, these words would leave the workspace without nodes.
+// parsePools splits a list of node pools. It rejects "none" and "any", which reset other flags to their defaults. Here
+// they would be taken as pool names, and leave the workspace without any nodes.
 func parsePools(text string) ([]string, error) {
 	pools := strings.Fields(strings.ReplaceAll(text, ",", " "))
 	if len(pools) == 0 || text == "none" || text == "any" {
@@ -83,7 +84,9 @@ the file.`,
 			if len(args) > 0 {
 				r.Name = &args[0]
 			}
+
 			if file != "" {
+				// Flags override the file, so save their values and apply them again after reading it.
 				fromFlags, err := json.Marshal(r)
 				if err == nil {
 					err = a.ReadRequest(file, &r)
@@ -92,6 +95,7 @@ the file.`,
 					return err
 				}
 			}
+
 			w, err := cl.Workspaces.Create(c.Context(), r)
 			if err != nil {
 				return err
@@ -99,6 +103,7 @@ the file.`,
 			return printChange(c.Context(), a, cl, w, "created", &r.WorkspaceLimitsChange)
 		}),
 	}
+
 	f := c.Flags()
 	f.StringVarP(&file, "file", "f", "", "read settings from a YAML or JSON file (- for stdin)")
 	f.StringVar(&r.Slug, "slug", "", "short name: lowercase letters, digits, hyphens and underscores")
@@ -109,7 +114,7 @@ the file.`,
 	return c
 }
 
-// addWorkspaceFlags adds the flags that workspace create and workspace set share.
+// addWorkspaceFlags adds the flags shared by "workspace create" and "workspace set".
 func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention, isDefault **bool) {
 	f := c.Flags()
 	f.Func("retention", "keep finished jobs and their data for this `duration`, e.g. 90d or 36h", func(text string) (err error) {
@@ -191,7 +196,6 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
 		"default idle timeout for new instances and jobs with GPUs (0 to disable)")
-
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
 		"default response to a GPU fault: observe, exclude, evict or node (use the node's setting)")
 	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {

@@ -27,6 +27,7 @@ start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`
 			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0], affectedRunsText); err != nil {
 				return err
 			}
+
 			w, err := cl.Workspaces.Do(c.Context(), args[0], "archive")
 			if err != nil {
 				return err
@@ -93,7 +94,7 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 	return a.Confirm("%s", what)
 }
 
-// deletedWorkText adds the files that are lost with a workspace to affectedRunsText.
+// deletedWorkText is like affectedRunsText, but also says whose files will be lost with the workspace.
 func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string, error) {
 	runs, err := affectedRunsText(ctx, cl, id)
 	if err != nil {
@@ -112,7 +113,7 @@ func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string,
 		runs, words.Count(len(volumes), "volume"), strings.Join(slices.Compact(owners), ", ")), err
 }
 
-// affectedRunsText returns how many runs the end of a workspace stops and cancels.
+// affectedRunsText says how many runs would be stopped or canceled if a workspace were archived or deleted.
 func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string, error) {
 	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Workspace: id, Latest: true})
 	if err != nil {

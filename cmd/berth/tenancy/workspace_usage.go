@@ -37,6 +37,7 @@ spend is released when they finish.`,
 			if err != nil {
 				return err
 			}
+
 			detail := func(u *model.WorkspaceUsage) []output.Section {
 				return usageDetail(cli.NewNameResolver(c.Context(), cl), u)
 			}
@@ -88,7 +89,7 @@ func concurrencyText(c *model.ConcurrencyUsage) string {
 	return text
 }
 
-// resetText returns when a budget is reset, by the cluster's clock.
+// resetText says how long it is until a budget resets. now is the time on the cluster's clock.
 func resetText(now, at time.Time) string {
 	if at.IsZero() {
 		return "never"
@@ -119,7 +120,7 @@ func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]stri
 	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "PER HOUR", "PAID UNTIL")
 }
 
-// withHeader puts a row of titles before the rows, unless there are no rows.
+// withHeader prepends a header row to rows. It returns nil if there are no rows.
 func withHeader(rows [][]string, titles ...string) [][]string {
 	if len(rows) == 0 {
 		return nil

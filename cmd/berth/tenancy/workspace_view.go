@@ -73,6 +73,7 @@ func idleDefaultText(w *model.Workspace) string {
 	if seconds == 0 {
 		return "never"
 	}
+
 	text := words.Seconds(seconds)
 	if seconds != w.DefaultIdleTimeout {
 		text += " (capped by the limit)"
@@ -80,7 +81,7 @@ func idleDefaultText(w *model.Workspace) string {
 	return text
 }
 
-// slugText returns the slug of a workspace, with a note if a user has chosen the slug.
+// slugText returns a workspace's slug, with a note if a cluster admin hasn't confirmed it.
 func slugText(w *model.Workspace) string {
 	if w.SlugUnconfirmed {
 		return w.Slug + " (can't be used in SSO tokens or share settings until a cluster admin confirms it)"
