@@ -44,10 +44,14 @@ func clusterDetail(c *model.Cluster) []output.Section {
 		version += " (held; to release: berth admin cluster set --hold-version=false)"
 	}
 
-	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID},
-		{Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
-		{Label: "Auto-accept", Text: string(c.AutoAccept)}, {Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")}}
-
+	sections := []output.Section{
+		{Label: "Name", Text: c.Name},
+		{Label: "ID", Text: c.ID},
+		{Label: "Cluster version", Text: version},
+		{Label: "Kill switch", Text: killSwitch},
+		{Label: "Auto-accept", Text: string(c.AutoAccept)},
+		{Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")},
+	}
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all web apps and ports"})
 	}
@@ -56,12 +60,16 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	sections = append(sections, backupSections(&c.BackupSettings)...)
 	for _, l := range model.Limits {
 		if l.IsForCluster {
-			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
+			limit := *model.LimitIn(&c.Limits, l)
+			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(limit)})
 		}
 	}
 
-	defaults := append([][]string{{"Plan", cmp.Or(string(c.Defaults.Plan), string(model.PlanScale))}}, limitRows(&c.Defaults.LimitTable)...)
-	sections = append(sections, output.Section{Label: "Created", Text: output.Time(c.CreatedAt)},
+	plan := cmp.Or(c.Defaults.Plan, model.PlanScale)
+	defaults := [][]string{{"Plan", string(plan)}}
+	defaults = append(defaults, limitRows(&c.Defaults.LimitTable)...)
+	sections = append(sections,
+		output.Section{Label: "Created", Text: output.Time(c.CreatedAt)},
 		output.Section{Label: "Workspace defaults", Rows: defaults})
 
 	if ceilings := limitRows(&c.Defaults.Ceilings); len(ceilings) > 0 {
@@ -110,7 +118,10 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			if c.Flags().Changed("require-login") {
 				change.RequiresLogin = &requiresLogin
 			}
-			if err := cmp.Or(cli.RequireChange(c, change), completeBucket(a.Env, change.Bucket)); err != nil {
+			if err := cli.RequireChange(c, change); err != nil {
+				return err
+			}
+			if err := completeBucket(a.Env, change.Bucket); err != nil {
 				return err
 			}
 
@@ -130,7 +141,8 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.Var(quantity.TextFlag(&change.Name), "name", "new cluster name")
 	addLimitFlags(f, "", "cluster-wide: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
-	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who can create workspaces: admin (cluster admins) or anyone")
+	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation",
+		"who can create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"when to accept worker hardware automatically: never, joining or always")
 	f.Var(quantity.NumberFlag(&change.OfflineLimitSeconds, "seconds", ""), "offline-limit",
@@ -144,12 +156,21 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 		"stable addresses that nodes fall back to if server IPs change: `NAME[:PORT],...` or none",
 		func(text string) error {
 			addresses, err := parseServerAddresses(text)
-			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))
-			return err
+			if err != nil {
+				return err
+			}
+
+			// The list must not be nil, because "none" has to be sent as an empty list.
+			if change.ServerAddresses == nil {
+				change.ServerAddresses = &[]string{}
+			}
+			*change.ServerAddresses = append(*change.ServerAddresses, addresses...)
+			return nil
 		})
 
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan for new workspaces")
-	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
+	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable,
+		func(l *model.Limit) bool { return !l.IsGrant })
 	addCeilingFlags(f, "default-ceiling-", "owners of new workspaces", &change.Defaults.Ceilings.LimitTable)
 	return c
 }
@@ -157,11 +178,12 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 // parseServerAddresses parses the value of --server-addresses. It rejects an empty string, so that an unset variable
 // in a script doesn't delete the addresses.
 func parseServerAddresses(text string) ([]string, error) {
-	addresses := strings.Fields(strings.ReplaceAll(text, ",", " "))
-	switch {
-	case text == "none":
+	if text == "none" {
 		return nil, nil
-	case len(addresses) == 0 || slices.Contains(addresses, "none"):
+	}
+
+	addresses := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	if len(addresses) == 0 || slices.Contains(addresses, "none") {
 		return nil, errors.New(`expected a list of addresses, or "none" to remove them all`)
 	}
 	return addresses, nil

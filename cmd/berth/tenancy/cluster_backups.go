@@ -13,13 +13,12 @@ import (
 
 func backupSections(s *model.BackupSettings) []output.Section {
 	interval := "off"
-	store := "none (nodes back up each other's volumes)"
-	trust := ""
 	if s.Interval() > 0 {
 		interval = words.Duration(s.Interval())
 	}
 
 	label := "Bucket"
+	store := "none (nodes back up each other's volumes)"
 	if s.Bucket != nil {
 		if s.Bucket.IsDirectory() {
 			label = "Backup directory"
@@ -30,10 +29,16 @@ func backupSections(s *model.BackupSettings) []output.Section {
 		}
 	}
 
+	trust := ""
 	if s.TrustsWorkerDisks {
 		trust = "trusted (can move to servers)"
 	}
-	return []output.Section{{Label: "Backup interval", Text: interval}, {Label: label, Text: store}, {Label: "Worker volumes", Text: trust}}
+
+	return []output.Section{
+		{Label: "Backup interval", Text: interval},
+		{Label: label, Text: store},
+		{Label: "Worker volumes", Text: trust},
+	}
 }
 
 func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
@@ -41,8 +46,10 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 		"how often to back up in-use volumes, e.g. 6h, or off")
 	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
 		"let servers mount worker volumes (unsafe if a worker is compromised)").NoOptDefVal = "true"
-	f.BoolVar(&change.TakesOverBucket, "take-over", false, "take over the bucket or backup directory after a restore (the old cluster stops backing up)")
-	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "", "confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
+	f.BoolVar(&change.TakesOverBucket, "take-over", false,
+		"take over the bucket or backup directory after a restore (the old cluster stops backing up)")
+	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "",
+		"confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
 	f.Func("bucket", "S3 bucket `URL` for volume backups, or none",
 		func(text string) error {
 			// Validation is left to completeBucket. An error from here would quote the URL, which may
@@ -65,7 +72,9 @@ func completeBucket(env local.Env, b *model.BucketRequest) error {
 		return err
 	}
 
-	if b.AccessKey, b.SecretKey = env.Get("AWS_ACCESS_KEY_ID"), env.Get("AWS_SECRET_ACCESS_KEY"); b.AccessKey == "" || b.SecretKey == "" {
+	b.AccessKey = env.Get("AWS_ACCESS_KEY_ID")
+	b.SecretKey = env.Get("AWS_SECRET_ACCESS_KEY")
+	if b.AccessKey == "" || b.SecretKey == "" {
 		return cli.Usagef("--bucket requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to be set").
 			Advise("If you use sudo, add -E to preserve environment variables")
 	}

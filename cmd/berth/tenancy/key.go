@@ -32,13 +32,17 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "USER", IsVerbatim: true, Cell: func(k *model.Key) string { return k.User }},
 			{Title: "WORKSPACE", Cell: func(k *model.Key) string { return n.Workspace(k.Workspace) }},
 			{Title: "STATUS", Cell: func(k *model.Key) string { return k.Status(time.Now()) }},
-			{Title: "EXPIRES", Cell: func(k *model.Key) string { return cmp.Or(output.Relative(k.ExpiresAt), "never") }},
+			{Title: "EXPIRES", Cell: func(k *model.Key) string {
+				return cmp.Or(output.Relative(k.ExpiresAt), "never")
+			}},
 			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.Key) string { return words.Time(k.ExpiresAt) }},
 			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(output.Ago(k.LastUsedAt), "never") }},
 			{Title: "NAME", IsVerbatim: true, Cell: func(k *model.Key) string { return k.Name }},
 			{Title: "RESTRICTIONS", Wide: true, Cell: keyLimits},
 			{Title: "CREATED BY", Wide: true, Cell: func(k *model.Key) string { return k.CreatedBy }},
-			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string { return strings.Join(k.IssuedWith, ",") }},
+			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string {
+				return strings.Join(k.IssuedWith, ",")
+			}},
 			{Title: "AGE", Wide: true, Cell: func(k *model.Key) string { return output.Age(k.CreatedAt) }},
 		},
 	}
@@ -58,7 +62,9 @@ func keyLimits(k *model.Key) string {
 	return strings.Join(limits, ",")
 }
 
-var keyIDs = cli.Keys.All().Only(func(k *model.Key) bool { return k.Status(time.Now()) == "valid" }).
+// keyIDs lists the IDs of valid keys, for shell completion.
+var keyIDs = cli.Keys.All().
+	Only(func(k *model.Key) bool { return k.Status(time.Now()) == "valid" }).
 	Names(func(k *model.Key) string { return k.ID })
 
 func keyListCommand(a *cli.App) *cobra.Command {
@@ -71,7 +77,7 @@ func keyListCommand(a *cli.App) *cobra.Command {
 
 func keyCreateCommand(a *cli.App) *cobra.Command {
 	var key model.CreateKeyRequest
-	lasts := new(time.Duration)
+	ttl := new(time.Duration)
 	kinds := map[model.KeyKind]*bool{
 		model.KeyAdmin:   new(bool),
 		model.KeyUser:    new(bool),
@@ -94,75 +100,83 @@ Revoking your own key also revokes the new one.`,
   berth key create --admin -o json`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			key.TTLSeconds = int64(lasts.Seconds())
+			key.Name = strings.Join(args, "")
+			key.TTLSeconds = int64(ttl.Seconds())
 			key.Kind = model.KeyWorkspace
 			for kind, chosen := range kinds {
 				if *chosen {
 					key.Kind = kind
 				}
 			}
-			key.Name = strings.Join(args, "")
-			made, err := cl.CreateKey(c.Context(), key)
+
+			issued, err := cl.CreateKey(c.Context(), key)
 			if err != nil {
 				return err
 			}
-			return showKey(c.Context(), a, cl, made, cl.DefaultWorkspace())
+			return showKey(c.Context(), a, cl, issued, cl.DefaultWorkspace())
 		}),
 	}
-	c.Flags().BoolVar(kinds[model.KeyAdmin], "admin", false, "grant cluster admin access")
-	c.Flags().BoolVar(kinds[model.KeyUser], "all", false, "grant access to all of the user's workspaces")
-	c.Flags().BoolVar(kinds[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
-	c.Flags().BoolVar(kinds[model.KeyDrain], "drain", false, "only allow listing, draining and enabling GPUs (for monitoring tools)")
+
+	f := c.Flags()
+	f.BoolVar(kinds[model.KeyAdmin], "admin", false, "grant cluster admin access")
+	f.BoolVar(kinds[model.KeyUser], "all", false, "grant access to all of the user's workspaces")
+	f.BoolVar(kinds[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
+	f.BoolVar(kinds[model.KeyDrain], "drain", false,
+		"only allow listing, draining and enabling GPUs (for monitoring tools)")
 	c.MarkFlagsMutuallyExclusive("admin", "all", "metrics", "drain")
-	c.Flags().StringVar(&key.User, "user", "", "user the key belongs to (default: you; with --drain, a new user)")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "key lifetime, e.g. 8h or 30d (default: until revoked)")
-	c.Flags().BoolVar(&key.Service, "service", false, "create a service account in the workspace for this key")
-	c.Flags().BoolVar(&key.ServicesOnly, "services-only", false, "only allow calling services, such as model servers")
-	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "only allow reading metadata: lists, status, costs and events")
-	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, plus logs, files, commands and snapshots (may expose secrets)")
-	c.Flags().StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses or CIDRs allowed to use the key (default: all)")
+
+	f.StringVar(&key.User, "user", "", "user the key belongs to (default: you; with --drain, a new user)")
+	f.Var(quantity.DurationFlag(&ttl), "ttl", "key lifetime, e.g. 8h or 30d (default: until revoked)")
+	f.BoolVar(&key.Service, "service", false, "create a service account in the workspace for this key")
+	f.BoolVar(&key.ServicesOnly, "services-only", false, "only allow calling services, such as model servers")
+	f.BoolVar(&key.ReadOnly, "read-only", false, "only allow reading metadata: lists, status, costs and events")
+	f.BoolVar(&key.ReadContents, "read-contents", false,
+		"like --read-only, plus logs, files, commands and snapshots (may expose secrets)")
+	f.StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses or CIDRs allowed to use the key (default: all)")
 	return c
 }
 
 // showKey prints a new API key: as a login command on a terminal, and as the bare secret in scripts. workspace is the
 // name of the key's workspace, or empty if it's unknown.
-func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
-	forLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain && !made.ServicesOnly
+func showKey(ctx context.Context, a *cli.App, cl *client.Client, key *model.IssuedKey, workspace string) error {
+	forLogin := key.Kind != model.KeyMetrics && key.Kind != model.KeyDrain && !key.ServicesOnly
 	if forLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
-		return printLogin(ctx, a, cl, made, workspace)
+		return printLogin(ctx, a, cl, key, workspace)
 	}
-	return a.PrintResult(made, made.ID, "%s", made.Secret)
+	return a.PrintResult(key, key.ID, "%s", key.Secret)
 }
 
 // printLogin prints the commands to log in with a key, both on this node and from other machines.
-func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
+func printLogin(ctx context.Context, a *cli.App, cl *client.Client, key *model.IssuedKey, workspace string) error {
 	status, err := cl.Status(ctx)
 	if err != nil {
 		return err
 	}
 
-	name := ""
-	if made.Kind == model.KeyWorkspace && workspace != "" {
-		name = " --name " + model.ShellWord(workspace)
-	} else if workspace != "" { // the user may be in several workspaces
+	flags := ""
+	if key.Kind == model.KeyWorkspace && workspace != "" {
+		flags = " --name " + model.ShellWord(workspace)
+	} else if workspace != "" {
+		// The user may be in several workspaces, so select this one. The login works without the flag, so a
+		// failed lookup is ignored.
 		if w, err := cl.Workspaces.Get(ctx, workspace); err == nil && !w.IsDefault {
-			name = " -w " + model.ShellWord(w.Slug)
+			flags = " -w " + model.ShellWord(w.Slug)
 		}
 	}
 
 	remote := cli.RemoteLogin(status)
 	if cl.Address() == "" {
-		a.PrintLine("To log in as %s on this node:", made.User)
-		a.PrintLine("  BERTH_TOKEN=%s berth login%s", made.Secret, name)
+		a.PrintLine("To log in as %s on this node:", key.User)
+		a.PrintLine("  BERTH_TOKEN=%s berth login%s", key.Secret, flags)
 	} else if remote == "" {
 		remote = "berth login " + cl.Address()
 	}
 
 	if remote != "" {
-		a.PrintLine("To log in as %s from another machine:", made.User)
-		a.PrintLine("  BERTH_TOKEN=%s %s%s", made.Secret, remote, name)
+		a.PrintLine("To log in as %s from another machine:", key.User)
+		a.PrintLine("  BERTH_TOKEN=%s %s%s", key.Secret, remote, flags)
 		a.PrintLine("On Windows:")
-		a.PrintLine("  echo %s | %s%s", made.Secret, remote, name)
+		a.PrintLine("  echo %s | %s%s", key.Secret, remote, flags)
 	}
 	return nil
 }
@@ -177,11 +191,11 @@ API keys, SSH keys and join tokens issued with the old secret stay valid. If the
 stolen, use berth key revoke instead.`,
 		Example: `  berth key rotate k3tq7mzpw2ab`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			made, err := cl.RotateKey(c.Context(), args[0])
+			issued, err := cl.RotateKey(c.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			return showKey(c.Context(), a, cl, made, "")
+			return showKey(c.Context(), a, cl, issued, "")
 		}),
 	}
 }
@@ -233,24 +247,26 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 	}
 
 	var effects []string
-	for _, first := range keys {
-		if !slices.Contains(ids, first.ID) {
+	for _, revoked := range keys {
+		if !slices.Contains(ids, revoked.ID) {
 			continue
 		}
 
 		// A key's family is the key itself and all keys issued through it.
 		var users []string
-		for _, k := range first.Family(slices.Values(others)) { // the key, and all keys that were issued through it
-			if k.User != first.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
+		for _, k := range revoked.Family(slices.Values(others)) {
+			if k.User != revoked.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
 				users = append(users, k.User)
 			}
 		}
+		if len(users) == 0 {
+			continue
+		}
 
 		slices.Sort(users)
-		if len(users) > 0 {
-			effects = append(effects, "API key "+first.ID+" issued keys for "+strings.Join(users, ", ")+". Those keys will also be revoked",
-				"To keep them: berth key revoke "+first.ID+" --keep-issued")
-		}
+		effects = append(effects,
+			"API key "+revoked.ID+" issued keys for "+strings.Join(users, ", ")+". Those keys will also be revoked",
+			"To keep them: berth key revoke "+revoked.ID+" --keep-issued")
 	}
 
 	if len(effects) == 0 {

@@ -58,16 +58,20 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 				return err
 			}
 			get = func(ctx context.Context) (*model.KillSwitch, error) { return cl.KillSwitch(ctx, ref) }
-			set = func(ctx context.Context, on bool) (*model.KillSwitch, error) { return cl.SetKillSwitch(ctx, ref, on) }
+			set = func(ctx context.Context, on bool) (*model.KillSwitch, error) {
+				return cl.SetKillSwitch(ctx, ref, on)
+			}
 		}
 
 		on := args[0] == "on"
 		if on && !a.Yes {
 			preview, err := get(c.Context())
-			if err == nil {
-				effect := fmt.Sprintf("%s %s: %s", scope, preview.Name, stoppedRunsText(preview, "will be stopped"))
-				err = a.ConfirmEffects([]string{effect}, "Turn on the kill switch for %s %s?", scope, preview.Name)
+			if err != nil {
+				return err
 			}
+
+			effect := fmt.Sprintf("%s %s: %s", scope, preview.Name, stoppedRunsText(preview, "will be stopped"))
+			err = a.ConfirmEffects([]string{effect}, "Turn on the kill switch for %s %s?", scope, preview.Name)
 			if err != nil {
 				return err
 			}
@@ -94,13 +98,15 @@ func stoppedRunsText(k *model.KillSwitch, how string) string {
 		parts = append(parts, countedRunsText(k.Runs, how, stoppedRunText))
 	}
 	if len(k.Unreachable) > 0 {
-		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes will stop on reconnect", unreachableRunText))
+		const onReconnect = "on unreachable nodes will stop on reconnect"
+		parts = append(parts, countedRunsText(k.Unreachable, onReconnect, unreachableRunText))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "no active runs")
 }
 
 func countedRunsText(runs []model.StoppedRun, how string, describe func(model.StoppedRun) string) string {
-	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, describe), ", "))
+	list := strings.Join(output.Map(runs, describe), ", ")
+	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, list)
 }
 
 func unreachableRunText(r model.StoppedRun) string {
@@ -113,8 +119,8 @@ func unreachableRunText(r model.StoppedRun) string {
 // stoppedRunText describes a run as "NAME by USER on NODE".
 func stoppedRunText(r model.StoppedRun) string {
 	about := r.User
-	if host := cmp.Or(r.NodeName, r.Node); host != "" {
-		about += " on " + host
+	if node := cmp.Or(r.NodeName, r.Node); node != "" {
+		about += " on " + node
 	}
 	return fmt.Sprintf("%s by %s", cmp.Or(r.Name, r.Run), about)
 }

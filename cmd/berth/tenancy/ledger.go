@@ -2,7 +2,6 @@ package tenancy
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -40,20 +39,22 @@ The total is printed last, on stderr if the rows go to stdout.`,
   berth admin ledger export --workspace vision | jq .amount_micro_usd`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "json csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			e := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: a.NewProgress()}
-			q := days.query(time.Now())
+			exporter := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: a.NewProgress()}
+			query := days.query(time.Now())
+			export := func(w io.Writer) error { return exporter.write(c.Context(), cl, query, w) }
+
 			if file == "" {
-				if err := e.write(c.Context(), cl, q, a.Stdout); err != nil {
+				if err := export(a.Stdout); err != nil {
 					return err
 				}
-				a.PrintNote("%s", e.summary())
+				a.PrintNote("%s", exporter.summary())
 				return nil
 			}
-			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) error { return e.write(c.Context(), cl, q, w) })
-			if err != nil {
+
+			if err := durablefile.WriteFrom(a.Env.Path(file), export); err != nil {
 				return err
 			}
-			a.PrintLine("%s: %s", file, e.summary())
+			a.PrintLine("%s: %s", file, exporter.summary())
 			return nil
 		}),
 	}
@@ -65,11 +66,13 @@ The total is printed last, on stderr if the rows go to stdout.`,
 
 // ledgerExporter writes ledger rows and keeps a running total.
 type ledgerExporter struct {
-	csv, headers bool
-	progress     *output.Progress
+	csv      bool // write CSV instead of JSON Lines
+	headers  bool // start the CSV with a header row
+	progress *output.Progress
 
-	rows, unfinished int
-	amount           int64
+	rows       int
+	unfinished int   // rows that aren't final yet
+	amount     int64 // in millionths of a US dollar
 }
 
 func (e *ledgerExporter) summary() string {
@@ -94,12 +97,14 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 	}
 
 	for entry, err := range cl.Ledger(ctx, q) {
-		switch {
-		case err != nil:
-		case e.csv:
+		if err != nil {
+			return err
+		}
+
+		if e.csv {
 			table.Write(ledgerCells(&entry))
 			err = table.Error()
-		default:
+		} else {
 			err = lines.Encode(&entry)
 		}
 		if err != nil {
@@ -117,16 +122,26 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 	}
 
 	table.Flush()
-	return cmp.Or(table.Error(), out.Flush())
+	if err := table.Error(); err != nil {
+		return err
+	}
+	return out.Flush()
 }
 
 // ledgerHeader is the CSV header row. Its order must match ledgerCells.
-var ledgerHeader = []string{"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
-	"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final", "model", "prompt_tokens", "completion_tokens",
-	"idle_ms", "broken_ms", "broken_reason"}
+var ledgerHeader = []string{
+	"run", "instance", "workspace", "user", "project", "kind", "gpu_type", "day", "generation",
+	"rate_micro_usd_per_hour", "amount_micro_usd", "charged_ms", "charged_through_ms", "final",
+	"model", "prompt_tokens", "completion_tokens",
+	"idle_ms", "broken_ms", "broken_reason",
+}
 
 func ledgerCells(l *model.LedgerEntry) []string {
-	return output.Map([]any{l.Run, l.Instance, l.Workspace, l.User, l.Project, l.Kind, l.GPUType, l.Day, l.Generation,
-		l.Rate, l.Amount, l.MS, l.ChargedThrough, l.Final, l.Model, l.PromptTokens, l.CompletionTokens,
-		l.Unused.IdleMS, l.Unused.BrokenMS, l.BrokenReason}, func(value any) string { return fmt.Sprint(value) })
+	values := []any{
+		l.Run, l.Instance, l.Workspace, l.User, l.Project, l.Kind, l.GPUType, l.Day, l.Generation,
+		l.Rate, l.Amount, l.MS, l.ChargedThrough, l.Final,
+		l.Model, l.PromptTokens, l.CompletionTokens,
+		l.Unused.IdleMS, l.Unused.BrokenMS, l.BrokenReason,
+	}
+	return output.Map(values, func(value any) string { return fmt.Sprint(value) })
 }

@@ -100,11 +100,13 @@ already taken. If it's the same person, add them without --key.`,
 
 		request := model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember), NewLogin: withKey}
 		m, err := cl.Members(ref).Create(c.Context(), request)
-		needsOnlyKey := model.CodeOf(err) == model.CodeExists && role == "" // a member already, who keeps the role
-		switch {
-		case withKey && (err == nil || needsOnlyKey):
+
+		// With --key and no role, it's fine if the user is already a member. They keep their role and get a key.
+		needsOnlyKey := model.CodeOf(err) == model.CodeExists && role == ""
+		if withKey && (err == nil || needsOnlyKey) {
 			return createLogin(c.Context(), a, cl, ref, args[0])
-		case err != nil:
+		}
+		if err != nil {
 			return err
 		}
 		return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
@@ -116,7 +118,7 @@ already taken. If it's the same person, add them without --key.`,
 
 // createLogin creates an API key for a member of a workspace, and prints how to log in with it.
 func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, user string) error {
-	made, err := cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, Name: "login", User: user})
+	key, err := cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, Name: "login", User: user})
 	if model.CodeOf(err) == model.CodeDenied {
 		return model.Errorf(model.CodeDenied,
 			"%s is a member of workspace %s, but creating their key requires cluster admin rights", user, workspace)
@@ -126,11 +128,11 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 	}
 
 	if !a.IsForPeople() {
-		return showKey(ctx, a, cl, made, workspace)
+		return showKey(ctx, a, cl, key, workspace)
 	}
 
 	a.PrintLine("%s is a member of workspace %s.", user, workspace)
-	return printLogin(ctx, a, cl, made, workspace)
+	return printLogin(ctx, a, cl, key, workspace)
 }
 
 func memberSetCommand(a *cli.App) *cobra.Command {
@@ -144,9 +146,13 @@ func memberSetCommand(a *cli.App) *cobra.Command {
 	roleOf := addRoleFlag(c, "")
 	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 		role, err := roleOf(args)
-		if err = cmp.Or(err, cli.RequireChange(c, role)); err != nil {
+		if err != nil {
 			return err
 		}
+		if err := cli.RequireChange(c, role); err != nil {
+			return err
+		}
+
 		m, err := cl.Members(ref).Update(c.Context(), args[0], model.UpdateMemberRequest{Role: role}, 0)
 		if err != nil {
 			return err

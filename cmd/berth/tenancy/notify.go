@@ -36,14 +36,18 @@ func targetView(*cli.NameResolver) output.View[model.NotificationTarget] {
 			{Title: "ON", Cell: kindsText},
 			{Title: "QUEUED", Cell: func(t *target) string { return strconv.Itoa(t.Queued) }},
 			{Title: "ID", Wide: true, Cell: func(t *target) string { return t.ID }},
-			{Title: "EXPIRES", Wide: true, Cell: func(t *target) string { return cmp.Or(words.Time(t.ExpiresAt), "never") }},
+			{Title: "EXPIRES", Wide: true, Cell: func(t *target) string {
+				return cmp.Or(words.Time(t.ExpiresAt), "never")
+			}},
 			{Title: "STATUS", HasAdvice: true, Cell: targetStatus},
 		},
 	}
 }
 
 func kindsText(t *model.NotificationTarget) string {
-	if all, _ := model.ChooseNotificationKinds(nil, t.IsAdmin); len(all) == len(t.On) {
+	// With nil, ChooseNotificationKinds returns every kind that's allowed, and can't fail.
+	all, _ := model.ChooseNotificationKinds(nil, t.IsAdmin)
+	if len(all) == len(t.On) {
 		return "all"
 	}
 	return joinKinds(t.On)
@@ -119,16 +123,19 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
   berth notify add --on ended,failed,ends-soon,budget,idle
   berth notify add --name operators --on nodes,gpus,disks <slack-url.txt`,
 		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 { // the usual error would quote the argument, which may be a secret
-				return cli.Usagef("too many arguments: expected one URL").Advise("Quote the URL, and separate --on values with commas")
+			// The usual error would quote the argument, which may be a secret.
+			if len(args) > 1 {
+				return cli.Usagef("too many arguments: expected one URL").
+					Advise("Quote the URL, and separate --on values with commas")
 			}
 			return nil
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			request.URL = strings.Join(args, "")
-			isArgument := request.URL != "" && request.URL != "-"
-			if !isArgument {
-				if request.URL, err = a.ReadSecret("URL: ", request.URL); err != nil {
+			onCommandLine := request.URL != "" && request.URL != "-"
+			if !onCommandLine {
+				request.URL, err = a.ReadSecret("URL: ", request.URL)
+				if err != nil {
 					return err
 				}
 			}
@@ -136,8 +143,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			for _, kind := range on {
 				request.On = append(request.On, model.NotificationKind(strings.TrimSpace(kind)))
 			}
-
-			if _, err := model.ChooseNotificationKinds(request.On, true); err != nil {
+			if _, err := model.ChooseNotificationKinds(request.On, true /* isAdmin */); err != nil {
 				return err
 			}
 
@@ -145,7 +151,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printAddedTarget(a, t, isArgument)
+			return printAddedTarget(a, t, onCommandLine)
 		}),
 	}
 
@@ -154,8 +160,9 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error {
-	if err := a.PrintResult(t, t.Name, "notification target %s (%s) subscribed to: %s", t.Name, t.Address, joinKinds(t.On)); err != nil {
+func printAddedTarget(a *cli.App, t *model.AddedTarget, urlOnCommandLine bool) error {
+	err := a.PrintResult(t, t.Name, "notification target %s (%s) subscribed to: %s", t.Name, t.Address, joinKinds(t.On))
+	if err != nil {
 		return err
 	}
 
@@ -163,7 +170,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 		a.PrintLine("Signing secret (shown only once): %s", t.Secret)
 	}
 
-	if wasArgument && t.Service != "mailto" {
+	if urlOnCommandLine && t.Service != "mailto" {
 		a.PrintNote("WARNING: a URL on the command line is visible to other users and saved in your shell history")
 		a.PrintNote("Next time, omit the argument and enter the URL at the prompt")
 	}
@@ -203,7 +210,8 @@ cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 		Args: refuseURLs("[NAME...]"),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, refs []string) (err error) {
 			if len(refs) == 0 {
-				if refs, err = ownTargets(c.Context(), cl); err != nil {
+				refs, err = ownTargets(c.Context(), cl)
+				if err != nil {
 					return err
 				}
 			}
@@ -220,23 +228,27 @@ cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 }
 
 // ownTargets returns the IDs of the caller's notification targets, or an error if there are none.
-func ownTargets(ctx context.Context, cl *client.Client) (ids []string, err error) {
+func ownTargets(ctx context.Context, cl *client.Client) ([]string, error) {
 	me, err := cl.Identity(ctx)
 	if err != nil {
 		return nil, err
 	}
-
 	all, err := cli.Targets.All()(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+
+	var ids []string
 	for i := range all {
 		if all[i].User == me.User {
 			ids = append(ids, all[i].ID)
 		}
 	}
-
-	if err == nil && len(ids) == 0 {
-		err = model.Errorf(model.CodeNotFound, "you have no notification targets").Advise("To add one: `berth notify add`")
+	if len(ids) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "you have no notification targets").
+			Advise("To add one: `berth notify add`")
 	}
-	return ids, err
+	return ids, nil
 }
 
 const (
@@ -248,11 +260,16 @@ const (
 
 // testTarget sends a test message to a target and waits for the result.
 func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.NotificationTarget, error) {
-	t, err := cl.Targets.Do(ctx, ref, "test")
+	target, err := cl.Targets.Do(ctx, ref, "test")
+	if err != nil {
+		return nil, err
+	}
+
 	start := time.Now()
-	for err == nil && t.PendingTest != 0 {
+	for target.PendingTest != 0 {
 		if time.Since(start) > testTimeout {
-			return nil, model.Errorf(model.CodeUnavailable, "timed out waiting for the test message to reach %s", t.Name).
+			return nil, model.Errorf(model.CodeUnavailable,
+				"timed out waiting for the test message to reach %s", target.Name).
 				Advise("To check the result later: `berth notify ls`")
 		}
 
@@ -261,11 +278,16 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		t, err = cl.Targets.Get(ctx, t.ID)
+
+		target, err = cl.Targets.Get(ctx, target.ID)
+		if err != nil {
+			return nil, err
+		}
 	}
 
-	if err == nil && t.LastError != "" {
-		return nil, fmt.Errorf("failed to deliver test message to %s (%s): %s", t.Name, t.Address, t.LastError)
+	if target.LastError != "" {
+		return nil, fmt.Errorf("failed to deliver test message to %s (%s): %s",
+			target.Name, target.Address, target.LastError)
 	}
-	return t, err
+	return target, nil
 }

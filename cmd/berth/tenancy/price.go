@@ -68,7 +68,8 @@ func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.P
 	}
 
 	for _, gpuType := range book.Unpriced {
-		a.PrintNote("WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it", gpuType)
+		a.PrintNote("WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it",
+			gpuType)
 		a.PrintNote("To set one: berth admin price set gpu %s AMOUNT", model.ShellWord(gpuType))
 	}
 	return book, nil
@@ -80,31 +81,35 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 	if err != nil {
 		return err
 	}
-	has := "the cluster has no GPUs"
+
+	available := "the cluster has no GPUs"
 	if len(types) > 0 {
-		has = "available: " + strings.Join(types, ", ")
+		available = "available: " + strings.Join(types, ", ")
 	}
-	a.PrintNote("WARNING: no GPUs match type %s, so this price has no effect (%s)", gpuType, has)
+	a.PrintNote("WARNING: no GPUs match type %s, so this price has no effect (%s)", gpuType, available)
 	return nil
 }
 
 // parsePriceArgs parses the arguments that identify a price: the resource and, for a GPU, its type. The command
 // expects wantRest more arguments after those, such as the amount. They're returned in rest.
-func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, rest []string, err error) {
+func parsePriceArgs(c *cobra.Command, args []string, wantRest int) (p model.Price, rest []string, err error) {
 	p.Resource = args[0]
 	rest = args[1:]
-	switch {
-	case p.Resource != "gpu" && p.Resource != "cpu" && p.Resource != "memory":
+	if p.Resource != "gpu" && p.Resource != "cpu" && p.Resource != "memory" {
 		return p, nil, cli.Usagef("invalid resource %q: must be gpu, cpu or memory", p.Resource)
-	case p.Resource == "gpu" && len(rest) == more:
-		return p, nil, cli.Usagef("missing GPU type, e.g. a100 or '*'")
-	case p.Resource == "gpu":
+	}
+
+	if p.Resource == "gpu" {
+		if len(rest) == wantRest {
+			return p, nil, cli.Usagef("missing GPU type, e.g. a100 or '*'")
+		}
 		p.GPUType = rest[0]
 		rest = rest[1:]
 	}
 
-	if len(rest) > more {
-		return p, nil, cli.Usagef("unexpected argument %q", rest[more]).Advise("Run `%s --help` for usage", c.CommandPath())
+	if len(rest) > wantRest {
+		return p, nil, cli.Usagef("unexpected argument %q", rest[wantRest]).
+			Advise("Run `%s --help` for usage", c.CommandPath())
 	}
 	return p, rest, nil
 }
@@ -131,7 +136,8 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 			if err != nil {
 				return err
 			}
-			if p.Amount, err = quantity.ParseUSD(rest[0]); err != nil {
+			p.Amount, err = quantity.ParseUSD(rest[0])
+			if err != nil {
 				return cli.Usagef("invalid price: %v", err)
 			}
 
@@ -152,7 +158,8 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 			}
 
 			n := cli.NewNameResolver(c.Context(), cl)
-			return a.PrintResult(set, priceName(set), "price for %s%s set to %s/h", priceName(set), nodeSuffix(n, set), words.ExactMoney(set.Amount))
+			return a.PrintResult(set, priceName(set), "price for %s%s set to %s/h",
+				priceName(set), nodeSuffix(n, set), words.ExactMoney(set.Amount))
 		}),
 	}
 
@@ -196,7 +203,8 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			a.PrintLine("price for %s%s removed", priceName(&p), nodeSuffix(cli.NewNameResolver(c.Context(), cl), &p))
+			n := cli.NewNameResolver(c.Context(), cl)
+			a.PrintLine("price for %s%s removed", priceName(&p), nodeSuffix(n, &p))
 			return nil
 		}),
 	}

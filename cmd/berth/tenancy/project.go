@@ -20,7 +20,8 @@ import (
 // ProjectCommand returns the "berth project" command group.
 func ProjectCommand(a *cli.App) *cobra.Command {
 	return a.Group("project", "Group instances and jobs into projects", []string{"projects"}, cli.ProjectTitles,
-		projectListCommand(a), projectGetCommand(a), projectCreateCommand(a), projectSetCommand(a), projectRemoveCommand(a))
+		projectListCommand(a), projectGetCommand(a), projectCreateCommand(a), projectSetCommand(a),
+		projectRemoveCommand(a))
 }
 
 func projectView(*cli.NameResolver) output.View[model.Project] {
@@ -29,7 +30,9 @@ func projectView(*cli.NameResolver) output.View[model.Project] {
 		Columns: []output.Column[model.Project]{
 			{Title: "TITLE", IsVerbatim: true, Cell: func(p *model.Project) string { return p.Title }},
 			{Title: "STATUS", Cell: func(p *model.Project) string { return p.Status }},
-			{Title: "DESCRIPTION", IsVerbatim: true, Cell: func(p *model.Project) string { return model.TextOf(p.Description) }},
+			{Title: "DESCRIPTION", IsVerbatim: true, Cell: func(p *model.Project) string {
+				return model.TextOf(p.Description)
+			}},
 			{Title: "AGE", Cell: func(p *model.Project) string { return output.Age(p.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(p *model.Project) string { return p.ID }},
 		},
@@ -52,6 +55,10 @@ type projectWithStats struct {
 
 func projectDetail(p *projectWithStats) []output.Section {
 	phases := slices.Sorted(maps.Keys(p.Stats.ByStatus))
+	phaseRows := output.Map(phases, func(phase string) []string {
+		return []string{phase, strconv.Itoa(p.Stats.ByStatus[phase])}
+	})
+
 	return []output.Section{
 		{Label: "Title", IsVerbatim: true, Text: p.Title},
 		{Label: "ID", Text: p.ID},
@@ -62,7 +69,7 @@ func projectDetail(p *projectWithStats) []output.Section {
 		{Label: "Created", Text: output.Time(p.CreatedAt)},
 		{Label: "Updated", Text: output.Time(p.UpdatedAt)},
 		{Label: "Runs", Text: strconv.Itoa(p.Stats.Total)},
-		{Label: "By phase", Rows: output.Map(phases, func(phase string) []string { return []string{phase, strconv.Itoa(p.Stats.ByStatus[phase])} })},
+		{Label: "By phase", Rows: phaseRows},
 	}
 }
 
@@ -73,37 +80,46 @@ func projectGetCommand(a *cli.App) *cobra.Command {
 		Long: `Show a project and its run counts by phase. You can refer to it by title or ID. Runs that
 are older than the retention period (history.keep_days) aren't counted.`,
 		Example: `  berth project get speech -w vision`,
-	}, func(ctx context.Context, cl *client.Client, project string) (*projectWithStats, error) {
-		ref, err := cli.WorkspaceRef(ctx, cl, nil)
-		if err != nil {
-			return nil, err
-		}
-
-		p, err := cl.Projects(ref).Get(ctx, project)
-		if err != nil {
-			return nil, err
-		}
-
-		stats, err := cl.ProjectStats(ctx, ref, p.ID)
-		return &projectWithStats{p, stats}, err
-	}, func(n *cli.NameResolver) output.View[projectWithStats] {
-		columns := output.Map(projectView(n).Columns, func(c output.Column[model.Project]) output.Column[projectWithStats] {
-			return output.Column[projectWithStats]{
-				Title: c.Title,
-				Wide:  c.Wide,
-				Cell:  func(p *projectWithStats) string { return c.Cell(p.Project) },
-			}
-		})
-
-		return output.View[projectWithStats]{
-			Columns: columns,
-			Detail:  projectDetail,
-			ID:      func(p *projectWithStats) string { return p.ID },
-		}
-	})
+	}, getProjectWithStats, projectWithStatsView)
 }
 
-// addProjectFlags adds the flags that project create and project set share.
+func getProjectWithStats(ctx context.Context, cl *client.Client, project string) (*projectWithStats, error) {
+	ref, err := cli.WorkspaceRef(ctx, cl, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	p, err := cl.Projects(ref).Get(ctx, project)
+	if err != nil {
+		return nil, err
+	}
+
+	stats, err := cl.ProjectStats(ctx, ref, p.ID)
+	if err != nil {
+		return nil, err
+	}
+	return &projectWithStats{Project: p, Stats: stats}, nil
+}
+
+// projectWithStatsView has the same columns as projectView, and adds the run counts in the detail view.
+func projectWithStatsView(n *cli.NameResolver) output.View[projectWithStats] {
+	var columns []output.Column[projectWithStats]
+	for _, c := range projectView(n).Columns {
+		columns = append(columns, output.Column[projectWithStats]{
+			Title: c.Title,
+			Wide:  c.Wide,
+			Cell:  func(p *projectWithStats) string { return c.Cell(p.Project) },
+		})
+	}
+
+	return output.View[projectWithStats]{
+		Columns: columns,
+		Detail:  projectDetail,
+		ID:      func(p *projectWithStats) string { return p.ID },
+	}
+}
+
+// addProjectFlags adds the flags shared by "project create" and "project set".
 func addProjectFlags(c *cobra.Command, description, icon **string, settings *json.RawMessage) {
 	f := c.Flags()
 	f.Var(quantity.TextFlag(description), "description", "project description")

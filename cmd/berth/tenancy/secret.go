@@ -65,7 +65,8 @@ Secrets are private by default. Add --shared to make one available to all worksp
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			if name, _, hasValue := strings.Cut(args[0], "="); hasValue {
 				return cli.Usagef("don't pass secret values on the command line, where other users can see them").
-					Advise("If that was a real secret, rotate it. To be prompted for the value: `%s %s`", c.CommandPath(), name)
+					Advise("If that was a real secret, rotate it. To be prompted for the value: `%s %s`",
+						c.CommandPath(), name)
 			}
 
 			value, err := a.ReadSecret("Value for "+args[0]+": ", file)

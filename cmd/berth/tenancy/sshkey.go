@@ -25,11 +25,17 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 		Columns: []output.Column[model.SSHKey]{
 			{Title: "NAME", Cell: func(k *model.SSHKey) string { return k.Name }},
 			{Title: "FINGERPRINT", Cell: (*model.SSHKey).Fingerprint},
-			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(output.Relative(k.ExpiresAt), "never") }},
+			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string {
+				return cmp.Or(output.Relative(k.ExpiresAt), "never")
+			}},
 			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.SSHKey) string { return words.Time(k.ExpiresAt) }},
 			{Title: "AGE", Cell: func(k *model.SSHKey) string { return output.Age(k.CreatedAt) }},
-			{Title: "ALLOWED IPS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
-			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},
+			{Title: "ALLOWED IPS", Wide: true, Cell: func(k *model.SSHKey) string {
+				return cmp.Or(strings.Join(k.AllowedIPs, ","), "all")
+			}},
+			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string {
+				return strings.Join(k.IssuedWith, ",")
+			}},
 		},
 	}
 }
@@ -61,10 +67,10 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
   berth ssh-key add key.pub --name laptop`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			text, err := a.ReadSecret("", args[0])
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case strings.Contains(text, "PRIVATE KEY-----"):
+			}
+			if strings.Contains(text, "PRIVATE KEY-----") {
 				return cli.Usagef("%s is a private key", args[0]).Advise("Add the matching .pub file instead")
 			}
 

@@ -43,7 +43,7 @@ weren't added by a cluster admin compete with other workspaces as one group (GRO
 func UsageCommand(a *cli.App) *cobra.Command {
 	var days daysFlags
 	var by []string
-	var isFair bool
+	var fair bool
 	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
 	c := &cobra.Command{
 		Use:   "usage",
@@ -54,7 +54,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
   berth usage --fair`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "table wide json yaml csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			if isFair {
+			if fair {
 				if len(by) > 0 || days != (daysFlags{}) {
 					return cli.Usagef("--fair can't be combined with --by, --since or --until")
 				}
@@ -73,10 +73,13 @@ func UsageCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-
-			showsForecast := days.until == "" && a.IsForPeople() && !a.NoHeaders
-			if err := showUsage(c.Context(), a, cl, report); err != nil || !showsForecast {
+			if err := showUsage(c.Context(), a, cl, report); err != nil {
 				return err
+			}
+
+			wantForecast := days.until == "" && a.IsForPeople() && !a.NoHeaders
+			if !wantForecast {
+				return nil
 			}
 			return showForecast(c.Context(), a, cl)
 		}),
@@ -84,7 +87,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 
 	days.addTo(c)
 	c.Flags().StringSliceVar(&by, "by", nil, "group by "+strings.Join(dimensions, ", "))
-	c.Flags().BoolVar(&isFair, "fair", false, "show fair share standings: who's next in the queue and why")
+	c.Flags().BoolVar(&fair, "fair", false, "show fair share standings: who's next in the queue and why")
 	a.CompleteFlag(c, "by", cobra.FixedCompletions(dimensions, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -126,9 +129,13 @@ func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
 	}
 
 	s, err := cl.Spending(ctx)
-	if err != nil || s.Month.Forecast == 0 {
+	if err != nil {
 		return err
 	}
+	if s.Month.Forecast == 0 {
+		return nil
+	}
+
 	a.PrintLine("")
 	a.PrintLine("%s", forecastText("Today", "by midnight UTC", &s.Day))
 	a.PrintLine("%s", forecastText(s.Month.From.Month().String(), "by month end", &s.Month))
@@ -183,7 +190,10 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 			Title: "SPENT",
 			Cell:  func(r *model.UsageRow) string { return words.Money(r.Spent) },
 		},
-		output.Column[model.UsageRow]{Title: "TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.MS) }},
+		output.Column[model.UsageRow]{
+			Title: "TIME",
+			Cell:  func(r *model.UsageRow) string { return words.Hours(r.MS) },
+		},
 		output.Column[model.UsageRow]{
 			Title: "GPU TIME",
 			Cell:  func(r *model.UsageRow) string { return words.Hours(r.GPUMS) },
@@ -226,12 +236,16 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 		}
 		header = append(header, d)
 	}
+	header = append(header,
+		"spent_usd", "spent_micro_usd", "charged_ms", "gpu_ms", "runs",
+		"idle_gpu_ms", "idle_micro_usd", "broken_gpu_ms")
 
 	w := output.NewCSVWriter(a.Stdout)
 	if !a.NoHeaders {
-		w.Write(append(header, "spent_usd", "spent_micro_usd", "charged_ms", "gpu_ms", "runs", "idle_gpu_ms", "idle_micro_usd", "broken_gpu_ms"))
+		w.Write(header)
 	}
 
+	number := func(value int64) string { return strconv.FormatInt(value, 10) }
 	for i := range report.Items {
 		r := &report.Items[i]
 		var cells []string
@@ -241,10 +255,10 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 			}
 			cells = append(cells, dimensionCells[d](n, r))
 		}
-
-		w.Write(append(cells, words.DecimalMoney(r.Spent), strconv.FormatInt(r.Spent, 10), strconv.FormatInt(r.MS, 10),
-			strconv.FormatInt(r.GPUMS, 10), strconv.FormatInt(r.Runs, 10),
-			strconv.FormatInt(r.IdleGPUMS, 10), strconv.FormatInt(r.IdleSpent, 10), strconv.FormatInt(r.BrokenGPUMS, 10)))
+		cells = append(cells,
+			words.DecimalMoney(r.Spent), number(r.Spent), number(r.MS), number(r.GPUMS), number(r.Runs),
+			number(r.IdleGPUMS), number(r.IdleSpent), number(r.BrokenGPUMS))
+		w.Write(cells)
 	}
 
 	w.Flush()
@@ -266,9 +280,13 @@ func (d *daysFlags) query(now time.Time) client.UsageQuery {
 
 // absoluteDay converts a relative day, such as "7d" for a week ago, to a UTC date. It returns anything else unchanged.
 func absoluteDay(now time.Time, text string) string {
-	days, isRelative := strings.CutSuffix(text, "d")
+	days, relative := strings.CutSuffix(text, "d")
+	if !relative {
+		return text
+	}
+
 	n, err := strconv.ParseUint(days, 10, 16)
-	if !isRelative || err != nil {
+	if err != nil {
 		return text
 	}
 	return now.UTC().AddDate(0, 0, -int(n)).Format(time.DateOnly)

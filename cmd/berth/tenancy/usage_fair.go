@@ -8,6 +8,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -32,7 +33,8 @@ func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	}
 
 	if len(report.Items) > 0 {
-		if err := output.PrintList(a.Printer, output.View[model.FairShareUser]{Columns: fairShareColumns(n, report.Items)}, report.Items); err != nil {
+		view := output.View[model.FairShareUser]{Columns: fairShareColumns(n, report.Items)}
+		if err := output.PrintList(a.Printer, view, report.Items); err != nil {
 			return err
 		}
 	}
@@ -69,7 +71,9 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 
 	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return words.Hours(r.RecentGPUMS) })
 	add("GPUS IN USE", func(r *model.FairShareUser) string {
-		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
+		gpus := func(milli int64) string {
+			return strconv.FormatFloat(float64(milli)/gpu.MilliPerDevice, 'f', -1, 64)
+		}
 		if r.CountsAsMilli > 0 {
 			return gpus(r.HeldGPUMilli) + " (counts as " + gpus(r.CountsAsMilli) + " based on CPU or memory use)"
 		}
@@ -101,14 +105,20 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 func writeFairShareCSV(a *cli.App, n *cli.NameResolver, report *model.FairShare) error {
 	w := output.NewCSVWriter(a.Stdout)
 	if !a.NoHeaders {
-		w.Write([]string{"position", "user", "workspace", "recent_gpu_ms", "held_gpu_milli", "score_ms", "group_score_ms", "waiting", "next_name", "why"})
+		w.Write([]string{
+			"position", "user", "workspace", "recent_gpu_ms", "held_gpu_milli",
+			"score_ms", "group_score_ms", "waiting", "next_name", "why",
+		})
 	}
 
 	number := func(value int64) string { return strconv.FormatInt(value, 10) }
 	for i := range report.Items {
 		r := &report.Items[i]
-		w.Write([]string{strconv.Itoa(r.Position), r.User, n.Workspace(r.Workspace), number(r.RecentGPUMS), number(r.HeldGPUMilli),
-			number(r.ScoreMS), number(max(r.GroupScoreMS, r.ScoreMS)), strconv.Itoa(r.Waiting), r.NextName, r.Why})
+		groupScore := max(r.GroupScoreMS, r.ScoreMS)
+		w.Write([]string{
+			strconv.Itoa(r.Position), r.User, n.Workspace(r.Workspace), number(r.RecentGPUMS), number(r.HeldGPUMilli),
+			number(r.ScoreMS), number(groupScore), strconv.Itoa(r.Waiting), r.NextName, r.Why,
+		})
 	}
 
 	w.Flush()

@@ -14,7 +14,8 @@ import (
 
 // UserCommand returns the "berth admin user" command group.
 func UserCommand(a *cli.App) *cobra.Command {
-	return a.Group("user", "List and remove users", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
+	return a.Group("user", "List and remove users", []string{"users"}, userNames,
+		userListCommand(a), userRemoveCommand(a))
 }
 
 var userNames = cli.Users.All().Names(func(u *model.User) string { return u.Name })
@@ -49,7 +50,9 @@ A future user with the same name inherits nothing.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "don't revoke API keys they issued for other users and services")
+
+	c.Flags().BoolVar(&keepIssued, "keep-issued", false,
+		"don't revoke API keys they issued for other users and services")
 	return a.WithYesFlag(c)
 }
 
@@ -58,7 +61,10 @@ func userView(n *cli.NameResolver) output.View[model.User] {
 		Columns: []output.Column[model.User]{
 			{Title: "USER", IsVerbatim: true, Cell: func(u *model.User) string { return u.Name }},
 			{Title: "WORKSPACES", Cell: func(u *model.User) string {
-				return strings.Join(output.Map(u.Memberships, func(m model.Member) string { return n.Workspace(m.Workspace) + " " + membershipText(m) }), ", ")
+				workspaces := output.Map(u.Memberships, func(m model.Member) string {
+					return n.Workspace(m.Workspace) + " " + membershipText(m)
+				})
+				return strings.Join(workspaces, ", ")
 			}},
 			{Title: "KEYS", Cell: func(u *model.User) string { return strconv.Itoa(u.Keys) }},
 		},

@@ -28,7 +28,6 @@ func WhoamiCommand(a *cli.App) *cobra.Command {
 
 func identityDetail(me *model.Identity) []output.Section {
 	rights := "based on workspace role"
-	more := ""
 	if me.ClusterAdmin {
 		rights = "cluster admin"
 	}
@@ -38,14 +37,20 @@ func identityDetail(me *model.Identity) []output.Section {
 	if !me.ReadContents { // can't read data such as logs and files
 		rights += ", metadata only"
 	}
+
+	workspaces := output.Map(me.Workspaces, func(w model.WorkspaceRole) []string {
+		return []string{w.Slug, string(w.Role)}
+	})
+
+	note := ""
 	if me.HasMore {
-		more = "run berth workspace ls to see all workspaces"
+		note = "run berth workspace ls to see all workspaces"
 	}
 
 	return []output.Section{
 		{Label: "User", Text: me.User},
 		{Label: "Permissions", Text: rights},
-		{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string { return []string{w.Slug, string(w.Role)} })},
-		{Label: "Note", Text: more},
+		{Label: "Workspaces", Rows: workspaces},
+		{Label: "Note", Text: note},
 	}
 }

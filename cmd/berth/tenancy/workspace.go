@@ -3,7 +3,6 @@
 package tenancy
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -21,8 +20,9 @@ import (
 
 // WorkspaceCommand returns the "berth workspace" command group.
 func WorkspaceCommand(a *cli.App) *cobra.Command {
-	c := a.Group("workspace", "Manage workspaces (team spaces with members, limits and a budget)", []string{"workspaces", "ws"},
-		cli.WorkspaceNames, workspaceListCommand(a), workspaceGetCommand(a), workspaceCreateCommand(a), workspaceSetCommand(a),
+	c := a.Group("workspace", "Manage workspaces (team spaces with members, limits and a budget)",
+		[]string{"workspaces", "ws"}, cli.WorkspaceNames,
+		workspaceListCommand(a), workspaceGetCommand(a), workspaceCreateCommand(a), workspaceSetCommand(a),
 		workspaceUsageCommand(a), workspaceKillSwitchCommand(a), workspaceBlockCommand(a), workspaceUnblockCommand(a),
 		workspaceArchiveCommand(a), workspaceRemoveCommand(a))
 	c.Long = `A workspace is a team's space, with its own members, limits and budget. It holds the team's
@@ -41,14 +41,16 @@ func parsePools(text string) ([]string, error) {
 }
 
 func workspaceListCommand(a *cli.App) *cobra.Command {
-	var archived bool
+	var includeArchived bool
+	workspaces := cli.Workspaces.All().Only(func(w *model.Workspace) bool { return includeArchived || !w.IsArchived() })
+
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List workspaces",
 		Long:  `List workspaces. Add --all to include archived ones.`,
 		Example: `  berth workspace ls
   berth workspace ls --all`,
-	}, cli.Workspaces.All().Only(func(w *model.Workspace) bool { return archived || !w.IsArchived() }), workspaceView)
-	c.Flags().BoolVarP(&archived, "all", "a", false, "include archived workspaces")
+	}, workspaces, workspaceView)
+	c.Flags().BoolVarP(&includeArchived, "all", "a", false, "include archived workspaces")
 	return c
 }
 
@@ -88,10 +90,13 @@ the file.`,
 			if file != "" {
 				// Flags override the file, so save their values and apply them again after reading it.
 				fromFlags, err := json.Marshal(r)
-				if err == nil {
-					err = a.ReadRequest(file, &r)
+				if err != nil {
+					return err
 				}
-				if err = cmp.Or(err, json.Unmarshal(fromFlags, &r)); err != nil { // the flags override the file
+				if err := a.ReadRequest(file, &r); err != nil {
+					return err
+				}
+				if err := json.Unmarshal(fromFlags, &r); err != nil {
 					return err
 				}
 			}
@@ -115,12 +120,14 @@ the file.`,
 }
 
 // addWorkspaceFlags adds the flags shared by "workspace create" and "workspace set".
-func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention, isDefault **bool) {
+func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention,
+	isDefault **bool) {
 	f := c.Flags()
-	f.Func("retention", "keep finished jobs and their data for this `duration`, e.g. 90d or 36h", func(text string) (err error) {
-		*retention, err = parseRetention(text)
-		return err
-	})
+	f.Func("retention", "keep finished jobs and their data for this `duration`, e.g. 90d or 36h",
+		func(text string) (err error) {
+			*retention, err = parseRetention(text)
+			return err
+		})
 	f.VarPF(quantity.BoolFlag(isDefault), "default", "", "make this the default workspace").NoOptDefVal = "true"
 	addLimitFlags(f, "", "", &limits.LimitTable, nil)
 	addCeilingFlags(f, "ceiling-", "workspace owners", &limits.Ceilings.LimitTable)
@@ -163,9 +170,13 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
   berth workspace set vision --max-duration 2d --idle-timeout 2h
   berth workspace set course --pools teaching`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := cmp.Or(cli.RejectBoth(c, "name", "no-name"), cli.RequireChange(c, change)); err != nil {
+			if err := cli.RejectBoth(c, "name", "no-name"); err != nil {
 				return err
 			}
+			if err := cli.RequireChange(c, change); err != nil {
+				return err
+			}
+
 			w, err := cl.Workspaces.Update(c.Context(), args[0], change, 0)
 			if err != nil {
 				return err
@@ -187,8 +198,11 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		"approve the slug for use in SSO claims and share permissions (cluster admins)",
 		func(text string) error {
 			confirmed, err := strconv.ParseBool(text)
+			if err != nil {
+				return err
+			}
 			change.SlugUnconfirmed = new(!confirmed)
-			return err
+			return nil
 		})
 
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
@@ -198,19 +212,28 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		"default idle timeout for new instances and jobs with GPUs (0 to disable)")
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
 		"default response to a GPU fault: observe, exclude, evict or node (use the node's setting)")
-	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {
-		grant, err := cli.ParseAccess(text)
-		if err != nil || grant.What != cli.AccessResults {
-			return fmt.Errorf("invalid workspace access %q: must be results=owner or results=members", text)
-		}
-		change.DefaultResultsAccess = &grant.Who
-		return nil
-	})
+
+	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`",
+		func(text string) error {
+			grant, err := cli.ParseAccess(text)
+			if err != nil || grant.What != cli.AccessResults {
+				return fmt.Errorf("invalid workspace access %q: must be results=owner or results=members", text)
+			}
+			change.DefaultResultsAccess = &grant.Who
+			return nil
+		})
 
 	f.Func("pools", "node `pools` to assign to this workspace, or \"open\" (cluster admins)", func(text string) error {
 		pools, err := parsePools(text)
-		change.Pools = new(append(*cmp.Or(change.Pools, new([]string)), pools...))
-		return err
+		if err != nil {
+			return err
+		}
+
+		if change.Pools == nil {
+			change.Pools = new([]string)
+		}
+		*change.Pools = append(*change.Pools, pools...)
+		return nil
 	})
 
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.Retention, &change.IsDefault)

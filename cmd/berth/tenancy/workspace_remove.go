@@ -58,14 +58,18 @@ ledger under the workspace ID.`,
 			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], describeEffects); err != nil {
 				return err
 			}
-			if err := cl.Workspaces.DeleteWith(c.Context(), args[0], map[string]any{"lose_volumes": loseVolumes}); err != nil {
+
+			err := cl.Workspaces.DeleteWith(c.Context(), args[0], map[string]any{"lose_volumes": loseVolumes})
+			if err != nil {
 				return err
 			}
 			a.PrintLine("workspace %s deleted", args[0])
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "delete the workspace even if it has volumes (their data is lost)")
+
+	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false,
+		"delete the workspace even if it has volumes (their data is lost)")
 	return a.WithYesFlag(c)
 }
 
@@ -86,12 +90,13 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 		return err
 	}
 
-	what := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, effects)
 	if !a.IsInteractive() {
-		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s", strings.ToLower(verb), w.Slug, effects).
+		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s",
+			strings.ToLower(verb), w.Slug, effects).
 			Advise("Add --yes to confirm")
 	}
-	return a.Confirm("%s", what)
+	question := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, effects)
+	return a.Confirm("%s", question)
 }
 
 // deletedWorkText is like affectedRunsText, but also says whose files will be lost with the workspace.
@@ -102,15 +107,21 @@ func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string,
 	}
 
 	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: id})
+	if err != nil {
+		return "", err
+	}
+
+	// Nothing is lost with a volume that's empty or already being deleted.
 	volumes = slices.DeleteFunc(volumes, func(v model.Volume) bool { return !v.MayHaveData() || v.Purging })
 	if len(volumes) == 0 {
-		return runs, err
+		return runs, nil
 	}
 
 	owners := output.Map(volumes, func(v model.Volume) string { return v.Owner })
 	slices.Sort(owners)
+	owners = slices.Compact(owners)
 	return fmt.Sprintf("%s. The files on %s (owned by %s) can't be restored afterward",
-		runs, words.Count(len(volumes), "volume"), strings.Join(slices.Compact(owners), ", ")), err
+		runs, words.Count(len(volumes), "volume"), strings.Join(owners, ", ")), nil
 }
 
 // affectedRunsText says how many runs would be stopped or canceled if a workspace were archived or deleted.
@@ -120,11 +131,11 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 		return "", err
 	}
 
-	var stopped, cancelled int
+	var stopped, canceled int
 	for i := range runs {
 		switch {
 		case runs[i].Phase == model.PhasePending:
-			cancelled++
+			canceled++
 		case runs[i].Phase.IsActive():
 			stopped++
 		}
@@ -134,8 +145,8 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 	if stopped > 0 {
 		parts = append(parts, "stops "+words.Count(stopped, "run"))
 	}
-	if cancelled > 0 {
-		parts = append(parts, "cancels "+words.Count(cancelled, "queued run"))
+	if canceled > 0 {
+		parts = append(parts, "cancels "+words.Count(canceled, "queued run"))
 	}
 	return cmp.Or(strings.Join(parts, " and "), "doesn't affect any runs"), nil
 }

@@ -41,10 +41,12 @@ spend is released when they finish.`,
 			detail := func(u *model.WorkspaceUsage) []output.Section {
 				return usageDetail(cli.NewNameResolver(c.Context(), cl), u)
 			}
-			if err := output.PrintObject(a.Printer, u, u.Slug, detail); err != nil || a.IsMachineReadable() {
+			if err := output.PrintObject(a.Printer, u, u.Slug, detail); err != nil {
 				return err
 			}
-			printUsageWarnings(a, u)
+			if !a.IsMachineReadable() {
+				printUsageWarnings(a, u)
+			}
 			return nil
 		}),
 	}
@@ -107,17 +109,34 @@ var budgetNames = map[string]string{
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {
-	return withHeader(output.Map(u.Budgets, func(b model.BudgetUsage) []string {
-		return []string{cmp.Or(budgetNames[b.Budget], b.Budget), b.User, model.FormatLimit(b.Limit, words.ExactMoney),
-			words.Money(b.Spent), words.Money(b.Reserved), model.FormatLimit(b.Left, words.Money), resetText(u.At, b.ResetsAt)}
-	}), "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
+	rows := output.Map(u.Budgets, func(b model.BudgetUsage) []string {
+		return []string{
+			cmp.Or(budgetNames[b.Budget], b.Budget),
+			b.User,
+			model.FormatLimit(b.Limit, words.ExactMoney),
+			words.Money(b.Spent),
+			words.Money(b.Reserved),
+			model.FormatLimit(b.Left, words.Money),
+			resetText(u.At, b.ResetsAt),
+		}
+	})
+	return withHeader(rows, "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
 }
 
 func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
-	return withHeader(output.Map(holders, func(h model.ConcurrencyHolder) []string {
-		return []string{cmp.Or(h.Name, h.Run), h.User, string(h.Kind), string(h.Phase), n.Node(h.Node),
-			output.Ago(h.Since), words.Money(h.Rate), output.Relative(h.PaidUntil)}
-	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "PER HOUR", "PAID UNTIL")
+	rows := output.Map(holders, func(h model.ConcurrencyHolder) []string {
+		return []string{
+			cmp.Or(h.Name, h.Run),
+			h.User,
+			string(h.Kind),
+			string(h.Phase),
+			n.Node(h.Node),
+			output.Ago(h.Since),
+			words.Money(h.Rate),
+			output.Relative(h.PaidUntil),
+		}
+	})
+	return withHeader(rows, "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "PER HOUR", "PAID UNTIL")
 }
 
 // withHeader prepends a header row to rows. It returns nil if there are no rows.
@@ -129,7 +148,8 @@ func withHeader(rows [][]string, titles ...string) [][]string {
 }
 
 func deniedRows(denied map[model.Code]int64) [][]string {
-	return output.Map(slices.Sorted(maps.Keys(denied)), func(code model.Code) []string {
+	codes := slices.Sorted(maps.Keys(denied))
+	return output.Map(codes, func(code model.Code) []string {
 		return []string{words.Reason(string(code)), words.Number(denied[code])}
 	})
 }

@@ -25,10 +25,14 @@ func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
 				return model.FormatLimit(w.Limits.MaxConcurrentRuns, words.Number)
 			}},
 			{Title: "AGE", Cell: func(w *model.Workspace) string { return output.Age(w.CreatedAt) }},
-			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney) }},
+			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string {
+				return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney)
+			}},
 			{Title: "POOLS", Wide: true, Cell: poolsText},
 			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
-			{Title: "DESCRIPTION", IsVerbatim: true, Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
+			{Title: "DESCRIPTION", IsVerbatim: true, Wide: true, Cell: func(w *model.Workspace) string {
+				return model.TextOf(w.Description)
+			}},
 		},
 		Detail: workspaceDetail,
 	}
@@ -47,23 +51,27 @@ func workspaceStatus(w *model.Workspace) string {
 }
 
 func workspaceDetail(w *model.Workspace) []output.Section {
-	return slices.Concat([]output.Section{
+	identity := []output.Section{
 		{Label: "Slug", Text: slugText(w)},
 		{Label: "Name", IsVerbatim: true, Text: model.TextOf(w.Name)},
 		{Label: "ID", Text: w.ID},
 		{Label: "Description", IsVerbatim: true, Text: model.TextOf(w.Description)},
 		{Label: "Status", Text: workspaceStatus(w)},
-	}, limitSections(w), []output.Section{
+	}
+
+	access := cli.AccessGrants(model.WebOwner, nil, w.DefaultResultsAccess, nil)
+	settings := []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
 		{Label: "Default idle timeout", Text: idleDefaultText(w)},
-		{Label: "Job access", Text: strings.Join(cli.AccessGrants(model.WebOwner, nil, w.DefaultResultsAccess, nil), " ")},
+		{Label: "Job access", Text: strings.Join(access, " ")},
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
 		{Label: "Settings", Text: string(w.Settings)},
 		{Label: "Created", Text: output.Time(w.CreatedAt)},
 		{Label: "Updated", Text: output.Time(w.UpdatedAt)},
 		{Label: "Archived", Text: output.Time(w.ArchivedAt)},
-	})
+	}
+	return slices.Concat(identity, limitSections(w), settings)
 }
 
 func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
