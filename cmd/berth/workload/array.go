@@ -50,8 +50,8 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest) {
 	r.JobArray = cmp.Or(f.applyTo(r.JobArray), r.JobArray)
 }
 
-// applyTo returns the spec of an array, changed by the flags; nil: the flags change nothing. old is nil for a single job.
-// A parameter of the flags replaces the old parameter with its name.
+// applyTo returns a copy of old with the flags applied, or nil if the flags change nothing. old is nil for a job that
+// isn't an array. A --sweep parameter replaces the old parameter of the same name.
 func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
@@ -69,7 +69,7 @@ func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
 	return spec
 }
 
-// checkArray refuses an invalid array with the names of the flags. spec may be nil.
+// checkArray validates spec, which may be nil. Its errors refer to flags instead of API fields.
 func checkArray(spec *model.ArraySpec) error {
 	if spec == nil {
 		return nil
@@ -87,7 +87,8 @@ func checkArray(spec *model.ArraySpec) error {
 	return nil
 }
 
-// arrayPriceText returns what an array will cost; empty: the instance is no array, or is free and has no budget.
+// arrayPriceText says what an array will cost. It returns an empty string if the instance isn't an array, or if it's
+// free and has no budget.
 func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
@@ -116,7 +117,8 @@ func arrayPriceText(i *model.Instance) string {
 	return text + " (use --budget to cap the total)"
 }
 
-// printArrayPlan prints the answer to a dry run. Most tasks wait anyway, so only an array that can never run is an error.
+// printArrayPlan prints the result of an array's dry run. Most tasks have to wait anyway, so it only returns an error
+// if the array can never run.
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
@@ -134,8 +136,8 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 	return nil
 }
 
-// arrayReasonText says how many tasks of an array are in each status. If these counts don't explain the status of the
-// array, the text begins with the array's reason.
+// arrayReasonText says how many of an array's tasks are in each status. If those counts don't explain the array's own
+// status, they're preceded by its reason.
 func arrayReasonText(i *model.Instance) string {
 	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonTasksFailed}, i.Reason) {
 		return i.JobArray.Counts.String()
@@ -143,12 +145,12 @@ func arrayReasonText(i *model.Instance) string {
 	return strings.TrimSpace(words.Reason(i.Reason)+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
 }
 
-// valuesText returns the values of a task, such as "index=3 lr=0.1".
+// valuesText returns a task's parameter values, such as "index=3 lr=0.1".
 func valuesText(i *model.Instance) string {
 	return strings.Join(output.Map(slices.Sorted(maps.Keys(i.Values)), func(name string) string { return name + "=" + i.Values[name] }), " ")
 }
 
-// arraySections describe an array or a task.
+// arraySections describes an array or one of its tasks.
 func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	a := i.JobArray
 	if a == nil {
@@ -166,8 +168,8 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	}
 }
 
-// arrayExitError returns nil if all tasks have succeeded. Otherwise the error has the highest exit code of the failed
-// tasks, or says why there is no exit code.
+// arrayExitError returns nil if all of an array's tasks succeeded. Otherwise, the error carries the highest exit code
+// among the failed tasks, or explains why there is no exit code.
 func arrayExitError(j *model.Instance) error {
 	a := j.JobArray
 	text := fmt.Sprintf("array %s finished: %s", j.Name, j.Message)

@@ -21,14 +21,15 @@ func parseSweep(text string) ([]model.SweepParameter, error) {
 	return []model.SweepParameter{{Name: name, Values: values}}, nil
 }
 
-// splitValues splits a list at its commas. A comma after a backslash, or inside of brackets, belongs to the value.
+// splitValues splits a comma-separated list. A comma that's escaped with a backslash or inside brackets is part of
+// the value.
 func splitValues(list string) (values []string) {
 	var value []byte
-	depth := 0
+	depth := 0 // number of open brackets
 	for at := 0; at < len(list); at++ {
 		switch c := list[at]; {
 		case strings.HasPrefix(list[at:], `\,`):
-			at++
+			at++ // drop the backslash and keep the comma
 		case c == ',' && depth == 0:
 			values = append(values, strings.TrimSpace(string(value)))
 			value = nil
@@ -43,7 +44,8 @@ func splitValues(list string) (values []string) {
 	return append(values, strings.TrimSpace(string(value)))
 }
 
-// readSweep reads the object of berth.yaml that has a list of values, or a text as for --sweep, for each name.
+// readSweep reads the sweep mapping in berth.yaml. Each parameter has either a list of values, or a string in the
+// syntax of --sweep.
 func (f *arrayFlags) readSweep(all input.Setting) error {
 	settings, err := all.Settings()
 	for _, s := range settings {
@@ -62,8 +64,8 @@ func (f *arrayFlags) readSweep(all input.Setting) error {
 	return err
 }
 
-// noteUnusedValues warns of the parameters of a sweep that neither the command nor a variable has. Unless the program
-// reads them from its environment, members would do the same work.
+// noteUnusedValues warns about sweep parameters that appear in neither the command nor an environment variable. The
+// tasks would all do the same work, unless the program reads the parameter from its environment.
 func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []string) {
 	if r.JobArray == nil || len(command) == 0 {
 		return

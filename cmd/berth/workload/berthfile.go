@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	// berthFileName is the name of the file that describes the work of a folder: its settings, its setup and its tasks.
+	// berthFileName is the name of the file that holds a project's settings, setup and tasks.
 	berthFileName = folder.SettingsFile
-	// noFile is the value of --file with which no file is read.
+	// noFile is the value of --file that turns off reading berth.yaml.
 	noFile = "none"
 )
 
-// The keys of berth.yaml that are no flags.
+// These keys in berth.yaml don't correspond to flags.
 const (
 	setupKey   = "setup"
 	tasksKey   = "tasks"
 	commandKey = "command"
-	// commandsKey is commandKey for a list that is never a program and its arguments.
+	// commandsKey is like commandKey, but a list is always several commands, never one program and its arguments.
 	commandsKey = "commands"
 )
 
-// berthFile is a berth.yaml whose settings are all valid.
+// berthFile is a parsed and validated berth.yaml.
 type berthFile struct {
 	path   string
 	folder *folder.Folder
-	shared task  // the settings for the instance and all tasks
-	setup  *task // nil: none
+	shared task  // top-level settings, which apply to the instance and all tasks
+	setup  *task // nil if the file has no setup
 	tasks  []task
 }
 
 // task is a named command with settings.
 type task struct {
 	name     string
-	place    string   // such as berth.yaml:3
+	place    string   // where it's defined, such as berth.yaml:3
 	command  []string // a program and its arguments, or a single line for a shell
 	settings []input.Setting
 	level    level
 }
 
-// readBerthFile reads the file that the command line names, or else berth.yaml in the working directory or in the
-// nearest directory above. The result is nil if there is no file.
+// readBerthFile reads the file given on the command line, or else the nearest berth.yaml in the working directory or
+// above it. It returns nil if there is no such file.
 func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 	path, text, err := findBerthFile(env, typedPath)
 	if path == "" || err != nil {
@@ -108,7 +108,7 @@ func (f *berthFile) readTasks(all input.Setting) error {
 	return nil
 }
 
-// readTask reads a command, or an object with a command and settings.
+// readTask reads a task or the setup. Either can be just a command, or a mapping with a command and settings.
 func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 	t = &task{name: s.Name, place: s.Place, level: at}
 	command := s
@@ -147,7 +147,7 @@ func (f *berthFile) taskNames() []string {
 	return output.Map(f.tasks, func(t task) string { return t.name })
 }
 
-// findBerthFile returns the path and the content of the file for readBerthFile. The path is empty if there is no file.
+// findBerthFile returns the path and contents of the file to use. The path is empty if there is no file.
 func findBerthFile(env local.Env, typedPath string) (path string, text []byte, err error) {
 	if typedPath == noFile {
 		return "", nil, nil
@@ -159,7 +159,7 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 
 	dir, err := env.Abs(".")
 	if err != nil {
-		return "", nil, nil // a deleted directory has no file
+		return "", nil, nil // the working directory was deleted, so there's nothing to find
 	}
 
 	for at := dir; ; at = filepath.Dir(at) {
@@ -174,8 +174,8 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 	}
 }
 
-// readFound reads a berth.yaml that the search has found. isAbove means that the file is in a parent of the working
-// directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
+// readFound reads a berth.yaml found by findBerthFile. inParent says that the file is above the working directory.
+// Such a file is rejected if another user owns it, because anyone can create files in a parent such as /tmp.
 func readFound(env local.Env, file string, isAbove bool) ([]byte, error) {
 	if info, err := os.Stat(env.Path(file)); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
 		return nil, cli.Usagef("%s isn't a regular file", file)

@@ -14,8 +14,8 @@ import (
 // launcher matches programs that do nothing useful without arguments.
 var launcher = regexp.MustCompile(`^(python[\d.]*|(ba|da|z)?sh|torchrun|accelerate|deepspeed|mpirun|uv|poetry|conda|node|Rscript|julia|sleep)$`)
 
-// readCommand reads a command or a list of commands, and returns one shell script. If mayBeArguments, a list that is clearly
-// a program and its arguments is returned as it is.
+// readCommand reads a command or a list of commands, and returns them as a single shell script. If allowArgv is set,
+// a list that is clearly one program and its arguments is returned unchanged.
 func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
 	items, err := s.Values()
 	if s.IsObject() || s.IsNull() || err == nil && strings.TrimSpace(maskShell(strings.Join(items, "\n"))) == "" {
@@ -24,6 +24,7 @@ func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
 		return nil, err
 	}
 
+	// A list that starts with a single word could be either one command or several.
 	hasSpace := func(item string) bool { return strings.ContainsAny(item, " \n") }
 	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
 	switch {
@@ -37,7 +38,8 @@ func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
 	return []string{joinCommands(items)}, nil
 }
 
-// joinCommands returns a script that stops at the first command that fails. See also strictScript.
+// joinCommands returns a script that stops at the first command that fails. strictScript covers the failures that
+// set -e misses.
 func joinCommands(commands []string) string {
 	script := strings.Join(output.Map(commands, strings.TrimSpace), "\n")
 	if strings.Contains(script, "\n") {
@@ -47,8 +49,10 @@ func joinCommands(commands []string) string {
 }
 
 var (
-	// lastCommand matches the last pipeline of a masked script. The & of a redirection doesn't separate commands.
+	// lastCommand matches the last pipeline in the output of maskShell. An & in a redirection doesn't separate
+	// commands.
 	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
+
 	// outputFilters matches the end of a pipeline that only processes a program's output.
 	outputFilters = regexp.MustCompile(`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
 	// dropsArguments matches commands that would reject or silently ignore appended arguments.
@@ -57,7 +61,8 @@ var (
 	housekeeping = regexp.MustCompile(`^(echo|printf|true|date|ls|cat|cp|mv|rm|touch|tar|rsync|sync|sleep|kill)(\s|$)`)
 )
 
-// appendArguments adds typed arguments to a task's command. They go where the script has "$@", or else to its last command.
+// appendArguments adds arguments from the command line to a task's command. They go wherever the script uses "$@", or
+// else after its last command.
 func appendArguments(of *task, typed []string) ([]string, error) {
 	if len(typed) == 0 || len(of.command) > 1 && !dropsArguments.MatchString(maskShell(shellLine(of.command))) {
 		return slices.Concat(of.command, typed), nil

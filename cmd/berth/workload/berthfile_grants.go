@@ -16,14 +16,14 @@ import (
 	"berth/model"
 )
 
-// grant is a permission that berth.yaml asks for, such as access of the image to secrets or local files. The file
-// may come from somebody else, for example in a cloned repository, so the user must agree once.
+// grant is a permission that berth.yaml asks for, such as giving the image access to secrets or local files. The file
+// may come from someone else, for example in a cloned repository, so the user has to approve each grant once.
 type grant struct {
-	kind  string // such as secrets
+	kind  string // such as "secrets"
 	names []string
 }
 
-// entry returns how one name of the grant is stored after the user has agreed.
+// entry returns the string that records the user's approval of one of the grant's names.
 func (g grant) entry(name string) string { return g.kind + ": " + name }
 
 const (
@@ -32,13 +32,13 @@ const (
 	grantOfTask    = "task command"
 	grantOfEnvFile = "env-file variables"
 
-	// maxGrantText is the longest list of names in a question, in bytes.
+	// maxGrantText is the longest list of names that an approval prompt will show, in bytes.
 	maxGrantText = 800
 )
 
-// obtainGrants shows the grants that the image doesn't have yet, asks question, and stores the grants. answered
-// reports whether the user was asked: not without new grants, and not with --trust. others are further grants that
-// don't come from grantsOfFile.
+// obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval.
+// others are needed in addition to the grants from grantsOfFile. answered reports whether the user was asked, which
+// doesn't happen if nothing is new or with --trust.
 func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (answered bool, err error) {
 	if n.file == nil {
 		return false, nil
@@ -106,7 +106,8 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 			continue
 		case g.kind == grantOfEnvFile:
 			text = summarizeNames(g.names)
-		case len(text) > maxGrantText: // would move the other lines out of the window
+		case len(text) > maxGrantText:
+			// A list this long would scroll the other grants off the screen.
 			return cli.Usagef("%s lists too many entries to show for approval (%s)", n.file.path, g.kind).
 				Advise("Remove some entries, or pass them as flags")
 		}
@@ -115,7 +116,8 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 	return nil
 }
 
-// grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image, or its setup.
+// grantsOfDisk returns the grant needed for image to read an existing instance's volume. None is needed if the
+// instance's latest run used the same image, or a setup built on it.
 func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
 	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image)) {
 		return nil
@@ -123,11 +125,13 @@ func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *
 	return []grant{{"files on the existing volume", []string{old.Name}}}
 }
 
-// grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line
-// need no grant.
+// grantsOfFile returns the access that berth.yaml gives to the image and to other people. Settings from the command
+// line don't need approval.
 func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	file := &n.fromFile.request
 	typed := &n.typed
+
+	// add appends a grant, merging in any earlier grant of the same kind.
 	add := func(kind string, names ...string) {
 		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
 			names = slices.Concat(grants[i].names, names)
@@ -138,6 +142,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		}
 	}
 
+	// Commands go first. showGrants relies on that.
 	if n.file.setup != nil {
 		n.file.addSetupGrants(add)
 	}
@@ -145,6 +150,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		add(grantOfTask, shellLine(command))
 	}
 
+	// Files and variables from this machine.
 	if n.uploadsWhatFileNames() {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
@@ -156,7 +162,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	const ofHost = "local environment variables"
 	add(ofHost, env.ofHost...)
 
-	// A template variable without "=value" takes its value from the environment of this machine.
+	// A template variable without "=value" also takes its value from the local environment.
 	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
 	secretName := func(r model.SecretRef) string { return r.Name }
 	shareName := func(m model.ShareMount) string { return m.Name }
@@ -165,7 +171,6 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	if isSharedCache(file.Cache) && typed.Cache == "" {
 		add("cache shared with other repositories", file.Cache)
 	}
-
 	if typed.After == nil {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
@@ -212,8 +217,8 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	}
 }
 
-// choicesOfProgram returns the settings of the file that can decide which program runs. A variable such as LD_PRELOAD can.
-// isOnlyTemplate reports that the file chooses at most the template.
+// choicesOfProgram returns the file's settings that can affect which code runs. That includes variables, because of
+// ones like LD_PRELOAD. onlyTemplate reports whether the file sets none of them except, possibly, the template.
 func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool) {
 	file := &n.fromFile.request
 	typed := &n.typed
@@ -227,26 +232,26 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 	before := len(choices)
 	add("template", file.Template.Name, typed.Template.Name != "")
 	templates := len(choices) - before
+
 	add("entrypoint", shellLine(file.Entrypoint), typed.Entrypoint != nil)
 	for _, text := range n.fromFile.variables {
 		add("var", variableName(text), false)
 	}
-
 	for _, text := range n.fromFile.env.variables {
 		add("env", variableName(text), false)
 	}
 	return choices, len(choices) == templates
 }
 
-// givesTypedValuables reports whether the command line gives the container something that may be private.
+// givesTypedValuables reports whether the command line gives the container anything that may be private.
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
 	return n.hasKeptSecrets || len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
 		typed.API != "" && typed.API != model.APINone || isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
 }
 
-// uploadsWhatFileNames reports whether the directory of the upload is that of berth.yaml. The command line may repeat it, as
-// the command for a new upload does.
+// uploadsWhatFileNames reports whether the directory to upload is the one that berth.yaml asks for. That's still the
+// case if the command line names the same directory, as the suggested command for uploading again does.
 func (n *createFlags) uploadsWhatFileNames() bool {
 	return n.upload.dir != "" && n.upload.dir == n.fromFile.upload.dir
 }
@@ -269,8 +274,8 @@ func publicKeys(t *model.Template, values map[string]string) (keys []string) {
 	return keys
 }
 
-// openPorts returns the ports that berth.yaml opens implicitly: its own SSH ports and its template's open ports. The SSH
-// port of a template isn't among these ports, because the SSH server there asks for a key.
+// openPorts returns the ports that berth.yaml opens implicitly: its own SSH ports, and the published ports of the
+// template it selects. A template's SSH port isn't included, because its SSH server requires a key.
 func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 	for _, p := range n.fromFile.request.Ports {
 		if p.IsPublished() {
@@ -285,8 +290,8 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 	return ports
 }
 
-// costsOfJob returns the settings of berth.yaml that make a job expensive, as one grant: a job starts without a question
-// about its price, so a person must agree once to these numbers together.
+// costsOfJob returns the settings in berth.yaml that make a job expensive, as a single grant. Jobs start without a
+// price confirmation, so the user approves this combination once instead.
 func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 	file := &n.fromFile
 	typed := &n.typed
@@ -297,7 +302,6 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 	if file.request.Ranks > 0 && typed.Ranks == 0 {
 		parts = append(parts, "a gang of "+strconv.Itoa(file.request.Ranks))
 	}
-
 	if file.array.applyTo(nil) != nil {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}

@@ -14,24 +14,26 @@ import (
 	"berth/model"
 )
 
-// The server knows nothing about berth.yaml. To find the line behind a refusal, the CLI repeats the dry run without one
-// setting at a time. That works for every rule the server has, including future ones.
+// The server knows nothing about berth.yaml. To find the line that caused a request to be rejected, the CLI repeats
+// the dry run with one setting removed at a time. That works for every rule the server has, including future ones.
 
 // withHelp adds a setting's description to an error.
 func withHelp(err *message.Error, flag *pflag.Flag) error {
-	if flag.Name == "gpus" { // other tools take A100:2, 24GB or a mapping
+	if flag.Name == "gpus" { // other tools accept A100:2, 24GB or a mapping here
 		return err.Advise("Use gpus: 2 for the count, and gpu-type: A100 or gpu-memory: 24GiB for the kind")
 	}
 	_, help := pflag.UnquoteUsage(flag)
 	return err.Advise("Usage of %s: %s", flag.Name, help)
 }
 
-// blame prefixes an error with the lines on which the file sets any of the keys. err may be nil.
+// blame prefixes err with the locations in berth.yaml that set any of the keys. err may be nil.
 func (n *createFlags) blame(err error, keys ...string) error {
 	if err == nil {
 		return nil
 	}
 
+	// A task adds to lists and overrides everything else. So search from the end, and for keys that aren't lists,
+	// blame only the last occurrence.
 	var places, names []string
 	flags := taskLevel.flags(&requestFlags{})
 	for _, s := range slices.Backward(n.fromFile.settings) {
@@ -40,7 +42,6 @@ func (n *createFlags) blame(err error, keys ...string) error {
 			places, names = slices.Insert(places, 0, s.Place), append(names, key) // a task adds to lists, and overrides the rest
 		}
 	}
-
 	if len(places) == 0 {
 		return err
 	}
@@ -52,7 +53,8 @@ func (n *createFlags) blame(err error, keys ...string) error {
 	return located
 }
 
-// blameTemplate is blame for the error of a template lookup.
+// blameTemplate points a "not found" error at the template setting in berth.yaml, unless the template was given on
+// the command line.
 func (n *createFlags) blameTemplate(err error) error {
 	if n.typed.Template.Name != "" || model.CodeOf(err) != model.CodeNotFound {
 		return err
@@ -60,7 +62,7 @@ func (n *createFlags) blameTemplate(err error) error {
 	return n.blame(err, "template")
 }
 
-// blameUpload is blame for an error about the directory to upload.
+// blameUpload points an error at the upload setting in berth.yaml, if that's where the directory came from.
 func (n *createFlags) blameUpload(err error) error {
 	if !n.upload.isFromFile() {
 		return err
@@ -68,13 +70,13 @@ func (n *createFlags) blameUpload(err error) error {
 	return n.blame(err, "upload")
 }
 
-// tryRequest is planInstance with the file's lines in its errors.
+// tryRequest is like planInstance, but its errors point to the lines in berth.yaml that caused them.
 func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
 	planned, err := planInstance(ctx, cl, r, findsImage)
 	return planned, n.explainRefusal(ctx, cl, r, err)
 }
 
-// explainRefusal blames the settings that caused the server to refuse r. err may be nil.
+// explainRefusal finds the settings that made the server reject r, and adds their locations to err. err may be nil.
 func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, err error) error {
 	if n.file == nil || !isAboutRequest(err) {
 		return err
@@ -110,12 +112,13 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 	return n.blame(err, cures...)
 }
 
+// isAboutRequest reports whether err means that the server rejected the contents of the request.
 func isAboutRequest(err error) bool {
 	code := model.CodeOf(err)
 	return code.IsImpossible() || slices.Contains([]model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied}, code)
 }
 
-// withoutSetting returns a request as it would be if the file didn't have a key.
+// withoutSetting returns r as it would be if berth.yaml didn't set key.
 func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) model.CreateInstanceRequest {
 	fields := map[string][]any{
 		"var":         {&r.Template.Variables},
@@ -137,11 +140,11 @@ func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) 
 			fields = append(fields, o.Value)
 		}
 	}
-
 	for _, field := range fields {
 		reflect.ValueOf(field).Elem().SetZero()
 	}
 
+	// A request needs a name and a template, so use placeholders.
 	switch key {
 	case "name":
 		r.Name = "unnamed"
@@ -149,6 +152,7 @@ func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) 
 		r.Template = model.TemplateChoice{Name: shellTemplate}
 	}
 
+	// Restore whatever the command line set.
 	typed := n.typed
 	typed.Volume = r.Volume // already resolved
 	model.Overlay(&r, &typed)

@@ -6,7 +6,7 @@ import (
 
 type schema = map[string]any
 
-// berthFileSchema returns the JSON schema of berth.yaml, with which editors complete and check the file.
+// berthFileSchema returns the JSON schema for berth.yaml, which editors use for completion and validation.
 func berthFileSchema() schema {
 	root := sharedLevel.schema(schema{
 		setupKey: setupLevel.commandSchema("commands that install dependencies; the result is cached as an image"),
@@ -25,17 +25,17 @@ func berthFileSchema() schema {
 	return root
 }
 
-// commandSchema returns the schema of a command, or of an object with a command and the settings of a level.
+// commandSchema returns a schema that accepts either a command, or an object with a command and this level's settings.
 func (at level) commandSchema(description string) schema {
 	command := schema{"description": description, "type": []string{"string", "array"}}
 	object := at.schema(schema{commandKey: command, commandsKey: command})
-	if at != setupLevel { // which may have only root commands
+	if at != setupLevel { // a setup may consist of nothing but root commands
 		object["oneOf"] = []schema{{"required": []string{commandKey}}, {"required": []string{commandsKey}}}
 	}
 	return schema{"description": description, "anyOf": []schema{command, object}}
 }
 
-// schema returns the schema of an object with the settings of a level, and with further keys.
+// schema returns the schema of an object that has this level's settings in addition to the given properties.
 func (at level) schema(properties schema) schema {
 	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { properties[f.Name] = flagSchema(f) })
 	return schema{"type": "object", "properties": properties, "additionalProperties": false}

@@ -17,9 +17,9 @@ import (
 	"berth/model"
 )
 
-// The settings of berth.yaml have the names of flags, and the flags parse their values.
+// The settings in berth.yaml are named after flags, and are parsed by those flags.
 
-// level is a part of berth.yaml.
+// level says where in berth.yaml a setting appears: at the top level, in a task or in the setup.
 type level int
 
 const (
@@ -28,10 +28,11 @@ const (
 	setupLevel
 )
 
-// setupSettings are the settings that the setup can have. It gets the image, the variables and the shares of its job.
+// setupSettings are the general settings that a setup accepts. It inherits the image, variables and shares from its
+// job.
 var setupSettings = []string{"cpus", "memory", "storage", "max-duration", "gpus", "gpu-type"}
 
-// flags returns the flags whose names are the settings of a level. The flags write to r.
+// flags returns a flag for each setting that's allowed at this level. The flags store their values in r.
 func (at level) flags(r *requestFlags) *pflag.FlagSet {
 	c := &cobra.Command{}
 	r.addFlags(c)
@@ -53,7 +54,7 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 	return allowed
 }
 
-// apply sets the settings of a task in r.
+// apply stores a task's settings in r.
 func (f *berthFile) apply(t *task, r *requestFlags) error {
 	flags := t.level.flags(r)
 	for _, s := range t.settings {
@@ -91,7 +92,6 @@ func (at level) hintFor(name string) string {
 	if dashed := strings.ReplaceAll(name, "_", "-"); at.flags(&requestFlags{}).Lookup(dashed) != nil {
 		return "Did you mean " + dashed + "?"
 	}
-
 	if hint := cli.SettingHint(name); hint != "" {
 		return "Hint: " + hint
 	}
@@ -109,6 +109,7 @@ func (at level) hintFor(name string) string {
 	return valid
 }
 
+// setFlag passes a setting's values to its flag, as if they had been given on the command line.
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	values, err := s.Values()
 	switch {
@@ -120,11 +121,11 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	case !isList(flag):
 		err = withHelp(s.Errorf("expected a single value, not a mapping"), flag)
 	}
-
 	if err != nil {
 		return err
 	}
 
+	// Paths are relative to the directory that contains berth.yaml.
 	if slices.Contains([]string{"upload", "env-file", "follow-links"}, flag.Name) {
 		values = output.Map(values, func(path string) string { return absolutePath(f.folder.Path, path) })
 		if slices.ContainsFunc(values, f.folder.IsOnOtherDrive) {
@@ -144,7 +145,7 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	return nil
 }
 
-// accessValues returns WHAT=WHO for each key of access. WHO can be a list of users.
+// accessValues converts the access mapping to WHAT=WHO values for --access. WHO can be a list of users.
 func accessValues(access input.Setting) (values []string, err error) {
 	grants, err := access.Settings()
 	if err != nil {
@@ -161,7 +162,7 @@ func accessValues(access input.Setting) (values []string, err error) {
 	return values, nil
 }
 
-// absolutePath returns the absolute path for a path in berth.yaml in dir.
+// absolutePath resolves path against dir, unless it's already absolute.
 func absolutePath(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -172,11 +173,14 @@ func absolutePath(dir, path string) string {
 // fileSettings is what berth.yaml sets for one instance or job.
 type fileSettings struct {
 	requestFlags
-	command  []string        // of the task; nil: the command is typed, or there is none
-	settings []input.Setting // the top level, then the task
+
+	// command is the task's command. It's nil if the command came from the command line, or if there is none.
+	command []string
+	// settings holds the top-level settings, followed by the task's.
+	settings []input.Setting
 }
 
-// useFile sets n.fromFile to the settings of the file and of a task, which may be nil.
+// useFile fills in n.fromFile from the file's top-level settings and those of t, which may be nil.
 func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err error) {
 	from := &n.fromFile.requestFlags
 	dir := n.file.folder
@@ -185,7 +189,9 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 		return err
 	}
 
-	if kind == model.KindJob { // the lifetime of a notebook must not delete a long job
+	// Jobs don't inherit top-level settings that are meant for an instance. In particular, a notebook's lifetime
+	// must not delete a long-running job.
+	if kind == model.KindJob {
 		from.lifetime = nil
 	}
 
@@ -204,7 +210,8 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 		n.fromFile.settings = slices.Concat(n.fromFile.settings, of.settings)
 	}
 
-	if n.file.setup != nil || len(n.file.tasks) > 0 || n.file.shared.command != nil { // commands of the file need its code
+	// The file's commands need the project's code, so upload it by default.
+	if n.file.setup != nil || len(n.file.tasks) > 0 || n.file.shared.command != nil {
 		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
 	}
 
@@ -212,7 +219,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	from.variables = withoutNames(from.variables, n.variables)
 	from.env.variables = withoutNames(from.env.variables, n.env.variables)
 
-	// The upload and the environment files that berth.yaml names must be inside its own folder.
+	// The upload and the env files named in berth.yaml must be inside its directory.
 	from.env.confinedTo = dir
 	if err := from.complete(a); err != nil && from.lifetime != nil && *from.lifetime == 0 {
 		return n.blame(err, "lifetime")
@@ -228,9 +235,10 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	return n.blame(err, "follow-links")
 }
 
-// override puts the settings of a task on top of the shared settings of the file.
+// override applies a task's own settings on top of the file's shared settings.
 func (r *requestFlags) override(own *requestFlags) {
-	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 { // these settings need GPUs
+	// A task without GPUs doesn't inherit settings that need them.
+	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 {
 		r.request.IdleTimeout = nil
 		r.request.Resources.GPUFraction = nil
 	}
@@ -247,7 +255,7 @@ func (r *requestFlags) override(own *requestFlags) {
 	r.upload.followed = append(r.upload.followed, own.upload.followed...)
 }
 
-// withoutNames removes variables, NAME=VALUE or NAME, whose names are also in others.
+// withoutNames removes from texts the variables that are also set in others. Each element is NAME=VALUE or NAME.
 func withoutNames(texts, others []string) []string {
 	return slices.DeleteFunc(texts, func(text string) bool {
 		return slices.ContainsFunc(others, func(other string) bool { return variableName(other) == variableName(text) })

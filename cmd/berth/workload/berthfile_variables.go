@@ -13,7 +13,7 @@ import (
 	"berth/model/process"
 )
 
-// namedValues is like Values, but a key without a value becomes NAME, as in the flag --env NAME.
+// namedValues is like s.Values, but a key without a value becomes a bare NAME, as in --env NAME.
 func namedValues(s input.Setting) (values []string, err error) {
 	if !s.IsObject() {
 		return s.Values()
@@ -34,7 +34,8 @@ func namedValues(s input.Setting) (values []string, err error) {
 	return values, err
 }
 
-// foreignVariable matches the substitutions of dstack and dev containers, which would reach the program as plain text.
+// foreignVariable matches the substitution syntax of dstack and dev containers. berth doesn't expand it, so the
+// program would get it as literal text.
 var foreignVariable = regexp.MustCompile(`\$\{\{ *(secrets|env|run)\.[^}]*\}\}|\$\{(local|container)(Env:|WorkspaceFolder)[^}]*\}`)
 
 // readSetting reads the env key of berth.yaml.
@@ -61,7 +62,7 @@ func (e *envFlags) readSetting(s input.Setting) error {
 	return err
 }
 
-// checkRequired refuses a request that lacks a variable that berth.yaml requires.
+// checkRequired returns an error for each variable that berth.yaml requires but the request doesn't set.
 func (n *createFlags) checkRequired() error {
 	var missing []error
 	for _, s := range n.fromFile.env.required {
@@ -75,8 +76,11 @@ func (n *createFlags) checkRequired() error {
 }
 
 var (
+	// launcherVariable matches a use of a SkyPilot or dstack variable. It captures the name with and without its
+	// prefix.
 	launcherVariable = regexp.MustCompile(`\$\{?((?:SKYPILOT|DSTACK)_(\w+))`)
-	// ownVariables has berth's equivalents of SkyPilot's and dstack's variables, by name without the prefix.
+
+	// ownVariables maps those variables, without their prefix, to berth's equivalents.
 	ownVariables = map[string]string{
 		"NODE_RANK":         "$BERTH_RANK",
 		"NUM_NODES":         "$BERTH_SIZE",
@@ -90,6 +94,7 @@ var (
 	}
 )
 
+// noteForeignVariables warns if script uses a SkyPilot or dstack variable that neither it nor env sets.
 func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
 	for _, m := range launcherVariable.FindAllStringSubmatch(script, -1) {
 		if !strings.Contains(script, m[1]+"=") && !slices.ContainsFunc(env, func(v process.EnvVar) bool { return v.Name == m[1] }) {

@@ -7,6 +7,7 @@ import (
 	"berth/cmd/berth/cli"
 )
 
+// CacheCommand returns the "berth cache" command group.
 func CacheCommand(a *cli.App) *cobra.Command {
 	return a.Group("cache", "Manage the files that your jobs keep in ~/.cache", nil, nil, &cobra.Command{
 		Use:     "clear",

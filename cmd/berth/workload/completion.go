@@ -15,7 +15,7 @@ import (
 	"berth/model"
 )
 
-// FlagCompletions returns the completion of flags by their names.
+// FlagCompletions returns the shell completion functions for flag values, keyed by flag name.
 func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 	nodes := a.Complete(cli.NodeNames)
 	return map[string]cobra.CompletionFunc{
@@ -33,8 +33,8 @@ func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 	}
 }
 
-// completeVariables offers the variables of the template that the command line names, or else of the
-// template for jobs.
+// completeVariables completes the variables of the template given with --template, or else of the default job
+// template.
 func completeVariables(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		template := cmp.Or(c.Flag("template").Value.String(), defaultJobTemplate)
@@ -49,16 +49,18 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// completeCopyPath offers the instances and the files of the working directory, because a shell that gets
-// names from a program doesn't add files. For a word with a slash or a colon, the shell completes files.
+// completeCopyPath completes instance names and files in the working directory. It lists the files itself, because
+// shells don't add them to a program's suggestions. Once the word has a slash or colon, the shell takes over.
 func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if strings.ContainsAny(start, `/\:`) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
+
 		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)
 		found := output.Map(names, func(n string) string { return n + ":/" })
-		entries, _ := os.ReadDir(a.Env.Path(".")) // a shell can't show an error
+
+		entries, _ := os.ReadDir(a.Env.Path(".")) // completion has no way to report an error
 		files := output.Map(entries, os.DirEntry.Name)
 		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
 		return append(found, files...), cobra.ShellCompDirectiveNoSpace

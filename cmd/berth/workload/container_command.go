@@ -14,9 +14,11 @@ import (
 	"berth/model/process"
 )
 
-// setCommand sets the command of a request. If the template has the variable "command", the variable gets the command,
-// and the template's own command stays, because it may do more than run the variable. setCommand replaces the
-// template's command if there is no such variable, or if the template only runs: SHELL -c ${command}.
+// setCommand sets the command that a request runs.
+//
+// If the template has a "command" variable, the command goes there and the template's own command is kept, because it
+// may do more than run the variable. The template's command is replaced if there is no such variable, or if it's just
+// "SHELL -c ${command}".
 func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest, command []string) error {
 	if len(command) == 0 {
 		return nil
@@ -41,14 +43,14 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 	return nil
 }
 
-// isShellOnly reports whether the command of a template only passes the variable to a shell.
+// isShellOnly reports whether a template's command does nothing but pass the "command" variable to a shell.
 func isShellOnly(command []string) bool {
 	args := []string{"-c", "${" + model.CommandVariable + "}"}
 	return slices.Equal(command, process.ShellCommand(args...)) || len(command) == 3 && slices.Equal(command[1:], args)
 }
 
-// programArguments returns a command as a program and its arguments. A single argument with blanks or
-// special characters is a line for the shell.
+// programArguments returns a command as a program and its arguments. A single argument that contains spaces or
+// special characters is run by a shell.
 func programArguments(command []string) []string {
 	if len(command) == 1 && cli.ShellQuote(command[0]) != command[0] {
 		return process.ShellCommand("-c", command[0])
@@ -64,7 +66,7 @@ func splitCommand(c *cobra.Command, args []string) (before, command []string) {
 	return args, nil
 }
 
-// shellLine returns a command as one line for a shell. A single argument is a line already.
+// shellLine returns a command as one line of shell code. A single argument is taken to be shell code already.
 func shellLine(command []string) string {
 	if len(command) == 1 {
 		return command[0]
@@ -72,8 +74,8 @@ func shellLine(command []string) string {
 	return strings.Join(output.Map(command, cli.ShellQuote), " ")
 }
 
-// commandText returns the entrypoint and the command of a run as one line for a shell. Both are empty
-// if they come from the image.
+// commandText returns a run's entrypoint and command as one line of shell code. An entrypoint or command that comes
+// from the image isn't in the spec, so it's left out.
 func commandText(s *model.RunSpec) string {
 	if s.CommandDir != "" {
 		return "cd " + cli.ShellQuote(s.CommandDir) + " && " + commandText(&model.RunSpec{Entrypoint: s.Entrypoint, Command: s.Command})

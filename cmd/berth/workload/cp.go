@@ -84,12 +84,13 @@ Good to know:
 			return copyAll(c.Context(), a, cl, sources, to)
 		}),
 	}
+
 	cmd.Flags().BoolP("recursive", "r", true, "ignored (directories are always copied recursively)")
 	addAllFilesFlag(cmd, &allFiles)
 	return cmd
 }
 
-// copyAll copies sources of one kind: all are local, or all are in instances.
+// copyAll copies sources to a destination. The sources must be either all local or all in instances.
 func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copySource, to copyPath) error {
 	if len(sources) > 1 { // the destination must be a directory
 		to.path = strings.TrimSuffix(to.path, "/") + "/"
@@ -97,6 +98,7 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyS
 	if sources[0].instance == "" {
 		return copyToInstance(ctx, a, cl, sources, to)
 	}
+
 	copyOne := copyFromInstance
 	if to.instance != "" {
 		copyOne = copyBetween
@@ -106,7 +108,7 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyS
 
 // copyPath is a source or the destination of a copy.
 type copyPath struct {
-	instance string // empty for this machine
+	instance string // empty for a local path
 	path     string
 }
 
@@ -152,9 +154,11 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 	return sources, to, nil
 }
 
-// pathInBackup matches NAME@WHEN:PATH if WHEN has colons or a dot: a time of day, or an age such as 1.5h.
+// pathInBackup matches NAME@WHEN:PATH where WHEN itself contains a colon or a dot, as in a time of day or an age such
+// as 1.5h.
 var pathInBackup = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
 
+// parseCopyPath parses INSTANCE:PATH or a local path.
 func parseCopyPath(env local.Env, text string) copyPath {
 	if m := pathInBackup.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
 		return copyPath{m[1], filepath.ToSlash(m[2])}
@@ -167,14 +171,14 @@ func parseCopyPath(env local.Env, text string) copyPath {
 	return copyPath{instance, filepath.ToSlash(inside)}
 }
 
-// isOwnedRef reports whether a text is OWNER/NAME, and no path of this machine.
+// isOwnedRef reports whether text is an instance written as OWNER/NAME, rather than a local path.
 func isOwnedRef(env local.Env, text string) bool {
 	owner, name := model.SplitOwnedRef(text)
 	_, err := os.Lstat(env.Path(owner))
 	return owner != "" && name != "" && err != nil && !strings.ContainsAny(owner, `/\`) && !strings.ContainsAny(name, `.\`)
 }
 
-// expandWildcards replaces local sources such as *.py by their files. The shells of Windows leave that to each program.
+// expandWildcards expands local patterns such as *.py on Windows, where shells leave that to the program.
 func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	for _, from := range sources {
 		var files []string
@@ -195,8 +199,8 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	return expanded
 }
 
-// completePath returns a path in an instance as an absolute path. A relative path is below the start directory. For a
-// path in a backup, the result has the id of a volume with the files of the backup.
+// completePath makes a path in an instance absolute, by resolving it against the instance's start directory. For a
+// path in a backup, it also replaces the backup's name with the ID of a temporary volume that holds its files.
 func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
 	if namesBackup(p.instance) {
 		if p.instance, err = openBackup(ctx, a, cl, p.instance); err != nil {
@@ -215,19 +219,20 @@ func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath
 
 	full := path.Join(dir, p.path)
 	if p.path == "" || strings.HasSuffix(p.path, "/") {
-		full = strings.TrimSuffix(full, "/") + "/" // a copy is placed inside
+		full = strings.TrimSuffix(full, "/") + "/" // the trailing slash means "copy into this directory"
 	}
 	return copyPath{p.instance, full}, nil
 }
 
-// findStartDir returns the directory in which the relative paths of an instance begin: / if the instance has no data
-// directory.
+// findStartDir returns the directory that relative paths in an instance or volume are resolved against. It's / if
+// there is no data directory.
 func findStartDir(ctx context.Context, cl *client.Client, instance string) (string, error) {
 	if v := volumeWithID(ctx, cl, instance); v != nil && v.Detached {
 		return cmp.Or(v.StartDir, "/"), nil
 	} else if v != nil {
 		instance = v.Instance
 	}
+
 	inst, err := cl.Instances.Get(ctx, instance)
 	if err != nil {
 		return "", err
@@ -235,7 +240,7 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 	return cmp.Or(inst.StartDir, "/"), nil
 }
 
-// copyFromInstance copies a file or directory of an instance to this machine.
+// copyFromInstance copies a file or directory from an instance to this machine.
 func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from copySource, to copyPath) error {
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
@@ -247,7 +252,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 
 	options := downloadOptions{allFiles: from.allFiles, isResult: isResult}
 	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
-		options.isResult = true // many jobs write their output elsewhere
+		options.isResult = true // many jobs write their output outside the results directory
 		if path.Clean(from.path) == process.ResultsPath {
 			options.source = cmp.Or(inst.Volume, inst.ID)
 		}
@@ -260,8 +265,9 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 	return unpackHere(a, dir, name, options, download)
 }
 
-// localDestination returns the directory and the name for a copy to this machine. The name is empty
-// for the whole file system of a container. Links in the path that the user has typed are followed.
+// localDestination returns the directory and file name to use for a copy to this machine. base is the source's name.
+// The returned name is empty when copying a container's whole filesystem. Symlinks in the path that the user typed
+// are followed.
 func localDestination(env local.Env, to, base string) (dir, name string, err error) {
 	info, err := os.Stat(env.Path(to))
 	switch {
@@ -285,7 +291,7 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 	return dir, name, nil
 }
 
-// copyToInstance copies files and directories of this machine into an instance, as one archive.
+// copyToInstance copies local files and directories into an instance, as a single archive.
 func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources []copySource, to copyPath) error {
 	if sources[0].path == "-" {
 		return cl.CopyTo(ctx, to.instance, path.Clean(to.path), a.Stdin)
@@ -346,9 +352,9 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 	return t.finish(err, to.instance+":"+path.Join(dir, name))
 }
 
-// remoteDestination returns the directory and the name for a copy into an instance. Unpacking an
-// empty archive there shows whether the path is a directory.
+// remoteDestination returns the directory and file name to use for a copy into an instance. base is the source's name.
 func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base string) (dir, name string, err error) {
+	// Find out whether the path is a directory by unpacking an empty tar archive, which is 1024 zero bytes, into it.
 	clean := path.Clean(to.path)
 	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(make([]byte, 1024))) // 1024 zeros: an empty tar archive
 	switch code := model.CodeOf(err); {

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// contentsOnly is the name of a copy whose files go directly into the destination.
+// contentsOnly is the copySource name that copies a directory's contents straight into the destination.
 const contentsOnly = "."
 
 // copySource is a file or directory to copy.
@@ -19,7 +19,7 @@ type copySource struct {
 	copyPath
 	// name is what the copy is called if the destination is a directory. It's "/" for a container's whole filesystem.
 	name string
-	// allFiles includes the files that tools act on (see folder.ProtectedPart).
+	// allFiles also copies files that the user's tools act on, such as .git. folder.ProtectedPart defines them.
 	allFiles bool
 }
 
@@ -45,7 +45,8 @@ func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed co
 	case namesContents(typed.path):
 		source.name = contentsOnly
 	case !source.allFiles && (typedName == "." || typedName == ".."):
-		// The name would come from the start directory, which the instance's owner chose. It could be .git or src.
+		// The name would come from the start directory, which the instance's owner chose. It could be .git or src,
+		// so use the instance's name instead.
 		_, instance := model.SplitOwnedRef(typed.instance)
 		source.name, _, _ = strings.Cut(instance, "@")
 	}

@@ -15,9 +15,10 @@ import (
 	"berth/model/setupcache"
 )
 
-// createFlags has what berth run and berth up share. Their request has layers: the command line overrides a task of
-// berth.yaml, which overrides the other settings of the file, which override the template. "Typed" means given on the
-// command line.
+// createFlags holds the flags shared by berth run and berth up, and builds their request.
+//
+// The request is made of layers. From highest to lowest priority, they are the command line, the task in berth.yaml,
+// the file's top-level settings, and the template. In this package, "typed" means given on the command line.
 type createFlags struct {
 	requestFlags // typed; after buildRequest, the request has all layers
 	typedFile    string
@@ -32,7 +33,8 @@ type createFlags struct {
 	file     *berthFile                  // nil: there is none
 	fromFile fileSettings
 
-	hasKeptSecrets bool // an earlier --env that berth up keeps looks like a secret
+	// hasKeptSecrets is set if berth up is reusing an earlier --env value that looks like a secret.
+	hasKeptSecrets bool
 }
 
 func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
@@ -55,7 +57,7 @@ func nameTwiceError(argument, flag string) error {
 	return cli.Usagef("name specified twice: %s and --name %s", argument, flag)
 }
 
-// readFile reads berth.yaml if there is one, and keeps the typed request apart.
+// readFile saves a copy of the typed request, and then reads berth.yaml if there is one.
 func (n *createFlags) readFile(env local.Env) (err error) {
 	n.typed = n.request
 	n.file, err = readBerthFile(env, n.typedFile)
@@ -65,8 +67,8 @@ func (n *createFlags) readFile(env local.Env) (err error) {
 	return err
 }
 
-// buildRequest merges the settings of the file and of a task, which may be nil, with the flags. kind replaces
-// that of the template.
+// buildRequest merges the flags with the settings from berth.yaml and from t, which may be nil. kind overrides the
+// template's kind.
 func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) error {
 	if err := n.readLayers(a, kind, of); err != nil {
 		return err
@@ -74,7 +76,7 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 	return n.mergeLayers(a, kind)
 }
 
-// readLayers completes the settings of the file and the flags with what they need from this machine.
+// readLayers fills in the values that the file's settings and the flags take from this machine, such as variables.
 func (n *createFlags) readLayers(a *cli.App, kind model.RunKind, of *task) error {
 	if n.file != nil {
 		if err := n.useFile(a, kind, of); err != nil {
@@ -89,18 +91,21 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 	merged := model.CreateInstanceRequest{Kind: kind}
 	model.Overlay(&merged, &n.fromFile.request)
 
+	// Drop the file's settings that the flags make obsolete.
 	if n.typed.Template.Name != "" && n.typed.Template.Name != merged.Template.Name {
-		merged.Template.Variables = nil // the variables of the file belong to another template
+		merged.Template.Variables = nil // they were meant for a different template
 	}
-	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 && merged.Serve == nil { // an idle timeout needs GPUs
-		merged.IdleTimeout = nil
+	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 && merged.Serve == nil {
+		merged.IdleTimeout = nil // it needs GPUs
 	}
 	if n.typed.After != nil {
 		merged.After = nil
 	}
+
 	model.Overlay(&merged, &n.request)
 	implyFaultPolicy(&merged.Spec, merged.RestartPolicy.Mode)
 	n.request = merged
+
 	if err := n.addRepository(a.Env); err != nil {
 		return err
 	}
@@ -111,7 +116,7 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 	return n.checkRequired()
 }
 
-// completeRequest adds what needs the daemon to the request: the id of a backup, and the command.
+// completeRequest fills in the parts of the request that need the server: the backup's ID and the command.
 func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
 	if strings.Contains(n.request.Volume, ":/") { // docker run --volume
 		return cli.Usagef("--volume can't mount a directory").Advise("Instead, %s", cli.MountHint)
@@ -137,20 +142,20 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	return n.blameTemplate(setCommand(ctx, cl, &n.request, command))
 }
 
-// hasSetup reports whether the image of the request may have to be replaced by that of a setup.
+// hasSetup reports whether berth.yaml has a setup that applies, so that its image may replace the request's.
 func (n *createFlags) hasSetup() bool {
 	return n.file != nil && n.file.setup != nil && !setupcache.IsImage(n.typed.Image)
 }
 
-// planInstance returns the instance that a request would create, or the refusal that the request would get. Without
-// findsImage, no registry is asked: the user may not have agreed to the image of berth.yaml yet.
+// planInstance does a dry run of r, and returns the instance it would create or the error it would get. Unless
+// findsImage is set, no registry is contacted, because the user may not have approved the image in berth.yaml yet.
 func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
 	r.DryRun = true
 	r.SkipsRegistry = !findsImage
 	return cl.Instances.Create(ctx, r)
 }
 
-// refuseImpossible returns the error that the creation of a planned instance would get because no node could ever run it.
+// refuseImpossible returns the error that creating a planned instance would fail with if no node could ever run it.
 func refuseImpossible(planned *model.Instance) error {
 	if p := &planned.Plan.Placement; p.Impossible {
 		return model.Errorf(model.CodeConflict, "%s", p.Message)
@@ -158,7 +163,7 @@ func refuseImpossible(planned *model.Instance) error {
 	return nil
 }
 
-// printPlan prints the answer to a dry run, and says whether the setup would run.
+// printPlan prints the result of a dry run, and says whether the setup would run.
 func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	if !n.hasSetup() {
 		return printPlacementPlan(ctx, a, cl, inst)
@@ -171,7 +176,7 @@ func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Clie
 	return printPlacementPlan(ctx, a, cl, inst)
 }
 
-// printPlacementPlan prints the answer to a dry run, and fails if the instance can't be placed now.
+// printPlacementPlan prints the result of a dry run, and returns an error if the instance can't be placed right now.
 func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	p := &inst.Plan.Placement
 	if inst.JobArray != nil {
@@ -180,10 +185,10 @@ func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst
 	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(cli.NewNameResolver(ctx, cl), p)); err != nil {
 		return err
 	}
+
 	if p.Impossible {
 		return model.Errorf(model.CodeConflict, "%s can never be scheduled", inst.Name)
 	}
-
 	if !p.Fits {
 		return model.Errorf(model.CodeConflict, "%s can't be scheduled right now", inst.Name)
 	}

@@ -19,11 +19,12 @@ import (
 
 // downloadOptions say how a container's files are stored on this machine.
 type downloadOptions struct {
-	// allFiles includes the files that tools act on (see folder.ProtectedPart).
+	// allFiles also stores files that the user's tools act on, such as .git. folder.ProtectedPart defines them.
 	allFiles bool
-	// isResult lists the files as job results, which uploads skip.
+	// isResult records the files as job results, so that later uploads skip them.
 	isResult bool
-	// source identifies a complete set of results, which must not mix with another. It's empty for a partial copy.
+	// source identifies a complete set of results, which must not be mixed with another set. It's empty when only
+	// some of the results are copied.
 	source string
 }
 
@@ -31,7 +32,7 @@ func addAllFilesFlag(c *cobra.Command, allFiles *bool) {
 	c.Flags().BoolVar(allFiles, "all-files", false, "include .git, berth.yaml and other files that your tools act on")
 }
 
-// unpackHere unpacks the tar archive that download writes to dir/name on this machine.
+// unpackHere calls download to get a tar archive, and unpacks it to dir/name on this machine.
 func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	destination := filepath.Join(dir, name)
@@ -56,8 +57,8 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	return t.finish(err, destination)
 }
 
-// claimResultsDir creates a directory for the results of source, and moves any other results in it out of the way.
-// add records what the caller puts there.
+// claimResultsDir creates a directory for the results of source. Any other results already there are moved aside, so
+// that the two sets don't mix. add is called to record the files that the caller puts there.
 func claimResultsDir(a *cli.App, dir, source string, add func(*archive.ResultList) error) error {
 	// #nosec G301 -- the umask applies
 	if err := os.MkdirAll(a.Env.Path(dir), 0o777); err != nil {
@@ -85,7 +86,7 @@ func noteSetAside(a *cli.App, dir string) {
 	a.PrintNote("Moved the previously downloaded results to %s", dir)
 }
 
-// maxProtectedNames limits the memory for the names of skipped files, because a container decides how many there are.
+// maxProtectedNames caps how many skipped names are kept in memory, since the container controls how many there are.
 const maxProtectedNames = 1000
 
 // excludeProtected reports whether an entry has a protected name or links to one, and remembers it for the summary.
@@ -106,7 +107,8 @@ func (t *transfer) excludeProtected(name string, entry *tar.Header) bool {
 	return true
 }
 
-// isOwnedByCaller reports whether the caller owns an instance, or the volume with an ID. If in doubt, it reports false.
+// isOwnedByCaller reports whether the caller owns ref, which is an instance or a volume ID. It reports false if a
+// lookup fails.
 func isOwnedByCaller(ctx context.Context, cl *client.Client, ref string) bool {
 	me, err := cl.Identity(ctx)
 	if err != nil {

@@ -52,6 +52,7 @@ The command stops when you disconnect. To keep it running, use nohup, setsid or 
 			return runExec(c.Context(), a, cl, instance, command, e)
 		}),
 	}
+
 	f := c.Flags()
 	f.SetInterspersed(false)
 	f.BoolVarP(&e.sendStdin, "stdin", "i", false, "pass stdin to the command")
@@ -62,7 +63,7 @@ The command stops when you disconnect. To keep it running, use nohup, setsid or 
 	return c
 }
 
-// splitInstanceAndCommand splits the arguments of exec.
+// splitInstanceAndCommand splits the arguments of berth exec into the instance name and the command to run.
 func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, command []string, err error) {
 	if len(args) > 0 && args[0] == "--" {
 		args = args[1:]
@@ -126,11 +127,11 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	return err
 }
 
-// A process that a signal has ended has the exit code signalExitCode plus the number of the signal.
+// signalExitCode plus a signal's number is the exit code of a process that was killed by that signal.
 const signalExitCode = 128
 
-// noteEndOfInstance prints the status of an instance if its run is stopping, has ended or is being replaced. The status
-// tells the user why a signal has ended the command.
+// noteEndOfInstance prints an instance's status if its run is stopping, has finished or is being replaced. That tells
+// the user why their command was killed.
 func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
 	inst, run := findLatestRun(ctx, cl, ref)
 	if run != nil && (run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal()) {
@@ -138,8 +139,8 @@ func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref s
 	}
 }
 
-// execOnTerminal runs a process on this terminal. The terminal is in raw mode, so that all keys, ^C
-// included, reach the process.
+// execOnTerminal runs a process attached to this terminal. It puts the terminal in raw mode, so that every key,
+// including Ctrl-C, goes to the process.
 func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance string,
 	spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if !a.IsInteractive() {
@@ -166,19 +167,21 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 }
 
 func terminalSize(a *cli.App) process.TerminalSize {
-	columns, rows := output.TerminalSize(a.Stdin, a.Stdout, a.Stderr) // on Windows, the input has no size
+	columns, rows := output.TerminalSize(a.Stdin, a.Stdout, a.Stderr) // on Windows, stdin has no size
 	return process.TerminalSize{Columns: uint16(columns), Rows: uint16(rows)}
 }
 
-// watchTerminalSize returns a channel with each size of the terminal that differs from the last one, and a function that
-// stops the watch.
+// watchTerminalSize returns a channel that receives the terminal's size whenever it changes, and a function that stops
+// watching. last is the size that the caller already knows.
 func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan process.TerminalSize, stop func()) {
 	out := make(chan process.TerminalSize)
 	done := make(chan struct{})
 	changed, stopWatch := prompt.WatchSize()
+
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for {
+			// Only send a size that's new. A send on a nil channel is never selected.
 			size := terminalSize(a)
 			ifNew := out
 			if size == last {

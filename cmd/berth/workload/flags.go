@@ -14,9 +14,9 @@ import (
 	"berth/model"
 )
 
-// addOptionFlags adds a flag for each option of a layer. A layer is a struct with optional settings, such as a
-// *model.CreateInstanceRequest; model.OptionsOf lists its fields with their flags and units. Without its flag, an option
-// stays unset, so that a file or the template can set it.
+// addOptionFlags adds a flag for each option in layer, which is a pointer to a struct of optional settings, such as
+// model.CreateInstanceRequest. An option stays unset unless its flag is given, so that berth.yaml or the template can
+// set it.
 func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 	for _, o := range model.OptionsOf(layer) {
 		value := optionFlag(o)
@@ -36,7 +36,7 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 
 var shorthands = map[string]string{"ports": "p"}
 
-// optionFlag returns the flag value for an option, or nil for an option with special flags, such as --env.
+// optionFlag returns the flag value for an option, or nil if the option has a flag of its own, such as --env.
 func optionFlag(o model.Option) pflag.Value {
 	switch field := o.Value.(type) {
 	case *string:
@@ -67,19 +67,19 @@ func optionFlag(o model.Option) pflag.Value {
 	return nil
 }
 
-// isList reports whether a flag can be used several times, so that a file can have a list of values.
+// isList reports whether a flag is repeatable, in which case berth.yaml can give it a list of values.
 func isList(f *pflag.Flag) bool {
 	_, isStandard := f.Value.(pflag.SliceValue)
 	return isStandard || f.Value.Type() == "strings"
 }
 
-// parseSecret reads NAME or NAME=VARIABLE.
+// parseSecret parses NAME or NAME=VARIABLE.
 func parseSecret(text string) ([]model.SecretRef, error) {
 	name, variable, _ := strings.Cut(text, "=")
 	return []model.SecretRef{{Name: name, Env: variable}}, nil
 }
 
-// parseShare reads a shared directory of a node as NAME or NAME:/TARGET.
+// parseShare parses NAME or NAME:/TARGET, where NAME is a shared directory on the node.
 func parseShare(text string) ([]model.ShareMount, error) {
 	var m model.ShareMount
 	if errors.Join(m.UnmarshalText([]byte(text)), m.Validate()) != nil {

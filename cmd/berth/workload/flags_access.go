@@ -18,7 +18,8 @@ const accessKey = "access"
 const accessUsage = "grant access as `WHAT=WHO`: web=members|public|USER,... (web app), " +
 	"results=members (results, metrics and job logs) or port:PORT=public (no login); WHAT=owner revokes it (repeatable)"
 
-// accessFlag holds the values of --access. Each one replaces the grant for its subject and leaves the others alone.
+// accessFlag holds the values of --access. Each one replaces the access to one subject (the web app, the results or a
+// port) and leaves the others alone.
 type accessFlag []cli.Access
 
 func (f *accessFlag) addFlag(c *cobra.Command) {
@@ -40,17 +41,17 @@ func (f *accessFlag) parse(text string) ([]cli.Access, error) {
 	return []cli.Access{a}, nil
 }
 
-// has reports whether there is a value for the subject of a.
+// has reports whether f already has a value for the same subject as a.
 func (f *accessFlag) has(a cli.Access) bool {
 	return slices.ContainsFunc(*f, func(other cli.Access) bool { return other.What == a.What && other.Port == a.Port })
 }
 
-// below returns the values that a higher layer doesn't replace.
+// below returns the values in f that aren't overridden by higher.
 func (f *accessFlag) below(higher accessFlag) accessFlag {
 	return slices.DeleteFunc(slices.Clone(*f), higher.has)
 }
 
-// applyToRequest sets the grants in a request that has the ports of all layers.
+// applyToRequest sets the access in r. The ports from all layers must already have been merged into r.
 func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) {
 	for _, a := range *f {
 		switch a.What {
@@ -89,7 +90,8 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 	return nil
 }
 
-// withPortAccess opens or closes a port, found by name or number. Opening adds a port that isn't in the list.
+// withPortAccess returns a copy of ports in which the port that a refers to, by name or number, is public or private.
+// If the port isn't in the list, it's added, as long as it's being made public or a defines it in full.
 func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	port, err := parsePortReference(a.Port)
 	if err != nil {
@@ -117,10 +119,12 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
 		return nil, cli.Usagef("can't make port %s private: SSH ports are always published and require a key", a.Port)
 	}
+
+	// An entry without a number only serves to publish a port that's defined elsewhere, so drop it if it's private.
 	return slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish }), nil
 }
 
-// grants returns the values that open something to others.
+// grants returns the values that give access to other people, in the syntax of --access.
 func (f *accessFlag) grants() (texts []string) {
 	for _, a := range *f {
 		switch {
@@ -133,7 +137,7 @@ func (f *accessFlag) grants() (texts []string) {
 	return texts
 }
 
-// grantsText returns the grants of an instance in the syntax of --access.
+// grantsText says who has access to an instance, in the syntax of --access.
 func grantsText(i *model.Instance) string { return strings.Join(grantsOf(i), " ") }
 
 func grantsOf(i *model.Instance) []string {
@@ -141,7 +145,7 @@ func grantsOf(i *model.Instance) []string {
 	return cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, i.PublicPorts)
 }
 
-// publicText returns what needs no login, such as "web,port:80".
+// publicText lists the parts of an instance that can be reached without logging in, such as "web,port:80".
 func publicText(i *model.Instance) string {
 	var subjects []string
 	for _, grant := range grantsOf(i) {

@@ -19,8 +19,8 @@ import (
 	"berth/model/redact"
 )
 
-// envFlags are the flags for environment variables. --env works as with docker run, and the files are read as
-// Docker Compose reads .env.
+// envFlags are the flags for environment variables. --env works as in docker run, and --env-file follows Docker
+// Compose's rules for .env files.
 type envFlags struct {
 	variables  []string
 	files      []string
@@ -38,8 +38,7 @@ func (e *envFlags) addFlags(c *cobra.Command) {
 	f.StringArrayVar(&e.files, "env-file", nil, "read environment variables from a .env file (repeatable)")
 }
 
-// read returns the variables of all flags. Later flags override earlier flags, and --env overrides
-// --env-file.
+// read returns the variables set by all the flags. Later flags override earlier ones, and --env overrides --env-file.
 func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 	for _, name := range e.files {
 		file, err := e.readFile(a, name)
@@ -82,7 +81,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 	return env, nil
 }
 
-// readFile reads a file of --env-file, and says which variables of this machine the file uses or misses.
+// readFile reads an --env-file, and tells the user which local variables it uses and which of them aren't set.
 func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	open := os.Open
 	if e.confinedTo != nil {
@@ -104,7 +103,8 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 		a.PrintNote("%s", warning)
 	}
 
-	if len(file.OfHost) > 0 && e.confinedTo == nil { // berth up shows the names when it asks for confirmation
+	// For a file named in berth.yaml, the approval prompt shows these names instead.
+	if len(file.OfHost) > 0 && e.confinedTo == nil {
 		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.OfHost, ", "))
 	}
 	return file, nil
@@ -137,7 +137,7 @@ func envRows(env []process.EnvVar) [][]string {
 	return output.Map(env, func(v process.EnvVar) []string { return []string{v.Name, v.Value} })
 }
 
-// specEnvRows returns the environment of a run. Nobody can read the values of secrets.
+// specEnvRows returns a run's environment as rows. Secrets are shown by name, because their values can't be read back.
 func specEnvRows(s *model.RunSpec) [][]string {
 	return append(envRows(s.Env), output.Map(s.Secrets, func(r model.SecretRef) []string { return []string{r.EnvName(), "secret " + r.Name} })...)
 }

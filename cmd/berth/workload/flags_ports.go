@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// parsePortList reads the value of --ports, such as 8080,db:5432/tcp.
+// parsePortList parses the value of --ports, such as 8080,db:5432/tcp.
 func parsePortList(text string) (ports []model.Port, err error) {
 	for text := range strings.SplitSeq(text, ",") {
 		port, err := parsePort(text)
@@ -21,7 +21,7 @@ func parsePortList(text string) (ports []model.Port, err error) {
 	return ports, nil
 }
 
-// parsePortReference reads a port, or just the name of a port that is defined elsewhere, such as in the template.
+// parsePortReference parses a port, or just the name of a port that's defined elsewhere, such as in the template.
 func parsePortReference(text string) (model.Port, error) {
 	if strings.ContainsAny(text, ":/") || isPortNumber(text) {
 		return parsePort(text)
@@ -29,7 +29,7 @@ func parsePortReference(text string) (model.Port, error) {
 	return model.Port{Name: text}, nil
 }
 
-// parsePort reads [NAME:]NUMBER[/PROTOCOL]. A port without a name has its number as name.
+// parsePort parses [NAME:]NUMBER[/PROTOCOL]. NAME defaults to the number.
 func parsePort(text string) (model.Port, error) {
 	address, protocol, _ := strings.Cut(text, "/")
 	name, number, hasName := strings.Cut(address, ":")

@@ -41,7 +41,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	r.upload.addFlags(c)
 }
 
-// addJobFlags adds the flags that only jobs have.
+// addJobFlags adds the flags that only apply to jobs.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
 	c.Flags().Func("gang", "`number` of ranks in a multi-node job; they start and stop together", func(text string) (err error) {
 		if r.request.Ranks, err = strconv.Atoi(text); err != nil || r.request.Ranks < model.MinGangSize || r.request.Ranks > model.MaxGangSize {
@@ -53,7 +53,7 @@ func (r *requestFlags) addJobFlags(c *cobra.Command) {
 	r.array.addFlags(c)
 }
 
-// complete adds to the request what depends on this machine: variables, and the time of the deletion.
+// complete fills in the parts of the request that depend on this machine: the variables and the deletion time.
 func (r *requestFlags) complete(a *cli.App) (err error) {
 	if r.lifetime != nil {
 		if *r.lifetime == 0 {
@@ -61,6 +61,7 @@ func (r *requestFlags) complete(a *cli.App) (err error) {
 		}
 		r.request.ToBeDeletedAt = time.Now().Add(*r.lifetime).UTC().Truncate(time.Second)
 	}
+
 	implyOneGPU(&r.request.Resources)
 	if r.request.Env, err = r.env.read(a); err != nil {
 		return err
@@ -68,7 +69,7 @@ func (r *requestFlags) complete(a *cli.App) (err error) {
 	return r.variables.mergeInto(a, &r.request)
 }
 
-// implyOneGPU makes a request for a share of a GPU ask for one GPU, unless the request has a number of GPUs.
+// implyOneGPU sets the GPU count to 1 if r asks for a fraction of a GPU but has no count.
 func implyOneGPU(r *model.ResourceRequest) {
 	if r.GPUCount == nil && r.GPUFraction != nil {
 		r.GPUCount = new(1)

@@ -17,14 +17,15 @@ const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), o
 	"or ,on-timeout:5 to requeue a job at its max duration (:never to disable). " +
 	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs"
 
-// noFaultPolicy removes the fault policy of the template or the instance, so that the workspace or the node decides.
+// noFaultPolicy clears the template's or the instance's fault policy, leaving the decision to the workspace or node.
 const noFaultPolicy model.FaultPolicy = "node"
 
-// addRestartFlag adds --restart, whose value has the form of model.Instance.DescribeRestart. The parts that the value
-// doesn't name stay unset, so that a template or the existing instance decides them.
+// addRestartFlag adds --restart, which uses the same syntax as model.Instance.DescribeRestart. Parts that the value
+// leaves out stay unset, so they come from the template or the existing instance.
 func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRequest) {
 	c.Flags().Func("restart", restartHelp, func(text string) error {
-		earlier := policies.RestartPolicy // of an earlier --restart; the last mode counts
+		// The flag can be repeated, and the last mode given wins.
+		earlier := policies.RestartPolicy
 		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
 			if advice := setRestartPart(strings.TrimSpace(part), spec, policies); advice != "" {
@@ -44,8 +45,8 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 	})
 }
 
-// implyFaultPolicy removes an inherited on-gpu-fault if the mode is "never", because the instance would still start again.
-// If another mode has replaced "never", the policy is inherited again.
+// implyFaultPolicy clears an inherited on-gpu-fault policy if the mode is "never", because that policy would still
+// restart the instance. If another mode later replaces "never", the policy is inherited again.
 func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
 	switch {
 	case mode == model.RestartNever && spec.OnFault == "":
@@ -55,7 +56,8 @@ func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
 	}
 }
 
-// setRestartPart sets one part of --restart, such as on-failure:3. For an invalid part it returns what to write.
+// setRestartPart applies one comma-separated part of --restart, such as on-failure:3. If the part is invalid, it
+// returns advice on what to write instead.
 func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest) (advice string) {
 	word, value, hasValue := strings.Cut(part, ":")
 	switch mode := model.RestartMode(word); {

@@ -20,8 +20,8 @@ func (v *variableFlags) addFlags(c *cobra.Command) {
 		"set a template variable: NAME=VALUE, or NAME to read it from the environment or a prompt (repeatable)")
 }
 
-// mergeInto adds the variables to a request. The value of a variable without = comes from the environment, or else
-// from the terminal.
+// mergeInto adds the variables to a request. A variable without "=" gets its value from the environment, or else from
+// a prompt.
 func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (err error) {
 	for _, text := range *v {
 		name, value, hasValue := strings.Cut(text, "=")
@@ -53,8 +53,8 @@ func setVariable(r *model.CreateInstanceRequest, name, value string) {
 	r.Template.Variables[name] = value
 }
 
-// refuseSecrets returns an error if a flag has the value of a secret variable, because all users of the host can read
-// command lines.
+// refuseSecrets returns an error if the value of a secret variable was given on the command line, where every user of
+// this machine can see it.
 func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, template string) error {
 	if !slices.ContainsFunc(*v, func(text string) bool { return strings.Contains(text, "=") }) {
 		return nil

@@ -44,9 +44,9 @@ Use 0 to pick a free local port.`,
 	return c
 }
 
-// portForward is a local port that leads to a port of an instance.
+// portForward is a local listener whose connections are forwarded to a port in an instance.
 type portForward struct {
-	instance string // its id
+	instance string // instance ID
 	remote   int
 	listener net.Listener
 }
@@ -101,7 +101,7 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	return listeners.Wait()
 }
 
-// parsePortMapping reads [LOCAL:]PORT. PORT may be the name of one of the instance's ports.
+// parsePortMapping parses [LOCAL:]PORT. PORT can also be the name of one of the ports in named.
 func parsePortMapping(text string, named []model.Port) (local, remote int, err error) {
 	here, there, both := strings.Cut(text, ":")
 	if !both {
@@ -128,8 +128,8 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	return local, remote, nil
 }
 
-// localWebAppURL returns the local URL of the web application, such as a notebook, at the forwarded port. The URL includes
-// the application's secret. The result is "" if no such application is known.
+// localWebAppURL returns the local URL of the web app behind a forwarded port, such as a notebook. The URL includes
+// the app's secret. It's empty if no web app is known to use the port.
 func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run, f *portForward) string {
 	i := slices.IndexFunc(run.Spec.Ports, func(p model.Port) bool { return p.Number == strconv.Itoa(f.remote) })
 	if i < 0 {
@@ -138,7 +138,7 @@ func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance
 
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil {
-		return ""
+		return "" // forwarding works without the URL
 	}
 
 	for _, w := range access.Endpoints {
@@ -149,7 +149,7 @@ func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance
 	return ""
 }
 
-// localAddress returns the address at which a browser on this machine reaches a listener.
+// localAddress returns the address that a browser on this machine can use to reach a listener.
 func localAddress(listening net.Addr) string {
 	a := listening.(*net.TCPAddr)
 	if a.IP.IsUnspecified() {
@@ -158,7 +158,7 @@ func localAddress(listening net.Addr) string {
 	return a.String()
 }
 
-// acceptConnections forwards connections until ctx ends, and then returns nil.
+// acceptConnections forwards connections until ctx is canceled, and then returns nil.
 func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *portForward) error {
 	var connections sync.WaitGroup
 	defer connections.Wait()
@@ -174,7 +174,7 @@ func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *po
 		}
 
 		connections.Go(func() {
-			defer conn.Close() // after the error has been reported
+			defer conn.Close() // close only after reporting any error
 			if err := forwardConnection(ctx, cl, f, conn.(*net.TCPConn)); err != nil && ctx.Err() == nil {
 				a.PrintNote("connection from %s to port %d failed: %s", conn.RemoteAddr(), f.remote, cli.ErrorText(err))
 			}
@@ -182,14 +182,15 @@ func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *po
 	}
 }
 
-// forwardConnection copies data between a local connection and the container until both directions
-// have ended.
+// forwardConnection copies data between a local connection and the container until both directions are closed.
 func forwardConnection(ctx context.Context, cl *client.Client, f *portForward, local *net.TCPConn) error {
 	remote, err := cl.Forward(ctx, f.instance, f.remote)
 	if err != nil {
 		return err
 	}
 	defer remote.Close()
+
+	// If either direction fails or ctx is canceled, close both connections to unblock the copies.
 	both, ctx := errgroup.WithContext(ctx)
 	defer context.AfterFunc(ctx, func() { _, _ = local.Close(), remote.Close() })()
 	both.Go(func() error { return copyStream(remote, local) })
@@ -197,7 +198,8 @@ func forwardConnection(ctx context.Context, cl *client.Client, f *portForward, l
 	return both.Wait()
 }
 
-// copyStream copies one direction. A closed connection is no error.
+// copyStream copies one direction of a connection, and then closes it for writing. It's not an error if the
+// connection has already been closed.
 func copyStream(to, from model.Stream) error {
 	_, err := io.Copy(to, from)
 	if err == nil {

@@ -17,7 +17,7 @@ stop if one fails. torchrun and accelerate find the other ranks automatically. F
 or deepspeed, add --launcher to run the command only on rank 0. With --sweep or --array,
 each task is a gang (NAME_3-0, NAME_3-1).`
 
-// printGangLines names the ranks of a gang that was just submitted, and the next commands.
+// printGangLines lists the ranks of a newly submitted gang, and suggests commands to run next.
 func printGangLines(a *cli.App, gang *model.Instance) {
 	if ranks := gang.GangRanks; gang.IsGang() && a.IsForPeople() {
 		a.PrintLine("  gang of %d ranks (%s to %s)", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
@@ -26,7 +26,7 @@ func printGangLines(a *cli.App, gang *model.Instance) {
 	}
 }
 
-// gangText describes the gang of a rank, or a whole gang; empty: the instance is neither.
+// gangText describes a gang, or a rank's place in its gang. It returns an empty string for any other instance.
 func gangText(i *model.Instance) string {
 	switch {
 	case i.Size == 0:
@@ -39,7 +39,7 @@ func gangText(i *model.Instance) string {
 	return fmt.Sprintf("%d ranks (resources are per rank)", i.Size)
 }
 
-// gangSections describe the ranks and the latest attempt of a whole gang.
+// gangSections describes a gang's ranks and its latest attempt.
 func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 	rows := [][]string{{"RANK", "NAME", "NODE", "PHASE", "REASON", "EXIT", "COST"}}
 	for _, m := range gang.GangRanks {
@@ -59,7 +59,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 
 	run, err := n.Run(gang.Run)
 	if err != nil {
-		return sections
+		return sections // show what we have without the run's details
 	}
 
 	return slices.Concat(sections, []output.Section{
@@ -69,7 +69,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 	}, jobSections(gang, run), failureSections(n, run, gang.Name))
 }
 
-// networkSections describe the network of a gang. network may be nil.
+// networkSections describes a gang's network. network may be nil.
 func networkSections(network *model.GangNetwork) []output.Section {
 	if network == nil {
 		return nil

@@ -33,11 +33,13 @@ them can use the instance's published ports.`,
   berth get train -o wide
   berth get train -o json | jq .latest_run.exit_code`,
 	}
+
 	w := cli.AddWatchFlags(c)
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		if err := cli.RejectBoth(c, "watch", "show-secrets"); err != nil {
 			return err
 		}
+
 		ctx := c.Context()
 		ref := args[0]
 		inst, err := cl.Instances.Get(ctx, ref)
@@ -51,6 +53,7 @@ them can use the instance's published ports.`,
 		case a.Format == "name":
 			return a.PrintResult(inst, inst.Ref(), "")
 		}
+
 		r, err := newInstanceReport(ctx, a, cl, inst, showSecrets)
 		if err != nil {
 			return err
@@ -68,8 +71,8 @@ func isRunID(ctx context.Context, cl *client.Client, ref string) bool {
 	return err == nil
 }
 
-// instanceReport is the output of berth get: an instance, its model.Explanation and model.InstanceEndpoints without the
-// fields that the instance has already, and its runs.
+// instanceReport is the output of berth get. It combines an instance with its runs, and with the fields of
+// model.Explanation and model.InstanceEndpoints that the instance doesn't already have.
 type instanceReport struct {
 	*model.Instance
 	Queue        *model.QueueEntry  `json:"queue,omitempty"`
@@ -81,12 +84,13 @@ type instanceReport struct {
 	SecretValues map[string]string  `json:"secret_values,omitempty"` // only with --show-secrets
 	Runs         []model.Run        `json:"runs,omitempty"`          // oldest first
 
-	hiddenSecrets []string // names
+	hiddenSecrets []string // names of the secrets left out without --show-secrets
 	forwardAdvice string
 }
 
-// newInstanceReport requests what the instance doesn't say itself. A part that fails is left out with a note, so that the
-// status is always available; only secrets that the user has asked for are required.
+// newInstanceReport fetches the rest of the information that berth get shows for inst. If a part can't be fetched, it
+// prints a warning and leaves that part out, so that the status is always available. The exception is secrets that
+// the user asked for.
 func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, showSecrets bool) (*instanceReport, error) {
 	r := &instanceReport{Instance: inst}
 	note := func(part string, err error) {
@@ -141,19 +145,19 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	return nil
 }
 
-// explanationSections say why a run is pending or idle, and which network a gang uses.
+// explanationSections says why a run is pending or idle, and which network a gang uses.
 func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
 	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network), []output.Section{{Label: "Idle", Text: r.Idle}})
 	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
-	if r.Borrowed && r.HasParts() { // a single run says so in runSections
+	if r.Borrowed && r.HasParts() { // for a single run, runSections shows this
 		sections = append(sections, output.Section{Label: "Guarantee", Text: borrowedGuarantee})
 	}
 	return sections
 }
 
-// endpointSections list each way to reach the instance once.
+// endpointSections lists each way to reach the instance, without duplicates.
 func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section {
 	rows := serviceRows(r.Instance, r.ServiceURLs)
 	for _, e := range r.Endpoints {
@@ -183,7 +187,7 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 // recentRuns is the number of runs that berth get shows without -o wide.
 const recentRuns = 5
 
-// historySections list the latest runs, or with isWide all runs with their IDs.
+// historySections lists the most recent runs. If wide is set, it lists all runs and includes their IDs.
 func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []output.Section {
 	shown := r.Runs
 	label := "Runs"

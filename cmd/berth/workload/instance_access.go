@@ -14,26 +14,28 @@ import (
 	"berth/model"
 )
 
-// An endpoint is a port of an instance. People reach it in up to three ways: as a page, through berthd's web proxy; as a
-// published port of the host; or with a command such as berth port-forward.
+// An endpoint is a port of an instance. There are up to three ways to reach one: as a web app through berthd's proxy,
+// as a published port on the node, or with a command such as berth port-forward.
 
-// webAppsOf returns the endpoints that have a page address: a URL by host name, which needs a login at berth.
+// webAppsOf returns the endpoints that have a web app URL, which has its own host name and requires a berth login.
 func webAppsOf(x *model.InstanceEndpoints) []model.Endpoint {
 	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.WebAppURL == "" })
 }
 
-// endpointText returns the URL or the command that leads to an endpoint.
+// endpointText returns the URL, command or address to use for an endpoint.
 func endpointText(w model.Endpoint) string {
 	return cmp.Or(w.URL, w.Command, fmt.Sprintf("%s:%d", w.Host, w.Port))
 }
 
-// accessLines returns the endpoints of an instance that has started and the command for a shell, or the commands that
-// show the endpoints later. A caller without the right to see the secrets gets only the addresses.
+// accessLines tells the user how to reach an instance. For a running instance, it lists the endpoints and the command
+// to open a shell. For a pending one, it lists the commands to use later. A caller who isn't allowed to see the
+// instance's secrets gets only the addresses.
 func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (lines []string) {
 	switch {
 	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
 		return nil
 	case inst.IsService && inst.Status != model.StatusFailed:
+		// A service's URLs are shown even if it isn't running yet.
 	case inst.Status == model.StatusPending:
 		return []string{"To open a shell once it's running: berth exec " + inst.Name, "To see its URLs: berth get " + inst.Name}
 	case inst.Status != model.StatusRunning:
@@ -51,7 +53,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	webApps := webAppsOf(access)
 	lines = output.Map(webApps, func(w model.Endpoint) string { return withName(w.Name, w.WebAppURL) })
 	for _, w := range access.Endpoints {
-		if w.WebAppURL == "" || w.Port != 0 { // a page needs no port-forward
+		if w.WebAppURL == "" || w.Port != 0 { // a web app needs no port-forward
 			lines = append(lines, withName(w.Name, endpointText(w)))
 		}
 	}
@@ -59,7 +61,9 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	if len(webApps) > 0 {
 		lines = append(lines, "To open it in a browser: berth ui "+inst.Name)
 	}
-	if len(webApps) == 0 || len(directEndpoints(access)) > 0 { // a caller who sees only pages may open no shell
+
+	// A caller who can only see the web apps isn't allowed to open a shell.
+	if len(webApps) == 0 || len(directEndpoints(access)) > 0 {
 		lines = append(lines, "To open a shell: berth exec "+inst.Name)
 	}
 	if advice := portForwardAdvice(ctx, cl, access); advice != "" {
@@ -68,13 +72,13 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	return lines
 }
 
-// directEndpoints returns the endpoints that have a published port or a command, and so are reachable without a page.
+// directEndpoints returns the endpoints that can be reached without the web proxy, by a published port or a command.
 func directEndpoints(x *model.InstanceEndpoints) []model.Endpoint {
 	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Command == "" && w.Port == 0 })
 }
 
-// withName puts the name of an endpoint before its address or command, so that the rest of the line can
-// be copied.
+// withName prefixes an address or command with its endpoint's name. The name goes first, so that the rest of the line
+// is easy to copy.
 func withName(name, address string) string {
 	if name == "" {
 		return address
@@ -82,8 +86,8 @@ func withName(name, address string) string {
 	return name + ": " + address
 }
 
-// portForwardAdvice returns a port-forward command if the instance listens only on the loopback
-// address of another host.
+// portForwardAdvice suggests a port-forward command if the instance listens only on another machine's loopback
+// address. Otherwise it returns an empty string.
 func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.InstanceEndpoints) string {
 	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return cli.IsLoopback(w.Host) })
 	if local < 0 || !runsOnAnotherHost(ctx, cl, access.Instance) {
@@ -101,10 +105,12 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 
+// runsOnAnotherHost reports whether an instance is known to run on a different machine than this command.
 func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) bool {
 	if u, err := url.Parse(cl.Address()); err == nil && u.Host != "" && !cli.IsLoopback(u.Hostname()) {
 		return true
 	}
+
 	_, run := findLatestRun(ctx, cl, instance)
 	if run == nil {
 		return false

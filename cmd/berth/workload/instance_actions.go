@@ -14,16 +14,18 @@ import (
 // instanceAction is a command that changes instances, such as stop.
 type instanceAction struct {
 	apply       actionFunc
-	targetPhase string // the phase in which --wait ends
-	// confirmVerb is the verb of a command that ends the processes of running instances, such as
-	// "Stop". On a terminal such a command asks before it ends the run of another user.
+	targetPhase string // the phase that --wait waits for
+
+	// confirmVerb is set for actions that kill an instance's processes, to a verb such as "Stop". On a terminal,
+	// those actions ask for confirmation before touching another user's run.
 	confirmVerb string
 }
 
-// actionFunc sends the request of an action. The client comes first, so that (*client.Client).StopInstance fits.
+// actionFunc sends an action's request. The client is the first parameter, so that method expressions such as
+// (*client.Client).StopInstance have this type.
 type actionFunc func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error)
 
-// applyAction applies an action to one instance after another.
+// applyAction applies an action to each instance in turn.
 func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction, w waitFlags) error {
 	apply := func(ref string) error {
 		inst, err := act.apply(cl, ctx, ref)
@@ -33,7 +35,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		defer noteActiveJobs(a, inst)
 
 		if w.enabled {
-			// Wait by id: the name of a deleted instance may belong to a new instance already.
+			// Wait by ID, because a deleted instance's name may already have been reused.
 			last, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
 			if err != nil {
 				return err
@@ -96,6 +98,7 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		}
 		return cl.RestartInstance(ctx, ref)
 	}
+
 	c := instanceActionCommand(a, cobra.Command{
 		Use:   "restart NAME...",
 		Short: "Restart instances",
@@ -110,8 +113,8 @@ As with berth start, you're asked before a job that succeeded runs again.`,
 	return c
 }
 
-// confirmAction asks before the action changes an instance of another user, or deletes a running
-// instance or an array.
+// confirmAction asks for confirmation before changing another user's instance, and before deleting a running instance
+// or an array.
 func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction) error {
 	me, err := cl.Identity(ctx)
 	if err != nil {

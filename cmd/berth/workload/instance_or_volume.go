@@ -9,15 +9,18 @@ import (
 	"berth/model"
 )
 
-// instanceOrVolume is what an argument of berth keep or berth transfer names. Either instance or volume is set.
+// instanceOrVolume is what an argument of berth keep or berth transfer refers to. Either instance or volume is set.
 type instanceOrVolume struct {
 	instance *model.Instance
 	volume   *model.Volume
-	// namesake is the volume of a deleted instance that had the same name and owner as instance; nil: there is none.
+
+	// namesake is the volume left by a deleted instance with the same name and owner as instance, or nil if there is
+	// none.
 	namesake *model.Volume
 }
 
-// findInstanceOrVolume prefers an instance or a job to the volume of a deleted one. The ID of a volume selects the volume.
+// findInstanceOrVolume looks up ref as an instance or job and, if there is none, as a volume. To select a volume that
+// has the same name as an instance, use its ID.
 func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (found instanceOrVolume, err error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -41,7 +44,7 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (f
 	return found, err
 }
 
-// instanceAndVolumeNames completes instances, jobs, and the volumes of deleted ones.
+// instanceAndVolumeNames lists instances, jobs and detached volumes, for shell completion.
 func instanceAndVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	instances, err := cli.InstanceNames(ctx, cl)
 	if err != nil {

@@ -37,7 +37,8 @@ func deleteInstance(a *cli.App) actionFunc {
 			return nil, err
 		}
 
-		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
+		// Deleting an array always deletes its results, whereas other volumes follow their storage policy. So this is
+		// the only case in which scripts need --yes. On a terminal, confirmAction has already asked.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
 		}
@@ -74,9 +75,9 @@ func keptFilesText(ctx context.Context, cl *client.Client, id string) []string {
 		Advise("To reuse it, create an instance with --volume %s", volumeNames(volumes)[at]).Lines()
 }
 
-// noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
+// noteKeptFilesOfGang says how long a deleted gang's volumes are kept, if any of them has data.
 func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
-	volumes, _ := listDetached(ctx, cl) // error ignored: the note is only an addition
+	volumes, _ := listDetached(ctx, cl) // the deletion succeeded, and this note is only informational
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
 		return v.MayHaveData() && slices.ContainsFunc(gang.GangRanks, func(m model.RankSummary) bool { return m.ID == v.Instance })
 	})

@@ -51,10 +51,12 @@ Limitations:
 			if reflect.ValueOf(*change).IsZero() {
 				return cli.Usagef("nothing to change").Advise("Run `berth set --help` for usage")
 			}
+
 			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0)
 			if err != nil {
 				return err
 			}
+
 			if change.After != nil && inst.Status == model.StatusPending {
 				return printState(c.Context(), a, cl, inst)
 			}
@@ -90,7 +92,7 @@ func (s *changeFlags) addFlags(c *cobra.Command) {
 	addChangeableFlags(c, change)
 }
 
-// request returns the change that the flags ask for; without flags, the zero value.
+// request returns the change that the flags ask for. It points to a zero value if no flags were given.
 func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err error) {
 	change := s.change
 	change.Description = model.Optional[string]{Set: s.description != nil, Value: s.description}
@@ -112,7 +114,7 @@ func addMaxParallelFlag(c *cobra.Command, tasks **int) {
 		"maximum array tasks to run at a time, or none (doesn't stop running tasks)")
 }
 
-// addChangeableFlags adds a flag for each option that can change in an existing instance.
+// addChangeableFlags adds a flag for each option that can be changed after an instance is created.
 func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 	var fixed []string
 	for _, field := range model.InstanceFields {
@@ -120,12 +122,13 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 			fixed = append(fixed, field.Flag)
 		}
 	}
+
 	for _, layer := range []any{&change.Resources, &change.Spec, &change.PolicyRequest} {
 		addOptionFlags(c, layer, fixed...)
 	}
 }
 
-// printChange says which of the typed flags apply now, and what waits for the next start.
+// printChange reports an update, and says which changes took effect immediately and which wait for the next start.
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
 	text := inst.Name + " updated"
 	run := inst.LatestRun
@@ -156,6 +159,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		return nil
 	}
 
+	// List the flags that apply to the active run. Leave out --env and --env-file, whose values may be secret.
 	var now []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		isLater := slices.ContainsFunc(inst.NextStart, func(later model.Change) bool { return later.Flag == flag.Name })
@@ -166,7 +170,6 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 			now = append(now, flag.Name+" "+value)
 		}
 	})
-
 	if len(now) > 0 && inst.MayBeRunningOn != "" {
 		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(now, ", "))
 	} else if len(now) > 0 {
@@ -176,7 +179,6 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	if later := nextStartText(inst); later != "" {
 		a.PrintLine("  at next start: %s", n.About(inst, later))
 	}
-
 	for _, change := range inst.NextStart {
 		if port, ok := change.ClosedPort(); ok {
 			a.PrintLine("%s", n.About(inst, fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())))
@@ -192,7 +194,7 @@ func maxParallelText(a *model.Array) string {
 	return "no limit on parallel tasks"
 }
 
-// nextStartText returns the settings that the active run of an instance doesn't have, and how to start the instance again.
+// nextStartText lists the changes that will take effect at an instance's next start, with the command to restart it.
 func nextStartText(i *model.Instance) string {
 	if len(i.NextStart) == 0 {
 		return ""

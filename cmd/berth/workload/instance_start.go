@@ -31,6 +31,7 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 		}
 		return cl.StartInstanceWith(ctx, ref, options)
 	}
+
 	c := &cobra.Command{
 		Use:   "start NAME...",
 		Short: "Start a stopped instance or rerun a job",
@@ -56,15 +57,19 @@ package upgrade, and keeps only the data directory. Both move your other changes
 		Example: `  berth start nb --wait
   berth start train --memory 64GiB`,
 	}
+
+	// Accept all the flags of berth set, but keep them out of the help.
 	flags.addFlags(c)
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+
 	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume (detaches the old one)")
 	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "reset the root filesystem (keeps the data directory)")
 	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
 	return instanceActionCommand(a, *a.WithYesFlag(c), instanceAction{apply: start, targetPhase: "running"})
 }
 
-// confirmSecondCopy asks before an instance leaves its volume on an unreachable node, where it may still be running.
+// confirmSecondCopy asks for confirmation before giving an instance a fresh volume while it may still be running on an
+// unreachable node.
 func confirmSecondCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil || a.Yes || inst.MayBeRunningOn == "" {
@@ -74,7 +79,8 @@ func confirmSecondCopy(ctx context.Context, a *cli.App, cl *client.Client, ref s
 	return a.ConfirmEffects([]string{effect}, "Continue without that node?")
 }
 
-// changeBeforeStart changes an instance that has ended, or an array, and returns its id.
+// changeBeforeStart applies change to an instance and returns its ID. It fails if the instance has already been
+// started, unless it's an array.
 func changeBeforeStart(ctx context.Context, cl *client.Client, ref string, change *model.UpdateInstanceRequest) (id string, err error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {
@@ -84,6 +90,7 @@ func changeBeforeStart(ctx context.Context, cl *client.Client, ref string, chang
 		return "", model.Errorf(model.CodeConflict, "%s is already %s", inst.Name, strings.ToLower(string(inst.Status))).
 			Advise("To change its settings: `berth set %s`", ref).Advise("To restart it: `berth restart %s`", ref)
 	}
+
 	_, err = cl.Instances.Update(ctx, inst.ID, change, 0)
 	return inst.ID, err
 }

@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// printState prints the status of an instance, and for people also its price and its addresses.
+// printState prints an instance's status. In human-readable output, it adds the price and addresses.
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
 	n := cli.NewNameResolver(ctx, cl)
@@ -32,10 +32,10 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	return nil
 }
 
-// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
+// stateText returns an instance's status and message as a sentence, such as "nb is running".
 func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
 
-// briefStateText is stateText without the advice, which belongs on a line of its own.
+// briefStateText is like stateText, but leaves out the advice, which belongs on its own line.
 func briefStateText(i *model.Instance) string {
 	brief := *i
 	brief.Message = i.Text().Brief()
@@ -55,10 +55,11 @@ func statusPhrase(i *model.Instance) string {
 	return bare.DescribeStatus(i.LatestRun)
 }
 
-// schedulerTimeout is how long a command waits for the scheduler, which normally needs a hundredth of a second.
+// schedulerTimeout is how long a command waits for the scheduler, which normally takes about 10 ms.
 const schedulerTimeout = 2 * time.Second
 
-// awaitScheduler returns an instance once the scheduler has placed its run, or has said why the run waits.
+// awaitScheduler waits until the scheduler has either placed an instance's run or said why it has to wait, and returns
+// the instance's latest state.
 func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance) *model.Instance {
 	if inst.Reason != model.ReasonWaitingForPlacement {
 		return inst

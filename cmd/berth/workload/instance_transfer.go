@@ -39,6 +39,7 @@ Older backups stay with the previous owner until they expire.`,
 			return cli.ForEach(c.Context(), args, func(ref string) error { return transferOwnership(c.Context(), a, cl, ref, r) })
 		}),
 	}
+
 	c.Flags().StringVar(&r.To, "to", "", "workspace `member` to transfer to")
 	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files and image for the owner's secrets")
 	return a.WithYesFlag(c)

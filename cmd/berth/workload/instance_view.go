@@ -16,8 +16,9 @@ import (
 	"berth/model"
 )
 
-// detailColumns returns the columns after the status. What only matters after a run has ended needs -o wide in a list of
-// current work, and so does what only matters to interactive instances in a list of jobs.
+// detailColumns returns the columns that follow the status. To keep the table narrow, some need -o wide depending on
+// the list: columns about finished runs in a list of current work, and columns about interactive instances in a list
+// of jobs.
 func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 	isJobList := l.Array != "" || l.Kind == string(model.KindJob)
 	ofRun := func(show func(*model.RunSummary) string) func(*model.Instance) string {
@@ -42,7 +43,7 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 	}
 }
 
-// instanceView shows instances and jobs in a list with the flags l.
+// instanceView returns the table layout for a list of instances and jobs. The columns depend on the list's flags.
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
 	own := l.detailColumns()
 	if l.Array != "" {
@@ -72,7 +73,8 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	}
 }
 
-// otherDirectoryText tells jobs of other repositories apart from the one that their name means here.
+// otherDirectoryText returns the directory that a job was submitted from, if its name alone doesn't identify it for
+// the caller. That tells apart jobs with the same name from different repositories.
 func otherDirectoryText(i *model.Instance) string {
 	if !i.NeedsID {
 		return ""
@@ -80,7 +82,8 @@ func otherDirectoryText(i *model.Instance) string {
 	return i.LocalFolder.Path
 }
 
-// reasonText returns an instance's reason, with the progress of a pull or a move, or with the jobs that the instance waits for.
+// reasonText returns the reason for an instance's status. It adds the progress of an image pull or volume move, or the
+// jobs that the instance is waiting for.
 func reasonText(i *model.Instance) string {
 	if i.HasStaleInputs() && i.Status != model.StatusPending {
 		bare := *i
@@ -97,13 +100,13 @@ func reasonText(i *model.Instance) string {
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return words.Reason(i.Reason) + " " + jobs
 	}
-	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) { // other runs wait for this one
+	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) { // other runs are waiting for this one
 		return "blocking others"
 	}
 	return words.Reason(i.Reason)
 }
 
-// addressText returns the first address of an instance, and the number of its other addresses.
+// addressText returns an instance's first address, followed by a count of the others.
 func addressText(i *model.Instance) string {
 	switch len(i.Access) {
 	case 0:
@@ -114,8 +117,8 @@ func addressText(i *model.Instance) string {
 	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
 }
 
-// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (borrowed)". A run on borrowed GPUs may be
-// stopped for a waiting run.
+// gpusCell returns an instance's GPUs for a table cell, such as "2×A100" or "2×A100 (borrowed)". A run on borrowed
+// GPUs can be preempted by a queued run.
 func gpusCell(i *model.Instance) string {
 	text := gpusText(i.ResourcesInUse())
 	if i.HasParts() && i.Size > 0 && i.Resources.GPUCount > 0 {
@@ -139,7 +142,8 @@ const (
 	borrowedGuarantee = "none (borrowed GPUs); may be preempted with a warning if they're needed by another workspace or a run that was queued ahead of this one"
 )
 
-// guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
+// guaranteeText says whether another workspace can take a run's GPUs. It returns an empty string if guarantees don't
+// apply to the run.
 func guaranteeText(run *model.Run) string {
 	switch {
 	case run.Borrowed:
@@ -162,7 +166,7 @@ func gpusText(r *model.Resources) string {
 	return count
 }
 
-// instanceDetail returns the page of berth get. isWide shows all runs.
+// instanceDetail returns the sections that berth get prints. If wide is set, it lists all runs.
 func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []output.Section {
 	i := r.Instance
 	state := []output.Section{
@@ -225,7 +229,7 @@ func imageUpdateText(image *model.PinnedImage) string {
 	return image.Notice + ". To update: " + image.Command
 }
 
-// runSections describe the latest run of an instance.
+// runSections describes an instance's latest run. If the run can't be fetched, only its ID is shown.
 func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if i.Run == "" {
 		return nil
@@ -265,7 +269,8 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	return slices.Concat(sections, unusedSections(run), failureSections(n, run, i.Name))
 }
 
-// orAuto formats cores or memory. The amount is 0 until the placement, if it depends on the host.
+// orAuto formats an amount of CPU or memory. An amount that depends on the node is 0 until the run is placed, and is
+// shown as "auto".
 func orAuto(amount int64, format func(int64) string) string {
 	if amount == 0 {
 		return "auto"
@@ -303,7 +308,7 @@ func resourcesText(r *model.Resources) string {
 	return text
 }
 
-// priorityText is empty for the default priority.
+// priorityText describes an instance's priority, or returns an empty string if it's the default.
 func priorityText(i *model.Instance) string {
 	switch {
 	case i.Preemptible:

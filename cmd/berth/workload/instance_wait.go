@@ -40,6 +40,8 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 					return canceler.run(c.Context(), cl, w.timeout, func(ctx context.Context) error { return waitForJob(ctx, a, cl, inst, w) })
 				}
 			}
+
+			// From here on, we're waiting for a state rather than for a job to finish.
 			if canceler.enabled {
 				return cli.Usagef("--cancel-on-exit only works when waiting for a job to finish")
 			}
@@ -87,11 +89,11 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait; the default is extended while a volume is moving")
 }
 
-// waitForInstance waits until an instance reaches a phase, and shows the progress on standard
-// error.
+// waitForInstance waits until an instance reaches a phase, showing progress on stderr.
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
 	p := a.NewProgress()
 	defer p.Clear()
+
 	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
 		return nil, message.Errorf("interrupted").Advise("The operation continues in the background. To check on it: `berth ps`")
@@ -103,8 +105,8 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	return inst, err
 }
 
-// waitForAction is waitForInstance after a request for the phase. A stop is also complete if the instance has failed,
-// before or during the stop, because nothing runs any more.
+// waitForAction is like waitForInstance, for use after requesting the phase. A stop also counts as complete if the
+// instance failed before or during it, since nothing is running anymore.
 func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase string, timeout time.Duration) (*model.Instance, error) {
 	inst, err := waitForInstance(ctx, a, cl, id, phase, timeout)
 	if phase == "stopped" && model.CodeOf(err) == model.CodeConflict {
@@ -115,7 +117,8 @@ func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase
 	return inst, err
 }
 
-// waitBeyondMove is Client.Wait. But the default timeout begins again if a volume was on its way, which can take hours.
+// waitBeyondMove is like Client.Wait, but restarts the default timeout if the instance's volume was being moved, which
+// can take hours.
 func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
 	for {
 		wasIncoming := false
@@ -130,10 +133,10 @@ func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, t
 	}
 }
 
-// followProgress returns a function that shows each new state of an instance for which a command waits. When the run
-// begins to wait in the queue, the function also prints its position, its expected start and advice.
+// followProgress returns a callback that shows each new state of the instance being waited for. When a run enters the
+// queue, the callback also prints its position, its expected start and any advice.
 func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
-	described := "" // id of the run whose queueLines were printed
+	described := "" // ID of the last run whose queue position was printed
 	return func(i *model.Instance) {
 		if isQueued(i) && i.Run != described {
 			described = i.Run
@@ -146,8 +149,8 @@ func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *outpu
 	}
 }
 
-// showProgress shows stateText, or a progress bar on a terminal during a pull or a move. The wait for the scheduler
-// isn't shown, because each new run has this short wait.
+// showProgress shows an instance's state, or a progress bar on a terminal during an image pull or volume move. It
+// skips the brief wait for the scheduler, which every new run goes through.
 func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
 	if i.Reason == model.ReasonWaitingForPlacement {
 		return

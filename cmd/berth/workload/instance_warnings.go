@@ -8,10 +8,11 @@ import (
 	"berth/model"
 )
 
-// berth ends a run or an instance by itself for reasons such as its max duration, its lifetime, a budget or idle GPUs.
-// Some time before, the server adds a model.Warning with the time of the end, and with a fix that prevents the end.
+// berth stops a run or deletes an instance on its own for reasons such as its max duration, its lifetime, a budget or
+// idle GPUs. Ahead of that, the server adds a model.Warning that says when it will happen and how to prevent it.
 
-// warningSections describe what ends soon, each with a command that prevents the end. complete completes the commands.
+// warningSections describes each warning, along with a command that fixes it. Each text is passed through complete,
+// which fills in the commands it contains.
 func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
@@ -27,12 +28,12 @@ func warningSections(warnings []model.Warning, complete func(text string) string
 	return sections
 }
 
-// warningNotes returns a line for each warning of an instance that has a fix, and a line that says who waits for the
-// resources that the instance holds.
+// warningNotes returns the lines for each of an instance's warnings that has a fix, and a line that says who is
+// waiting for the instance's resources.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
 		text := message.Plain(i.Name+" "+output.Ending(w.EndsAt, w.Brief())).Advise("%s", w.Advice)
-		if w.Command == "" { // some messages have a command of their own
+		if w.Command == "" { // otherwise the message already includes a command
 			text = text.Advise("To keep it running: %s", w.Fix)
 		}
 		if w.Fix.Command != "" {
@@ -48,7 +49,7 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	return notes
 }
 
-// termLines say when a run that has just got its place must make room for other work.
+// termLines says when a newly placed run will have to give up its resources to other work.
 func termLines(i *model.Instance) (lines []string) {
 	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
 		lines = append(lines, output.Ending(w.EndsAt, w.Brief()))
@@ -60,8 +61,8 @@ func termLines(i *model.Instance) (lines []string) {
 	return lines
 }
 
-// endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
-// reason is shown only once there is a warning that the end is near.
+// endText says when and why an instance or its run will be ended automatically. If the reason is the instance's
+// lifetime, it's only shown once there is a warning.
 func endText(i *model.Instance) string {
 	switch {
 	case i.EndsAt.IsZero():
@@ -72,7 +73,7 @@ func endText(i *model.Instance) string {
 	return output.Remaining(i.EndsAt) + " (" + words.Reason(i.EndsReason) + ")"
 }
 
-// runEndText returns when a run ends by itself, and why.
+// runEndText says when and why a run will be ended automatically.
 func runEndText(r *model.Run) string {
 	end := r.LatestEnd()
 	reason := model.ReasonMaxDuration
@@ -94,7 +95,7 @@ func runEndText(r *model.Run) string {
 	return ""
 }
 
-// maxDurationText returns the maximum duration of a run and, while the run lives, its end.
+// maxDurationText returns a run's maximum duration and, unless the run has finished, the time when that's reached.
 func maxDurationText(r *model.Run) string {
 	if r.Spec.MaxDuration == 0 {
 		return ""

@@ -15,7 +15,7 @@ func jobCommand(a *cli.App) *cobra.Command {
 		jobResultsCommand(a), jobMetricsCommand(a), jobPruneCommand(a))
 }
 
-// findJob returns a job by name or id. An interactive instance is an error.
+// findJob looks up a job by name or ID. It returns an error if ref is an interactive instance.
 func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err == nil && inst.Kind != model.KindJob {

@@ -20,22 +20,24 @@ import (
 // jobCanceler implements --cancel-on-exit. It wraps a whole command, so it covers every way of giving up early.
 type jobCanceler struct {
 	enabled bool
-	jobs    []*model.Instance // those to cancel; never a setup that another command started
+
+	// jobs are the jobs to cancel. They never include a setup job that another command started.
+	jobs []*model.Instance
 }
 
-// cancelTimeout limits each wait for the server after an interrupt.
+// cancelTimeout is how long to wait for the server at each step after an interrupt.
 const cancelTimeout = 20 * time.Second
 
 func (j *jobCanceler) addFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&j.enabled, "cancel-on-exit", false, "cancel the job if this command is interrupted or times out")
 }
 
-// create creates a job that is canceled with the command.
+// create creates a job that will be canceled if the command fails.
 func (j *jobCanceler) create(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest) (*model.Instance, error) {
 	return j.track(ctx, func(ctx context.Context) (*model.Instance, error) { return cl.Instances.Create(ctx, r) })
 }
 
-// track is create for any request. An interrupt doesn't abort the request, because the server may create the job anyway.
+// track calls create, and remembers the job it returns so that it can be canceled.
 func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*model.Instance, error)) (*model.Instance, error) {
 	if !j.enabled {
 		return create(ctx)
@@ -56,13 +58,16 @@ func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*
 	return job, err
 }
 
-// run runs a command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including a setup.
+// run calls command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including any
+// setup.
 func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration, command func(context.Context) error) error {
 	if !j.enabled {
 		return command(ctx)
 	}
 
-	signal.Ignore(syscall.SIGPIPE) // in "berth run | tee", tee gets the interrupt too and exits first
+	// In "berth run | tee", tee gets the interrupt too and exits first. Survive that, so we can still cancel the jobs.
+	signal.Ignore(syscall.SIGPIPE)
+
 	limited, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -71,7 +76,7 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 		return nil
 	}
 
-	// The command's own advice would say that the job continues.
+	// Drop the error's own advice, which would say that the job keeps running.
 	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
 	if errors.Is(limited.Err(), context.DeadlineExceeded) {
 		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))

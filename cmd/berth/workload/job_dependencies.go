@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// addAfterFlag adds --after. Without the flag *after stays nil, and with the value "none" the list is empty.
+// addAfterFlag adds --after. If the flag isn't given, *after stays nil. With "none", it becomes an empty list.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
 	c.Flags().Var(quantity.ListFlag(after, func(text string) (more []model.Dependency, err error) {
@@ -30,7 +30,7 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 		"wait for JOB to succeed (JOB:any accepts any outcome); "+model.NoDependencies+" to clear (repeatable)")
 }
 
-// dependencyRows returns a row for each dependency, with its condition, its state and its inputs.
+// dependencyRows returns a row for each dependency, showing its condition, its state and where its results are.
 func dependencyRows(after []model.Dependency) [][]string {
 	return output.Map(after, func(d model.Dependency) []string {
 		state := string(d.State)
@@ -51,8 +51,8 @@ func dependencyRows(after []model.Dependency) [][]string {
 	})
 }
 
-// awaitedJobsText names the first job that prevents the start of an instance, and counts the other jobs. The text is
-// empty if the instance waits for no job.
+// awaitedJobsText names the first job that keeps an instance from starting, followed by a count of the others. It
+// returns an empty string if there is no such job.
 func awaitedJobsText(i *model.Instance) string {
 	var state model.DependencyState
 	switch i.Reason {
