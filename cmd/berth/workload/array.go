@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -47,7 +46,9 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest) {
 	if f.budget.Set {
 		r.Budget = f.budget.Value
 	}
-	r.JobArray = cmp.Or(f.applyTo(r.JobArray), r.JobArray)
+	if spec := f.applyTo(r.JobArray); spec != nil {
+		r.JobArray = spec
+	}
 }
 
 // applyTo returns a copy of old with the flags applied, or nil if the flags change nothing. old is nil for a job that
@@ -56,9 +57,14 @@ func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
 	}
+	if old == nil {
+		old = &model.ArraySpec{}
+	}
 
-	old = cmp.Or(old, &model.ArraySpec{})
-	spec := &model.ArraySpec{Indexes: *cmp.Or(f.indexes, &old.Indexes), Sweep: slices.Clone(old.Sweep)}
+	spec := &model.ArraySpec{Indexes: old.Indexes, Sweep: slices.Clone(old.Sweep)}
+	if f.indexes != nil {
+		spec.Indexes = *f.indexes
+	}
 	for _, p := range f.sweep {
 		if at := slices.IndexFunc(old.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }); at >= 0 {
 			spec.Sweep[at] = p
@@ -75,14 +81,20 @@ func checkArray(spec *model.ArraySpec) error {
 		return nil
 	}
 
-	spec, err := spec.WithoutRanges()
-	if err == nil {
-		_, err = spec.Layout()
+	usageError := func(err error) error {
+		fieldsToFlags := strings.NewReplacer(
+			"job_array.indexes", "--array",
+			"job_array.sweep", "--sweep",
+			"job_array", "the array")
+		return &cli.UsageError{Text: message.Of(err).Map(fieldsToFlags.Replace)}
 	}
 
+	expanded, err := spec.WithoutRanges()
 	if err != nil {
-		fieldsToFlags := strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array")
-		return &cli.UsageError{Text: message.Of(err).Map(fieldsToFlags.Replace)}
+		return usageError(err)
+	}
+	if _, err := expanded.Layout(); err != nil {
+		return usageError(err)
 	}
 	return nil
 }
@@ -94,16 +106,18 @@ func arrayPriceText(i *model.Instance) string {
 		return ""
 	}
 
-	p, tasks := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "task")
+	p := i.JobArray.Price
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
 	case p == nil && i.Resources.GPUCount > 0:
-		return "tasks can't start: the array has a budget, but its GPUs have no price. To remove the budget: berth set " + i.Name + " --budget none"
+		return "tasks can't start: the array has a budget, but its GPUs have no price. To remove the budget: berth set " +
+			i.Name + " --budget none"
 	case p == nil:
 		return "the budget has no effect because these resources have no price. To list prices: berth admin price ls"
 	}
 
+	tasks := words.Count(i.JobArray.Counts.Total, "task")
 	text := fmt.Sprintf("%s at up to %s/h each: ", tasks, words.Money(p.TaskRate))
 	if p.MaxCost > 0 {
 		text += "at most " + words.Money(p.MaxCost) + " without restarts"
@@ -121,9 +135,10 @@ func arrayPriceText(i *model.Instance) string {
 // if the array can never run.
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
-	p.Price = nil // the price of the array replaces the price of one run
-	if err := a.PrintResult(inst, inst.Ref(), "%s (%s): the first task %s",
-		inst.Name, words.Count(inst.JobArray.Counts.Total, "task"), placementText(n, &p)); err != nil {
+	p.Price = nil // the price of the whole array is printed instead
+	tasks := words.Count(inst.JobArray.Counts.Total, "task")
+	err := a.PrintResult(inst, inst.Ref(), "%s (%s): the first task %s", inst.Name, tasks, placementText(n, &p))
+	if err != nil {
 		return err
 	}
 
@@ -139,15 +154,20 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 // arrayReasonText says how many of an array's tasks are in each status. If those counts don't explain the array's own
 // status, they're preceded by its reason.
 func arrayReasonText(i *model.Instance) string {
-	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonTasksFailed}, i.Reason) {
-		return i.JobArray.Counts.String()
+	counts := i.JobArray.Counts.String()
+	switch i.Reason {
+	case "running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested,
+		model.ReasonTasksFailed:
+		return counts
 	}
-	return strings.TrimSpace(words.Reason(i.Reason)+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
+	return strings.TrimSpace(words.Reason(i.Reason)+" "+awaitedJobsText(i)) + ": " + counts
 }
 
 // valuesText returns a task's parameter values, such as "index=3 lr=0.1".
 func valuesText(i *model.Instance) string {
-	return strings.Join(output.Map(slices.Sorted(maps.Keys(i.Values)), func(name string) string { return name + "=" + i.Values[name] }), " ")
+	names := slices.Sorted(maps.Keys(i.Values))
+	pairs := output.Map(names, func(name string) string { return name + "=" + i.Values[name] })
+	return strings.Join(pairs, " ")
 }
 
 // arraySections describes an array or one of its tasks.
@@ -158,11 +178,16 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	}
 
 	indexes, parallel, _ := strings.Cut(a.Indexes, "%")
+	tasks := fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name)
+	sweep := output.Map(a.Sweep, func(p model.SweepParameter) []string {
+		return []string{p.Name, strings.Join(p.Values, ",")}
+	})
+
 	return []output.Section{
-		{Label: "Tasks", Text: n.About(i, fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name))},
+		{Label: "Tasks", Text: n.About(i, tasks)},
 		{Label: "Indexes", Text: indexes},
 		{Label: "Max parallel", Text: parallel},
-		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
+		{Label: "Sweep", IsVerbatim: true, Rows: sweep},
 		{Label: "Price", Text: arrayPriceText(i)},
 		{Label: "Cost", Text: totalCostText(i)},
 	}

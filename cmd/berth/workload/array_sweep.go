@@ -27,7 +27,8 @@ func splitValues(list string) (values []string) {
 	var value []byte
 	depth := 0 // number of open brackets
 	for at := 0; at < len(list); at++ {
-		switch c := list[at]; {
+		c := list[at]
+		switch {
 		case strings.HasPrefix(list[at:], `\,`):
 			at++ // drop the backslash and keep the comma
 		case c == ',' && depth == 0:
@@ -36,8 +37,8 @@ func splitValues(list string) (values []string) {
 			continue
 		case strings.IndexByte("([{", c) >= 0 && strings.ContainsAny(list[at:], ")]}"):
 			depth++
-		case strings.IndexByte(")]}", c) >= 0:
-			depth = max(0, depth-1)
+		case strings.IndexByte(")]}", c) >= 0 && depth > 0:
+			depth--
 		}
 		value = append(value, list[at])
 	}
@@ -46,22 +47,27 @@ func splitValues(list string) (values []string) {
 
 // readSweep reads the sweep mapping in berth.yaml. Each parameter has either a list of values, or a string in the
 // syntax of --sweep.
-func (f *arrayFlags) readSweep(all input.Setting) error {
-	settings, err := all.Settings()
+func (f *arrayFlags) readSweep(sweep input.Setting) error {
+	settings, err := sweep.Settings()
+	if err != nil {
+		return err
+	}
+
 	for _, s := range settings {
 		if s.IsObject() {
 			return s.Errorf("expected a list like [0.1, 0.01] or a range like 1..5")
 		}
 
-		p := model.SweepParameter{Name: s.Name}
-		if p.Values, err = s.Items(); err != nil {
+		values, err := s.Items()
+		if err != nil {
 			return err
-		} else if !s.IsList() {
-			p.Values = splitValues(p.Values[0])
 		}
-		f.sweep = append(f.sweep, p)
+		if !s.IsList() {
+			values = splitValues(values[0])
+		}
+		f.sweep = append(f.sweep, model.SweepParameter{Name: s.Name, Values: values})
 	}
-	return err
+	return nil
 }
 
 // noteUnusedValues warns about sweep parameters that appear in neither the command nor an environment variable. The
@@ -72,12 +78,17 @@ func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []stri
 	}
 
 	for _, p := range r.JobArray.Sweep {
+		variable := model.SweepVariable(p.Name)
 		uses := func(text string) bool {
-			return strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}") || strings.Contains(text, model.SweepVariable(p.Name))
+			hasPlaceholder := strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}")
+			return hasPlaceholder || strings.Contains(text, variable)
 		}
-		if !slices.ContainsFunc(command, uses) && !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return uses(v.Value) }) {
+
+		inCommand := slices.ContainsFunc(command, uses)
+		inEnv := slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return uses(v.Value) })
+		if !inCommand && !inEnv {
 			a.PrintNote("warning: the command doesn't use {%s}, so tasks will repeat the same work unless they read $%s",
-				p.Name, model.SweepVariable(p.Name))
+				p.Name, variable)
 		}
 	}
 }

@@ -58,17 +58,30 @@ func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 		return nil, err
 	}
 
-	f := &berthFile{path: path}
-	if f.folder, err = folder.Find(env, filepath.Dir(path)); err != nil {
+	dir, err := folder.Find(env, filepath.Dir(path))
+	if err != nil {
 		return nil, err
 	}
 
-	settings, err := input.ReadSettings(path, text)
+	f := &berthFile{path: path, folder: dir}
+	if err := f.parse(text); err != nil {
+		return nil, &cli.UsageError{Text: message.Of(err)}
+	}
+	return f, nil
+}
+
+// parse fills in f from the file's contents, and validates all settings.
+func (f *berthFile) parse(text []byte) error {
+	settings, err := input.ReadSettings(f.path, text)
+	if err != nil {
+		return err
+	}
+
 	isService := slices.ContainsFunc(settings, func(s input.Setting) bool { return s.Name == "serve" })
-	for i := 0; i < len(settings) && err == nil; i++ {
-		switch s := settings[i]; {
+	for _, s := range settings {
+		switch {
 		case s.Name == commandKey && isService:
-			f.shared.command, err = readCommand(s, true)
+			f.shared.command, err = readCommand(s, true /* allowArgv */)
 		case s.Name == setupKey:
 			f.setup, err = f.readTask(s, setupLevel)
 		case s.Name == tasksKey:
@@ -76,22 +89,19 @@ func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 		default:
 			f.shared.settings = append(f.shared.settings, s)
 		}
+		if err != nil {
+			return err
+		}
 	}
-
-	if err == nil {
-		err = f.apply(&f.shared, &requestFlags{})
-	}
-	if err != nil {
-		return nil, &cli.UsageError{Text: message.Of(err)}
-	}
-	return f, nil
+	return f.validate(&f.shared)
 }
 
-func (f *berthFile) readTasks(all input.Setting) error {
-	settings, err := all.Settings()
-	if !all.IsObject() {
-		return errors.New(all.Place + `: tasks must map names to commands, e.g. "train: python train.py"`)
-	} else if err != nil {
+func (f *berthFile) readTasks(tasks input.Setting) error {
+	if !tasks.IsObject() {
+		return errors.New(tasks.Place + `: tasks must map names to commands, e.g. "train: python train.py"`)
+	}
+	settings, err := tasks.Settings()
+	if err != nil {
 		return err
 	}
 
@@ -113,26 +123,41 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 	t = &task{name: s.Name, place: s.Place, level: at}
 	command := s
 	if s.IsObject() {
-		if t.settings, err = s.Settings(); err != nil {
+		t.settings, err = s.Settings()
+		if err != nil {
 			return nil, err
 		}
 
-		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey || s.Name == commandsKey })
-		if i < 0 && at == setupLevel && slices.ContainsFunc(t.settings, func(s input.Setting) bool { return s.Name == rootKey }) {
-			return t, f.apply(t, &requestFlags{})
-		} else if i < 0 {
+		i := slices.IndexFunc(t.settings, func(s input.Setting) bool {
+			return s.Name == commandKey || s.Name == commandsKey
+		})
+		if i < 0 {
+			// A setup may consist of nothing but root commands.
+			hasRoot := slices.ContainsFunc(t.settings, func(s input.Setting) bool { return s.Name == rootKey })
+			if at == setupLevel && hasRoot {
+				return t, f.validate(t)
+			}
 			return nil, errors.New(s.Place + ": " + s.Name + ` needs a command, e.g. "command: python train.py"`)
 		}
-		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)
+
+		command = t.settings[i]
+		t.settings = slices.Delete(slices.Clone(t.settings), i, i+1)
 	}
 
-	if t.command, err = readCommand(command, at == taskLevel && command.Name != commandsKey); err != nil {
+	allowArgv := at == taskLevel && command.Name != commandsKey
+	t.command, err = readCommand(command, allowArgv)
+	if err != nil {
 		return nil, err
 	}
-	return t, f.apply(t, &requestFlags{})
+	return t, f.validate(t)
 }
 
-// findTask returns nil if there is no file or no such task.
+// validate checks a task's settings by applying them to a throwaway request.
+func (f *berthFile) validate(t *task) error {
+	return f.apply(t, &requestFlags{})
+}
+
+// findTask returns the named task, or nil if there is none. f may be nil.
 func (f *berthFile) findTask(name string) *task {
 	if at := slices.Index(f.taskNames(), name); at >= 0 {
 		return &f.tasks[at]
@@ -164,7 +189,8 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 
 	for at := dir; ; at = filepath.Dir(at) {
 		path = filepath.Join(at, berthFileName)
-		if _, err := os.Lstat(env.Path(path)); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+		_, err := os.Lstat(env.Path(path))
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 			text, err = readFound(env, path, at != dir)
 			return path, text, err
 		}
@@ -176,11 +202,12 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 
 // readFound reads a berth.yaml found by findBerthFile. inParent says that the file is above the working directory.
 // Such a file is rejected if another user owns it, because anyone can create files in a parent such as /tmp.
-func readFound(env local.Env, file string, isAbove bool) ([]byte, error) {
-	if info, err := os.Stat(env.Path(file)); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
+func readFound(env local.Env, file string, inParent bool) ([]byte, error) {
+	// Reading a pipe or /dev/zero would never finish.
+	if info, err := os.Stat(env.Path(file)); err == nil && !info.Mode().IsRegular() {
 		return nil, cli.Usagef("%s isn't a regular file", file)
 	}
-	if !isAbove {
+	if !inParent {
 		return os.ReadFile(env.Path(file))
 	}
 

@@ -12,28 +12,38 @@ import (
 )
 
 // launcher matches programs that do nothing useful without arguments.
-var launcher = regexp.MustCompile(`^(python[\d.]*|(ba|da|z)?sh|torchrun|accelerate|deepspeed|mpirun|uv|poetry|conda|node|Rscript|julia|sleep)$`)
+var launcher = regexp.MustCompile(
+	`^(python[\d.]*|(ba|da|z)?sh|torchrun|accelerate|deepspeed|mpirun|uv|poetry|conda|node|Rscript|julia|sleep)$`)
 
 // readCommand reads a command or a list of commands, and returns them as a single shell script. If allowArgv is set,
 // a list that is clearly one program and its arguments is returned unchanged.
-func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
+func readCommand(s input.Setting, allowArgv bool) ([]string, error) {
+	const noCommand = `expected a command, e.g. "python train.py"`
+	if s.IsObject() || s.IsNull() {
+		return nil, s.Errorf(noCommand)
+	}
+
 	items, err := s.Values()
-	if s.IsObject() || s.IsNull() || err == nil && strings.TrimSpace(maskShell(strings.Join(items, "\n"))) == "" {
-		return nil, s.Errorf(`expected a command, e.g. "python train.py"`)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
+	}
+	code := maskShell(strings.Join(items, "\n"))
+	if strings.TrimSpace(code) == "" {
+		return nil, s.Errorf(noCommand)
 	}
 
 	// A list that starts with a single word could be either one command or several.
 	hasSpace := func(item string) bool { return strings.ContainsAny(item, " \n") }
 	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
-	switch {
-	case !mayBeArguments || len(items) == 1 || hasSpace(items[0]):
-	case launcher.MatchString(path.Base(items[0])) || slices.ContainsFunc(items, isFlag):
-		return items, nil
-	case !slices.ContainsFunc(items, hasSpace):
-		return nil, s.Errorf("can't tell whether this list is one command or several").
-			Advise(`Write "command: %s" for one, or "commands: [%s]" for several`, shellLine(items), strings.Join(items, ", "))
+	if allowArgv && len(items) > 1 && !hasSpace(items[0]) {
+		if launcher.MatchString(path.Base(items[0])) || slices.ContainsFunc(items, isFlag) {
+			return items, nil
+		}
+		if !slices.ContainsFunc(items, hasSpace) {
+			return nil, s.Errorf("can't tell whether this list is one command or several").
+				Advise(`Write "command: %s" for one, or "commands: [%s]" for several`,
+					shellLine(items), strings.Join(items, ", "))
+		}
 	}
 	return []string{joinCommands(items)}, nil
 }
@@ -54,31 +64,46 @@ var (
 	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
 
 	// outputFilters matches the end of a pipeline that only processes a program's output.
-	outputFilters = regexp.MustCompile(`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
+	outputFilters = regexp.MustCompile(
+		`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
+
 	// dropsArguments matches commands that would reject or silently ignore appended arguments.
-	dropsArguments = regexp.MustCompile(`^$|[|]|^[({]|^(done|fi|esac|wait|exit)(\s|$)|\b(ba|da|z)?sh\s+(-\S+\s+)*-[a-z]*c\s`)
-	// housekeeping matches commands that usually follow the program for which the arguments are meant.
+	dropsArguments = regexp.MustCompile(
+		`^$|[|]|^[({]|^(done|fi|esac|wait|exit)(\s|$)|\b(ba|da|z)?sh\s+(-\S+\s+)*-[a-z]*c\s`)
+
+	// housekeeping matches commands that usually come after the program that the arguments are meant for.
 	housekeeping = regexp.MustCompile(`^(echo|printf|true|date|ls|cat|cp|mv|rm|touch|tar|rsync|sync|sleep|kill)(\s|$)`)
 )
 
 // appendArguments adds arguments from the command line to a task's command. They go wherever the script uses "$@", or
 // else after its last command.
-func appendArguments(of *task, typed []string) ([]string, error) {
-	if len(typed) == 0 || len(of.command) > 1 && !dropsArguments.MatchString(maskShell(shellLine(of.command))) {
-		return slices.Concat(of.command, typed), nil
+func appendArguments(t *task, args []string) ([]string, error) {
+	if len(args) == 0 {
+		return slices.Clone(t.command), nil
 	}
 
-	script := shellLine(of.command)
-	arguments := strings.Join(output.Map(typed, cli.ShellQuote), " ")
+	script := shellLine(t.command)
+	isArgv := len(t.command) > 1
+	if isArgv && !dropsArguments.MatchString(maskShell(script)) {
+		return slices.Concat(t.command, args), nil
+	}
+
+	quoted := strings.Join(output.Map(args, cli.ShellQuote), " ")
 	if usesArguments(script) {
-		return []string{"set -- " + arguments + "\n" + script}, nil
+		return []string{"set -- " + quoted + "\n" + script}, nil
 	}
 
-	code := outputFilters.ReplaceAllString(strings.TrimRight(maskShell(script), " \t\n;"), "$1")
+	// Find where the last command ends, not counting filters such as "| tee log". Masking preserves offsets, so the
+	// length of code is also a position in script.
+	code := strings.TrimRight(maskShell(script), " \t\n;")
+	code = outputFilters.ReplaceAllString(code, "$1")
 	last := strings.TrimSpace(lastCommand.FindString(code))
-	if dropsArguments.MatchString(last) || strings.Contains(code, "<<") || housekeeping.MatchString(last) && last != strings.TrimSpace(code) {
-		return nil, cli.Usagef("%s: can't tell where the arguments go in task %s", of.place, of.name).
+
+	hasHeredoc := strings.Contains(code, "<<")
+	endsWithHousekeeping := housekeeping.MatchString(last) && last != strings.TrimSpace(code)
+	if dropsArguments.MatchString(last) || hasHeredoc || endsWithHousekeeping {
+		return nil, cli.Usagef("%s: can't tell where the arguments go in task %s", t.place, t.name).
 			Advise(`Mark the spot with "$@", as in: python train.py "$@" && echo done`)
 	}
-	return []string{script[:len(code)] + " " + arguments + script[len(code):]}, nil
+	return []string{script[:len(code)] + " " + quoted + script[len(code):]}, nil
 }

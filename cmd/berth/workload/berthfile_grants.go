@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -39,7 +38,8 @@ const (
 // obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval.
 // others are needed in addition to the grants from grantsOfFile. answered reports whether the user was asked, which
 // doesn't happen if nothing is new or with --trust.
-func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (answered bool, err error) {
+func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
+	others ...grant) (answered bool, err error) {
 	if n.file == nil {
 		return false, nil
 	}
@@ -53,7 +53,9 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	granted := n.file.folder.Granted(image)
 	var fresh []grant
 	for _, g := range append(wanted, others...) {
-		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool { return slices.Contains(granted, g.entry(name)) })
+		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool {
+			return slices.Contains(granted, g.entry(name))
+		})
 		if len(g.names) > 0 {
 			fresh = append(fresh, g)
 		}
@@ -66,12 +68,12 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		return false, err
 	}
 
-	switch {
-	case n.trust:
-	case !a.IsInteractive():
-		return false, cli.Usagef("%s needs your approval; nothing was uploaded or created", filepath.Base(n.file.path)).
-			Advise("If you trust %s, add --trust", n.file.folder.Path)
-	default:
+	if !n.trust {
+		if !a.IsInteractive() {
+			return false, cli.Usagef("%s needs your approval; nothing was uploaded or created",
+				filepath.Base(n.file.path)).
+				Advise("If you trust %s, add --trust", n.file.folder.Path)
+		}
 		if err := a.Confirm("%s", question); err != nil {
 			return false, err
 		}
@@ -83,9 +85,11 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	return !n.trust, n.file.folder.Grant(image, granted)
 }
 
-func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChange bool) error {
+// showGrants prints the grants that need approval. approvedBefore says that the user has already approved others for
+// this image.
+func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approvedBefore bool) error {
 	request := "requests the following"
-	if isChange {
+	if approvedBefore {
 		request = "now also requests the following"
 	}
 
@@ -94,11 +98,13 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 		text := strings.Join(g.names, ", ")
 		switch {
 		case g.kind == grantOfFiles:
-			var err error
-			if text, err = n.upload.summarize(a.Env); err != nil {
+			summary, err := n.upload.summarize(a.Env)
+			if err != nil {
 				return err
 			}
-		case g.kind == grantOfSetup || g.kind == grantOfTask: // these come first, so a long text moves no other line out of the window
+			text = summary
+		case g.kind == grantOfSetup || g.kind == grantOfTask:
+			// Commands are listed first, so even a long one can't scroll the other grants off the screen.
 			a.PrintNote("  %s:", g.kind)
 			for line := range strings.SplitSeq(text, "\n") {
 				a.PrintNote("    | %s", line)
@@ -119,10 +125,12 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 // grantsOfDisk returns the grant needed for image to read an existing instance's volume. None is needed if the
 // instance's latest run used the same image, or a setup built on it.
 func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
-	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image)) {
+	run, err := cl.Runs.Get(ctx, old.Run)
+	sameImage := err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image))
+	if n.file == nil || sameImage {
 		return nil
 	}
-	return []grant{{"files on the existing volume", []string{old.Name}}}
+	return []grant{{kind: "files on the existing volume", names: []string{old.Name}}}
 }
 
 // grantsOfFile returns the access that berth.yaml gives to the image and to other people. Settings from the command
@@ -153,17 +161,24 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	// Files and variables from this machine.
 	if n.uploadsWhatFileNames() {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
-		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
+		if err != nil {
+			dir = err.Error() // the upload still needs approval
+		}
+		add(grantOfFiles, dir)
 	}
-
 	add("files symlinked from", n.upload.followedByFile...)
+
+	const localEnv = "local environment variables"
 	env := &n.fromFile.env
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
-	const ofHost = "local environment variables"
-	add(ofHost, env.ofHost...)
+	add(localEnv, env.ofHost...)
 
 	// A template variable without "=value" also takes its value from the local environment.
-	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
+	hasValue := func(text string) bool { return strings.Contains(text, "=") }
+	withoutValue := slices.DeleteFunc(slices.Clone(n.fromFile.variables), hasValue)
+	add(localEnv, withoutValue...)
+
+	// Data stored in the cluster.
 	secretName := func(r model.SecretRef) string { return r.Name }
 	shareName := func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
@@ -175,13 +190,13 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
 
-	choices, isOnlyTemplate := n.choicesOfProgram()
+	choices, onlyTemplate := n.choicesOfProgram()
 	if n.givesTypedValuables() {
 		add("code that can read the secrets and data you passed", choices...)
 	}
 
-	// The file's program would get what was meant for the program of the template.
-	if n.file.setup != nil || n.fromFile.command != nil || !isOnlyTemplate {
+	// If the file decides what runs, its code gets the secrets and shares that were meant for the template's program.
+	if n.file.setup != nil || n.fromFile.command != nil || !onlyTemplate {
 		add("secrets", output.Map(t.Secrets, secretName)...)
 		add("shares", output.Map(t.Shares, shareName)...)
 	}
@@ -200,11 +215,17 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 		add("requests for models", file.Models...)
 	}
 	if typed.API == "" {
-		add("API access in your name", map[string][]string{model.APIServices: {"call services"}, model.APIJobs: {"call services", "submit jobs"}}[file.API]...)
+		switch file.API {
+		case model.APIServices:
+			add("API access in your name", "call services")
+		case model.APIJobs:
+			add("API access in your name", "call services", "submit jobs")
+		}
 	}
-
 	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
-	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
+
+	// Only cluster admins can raise the priority, and doing so can stop other people's runs.
+	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil {
 		add("raised priority", strconv.Itoa(*p))
 	}
 
@@ -219,7 +240,7 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 
 // choicesOfProgram returns the file's settings that can affect which code runs. That includes variables, because of
 // ones like LD_PRELOAD. onlyTemplate reports whether the file sets none of them except, possibly, the template.
-func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool) {
+func (n *createFlags) choicesOfProgram() (choices []string, onlyTemplate bool) {
 	file := &n.fromFile.request
 	typed := &n.typed
 	add := func(setting, value string, overridden bool) {
@@ -246,8 +267,12 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 // givesTypedValuables reports whether the command line gives the container anything that may be private.
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
-	return n.hasKeptSecrets || len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
-		typed.API != "" && typed.API != model.APINone || isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
+	secrets := n.hasKeptSecrets || len(typed.Secrets) > 0
+	localEnv := len(n.env.ofHost) > 0 || len(n.env.files) > 0
+	localFiles := n.upload.dir != "" && !n.uploadsWhatFileNames()
+	clusterData := len(typed.Shares) > 0 || len(typed.After) > 0 || typed.Volume != "" || isSharedCache(typed.Cache)
+	apiAccess := typed.API != "" && typed.API != model.APINone
+	return secrets || localEnv || localFiles || clusterData || apiAccess
 }
 
 // uploadsWhatFileNames reports whether the directory to upload is the one that berth.yaml asks for. That's still the
@@ -282,8 +307,10 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 			ports = append(ports, cmp.Or(p.Number, p.Name))
 		}
 	}
+
+	fileSetsTemplate := n.fromFile.request.Template.Name != "" && n.typed.Template.Name == ""
 	for _, p := range t.Ports {
-		if p.Publish && n.fromFile.request.Template.Name != "" && n.typed.Template.Name == "" {
+		if p.Publish && fileSetsTemplate {
 			ports = append(ports, p.Name)
 		}
 	}
@@ -306,13 +333,14 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}
 
-	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) ||
-		planned.TimeoutRestarts > 0 && typed.TimeoutRestarts == nil {
+	retriesFailures := file.request.RestartPolicy.Mode != "" && planned.RestartPolicy.ShouldRestart(model.PhaseFailed)
+	retriesTimeouts := planned.TimeoutRestarts > 0 && typed.TimeoutRestarts == nil
+	if retriesFailures || retriesTimeouts {
 		parts = append(parts, "restart policy "+planned.DescribeRestart())
 	}
 
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil
 	}
-	return []grant{{"job resources", []string{strings.Join(parts, " and ")}}}
+	return []grant{{kind: "job resources", names: []string{strings.Join(parts, " and ")}}}
 }

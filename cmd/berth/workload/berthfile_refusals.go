@@ -38,19 +38,30 @@ func (n *createFlags) blame(err error, keys ...string) error {
 	flags := taskLevel.flags(&requestFlags{})
 	for _, s := range slices.Backward(n.fromFile.settings) {
 		key := cli.FlagName(s.Name)
-		if flag := flags.Lookup(key); slices.Contains(keys, key) && (!slices.Contains(names, key) || flag != nil && isList(flag)) {
-			places, names = slices.Insert(places, 0, s.Place), append(names, key) // a task adds to lists, and overrides the rest
+		if !slices.Contains(keys, key) {
+			continue
+		}
+
+		flag := flags.Lookup(key)
+		accumulates := flag != nil && isList(flag)
+		if accumulates || !slices.Contains(names, key) {
+			places = slices.Insert(places, 0, s.Place)
+			names = append(names, key)
 		}
 	}
 	if len(places) == 0 {
 		return err
 	}
 
-	located := message.Errorf("%s: %w", strings.Join(slices.Compact(places), ", "), err)
-	if slices.Sort(names); located.Advice == "" {
-		return located.Advise("Change or remove %s", strings.Join(slices.Compact(names), " or "))
+	places = slices.Compact(places)
+	located := message.Errorf("%s: %w", strings.Join(places, ", "), err)
+	if located.Advice != "" {
+		return located
 	}
-	return located
+
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return located.Advise("Change or remove %s", strings.Join(names, " or "))
 }
 
 // blameTemplate points a "not found" error at the template setting in berth.yaml, unless the template was given on
@@ -71,13 +82,15 @@ func (n *createFlags) blameUpload(err error) error {
 }
 
 // tryRequest is like planInstance, but its errors point to the lines in berth.yaml that caused them.
-func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
+func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
+	findsImage bool) (*model.Instance, error) {
 	planned, err := planInstance(ctx, cl, r, findsImage)
 	return planned, n.explainRefusal(ctx, cl, r, err)
 }
 
 // explainRefusal finds the settings that made the server reject r, and adds their locations to err. err may be nil.
-func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, err error) error {
+func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
+	err error) error {
 	if n.file == nil || !isAboutRequest(err) {
 		return err
 	}
@@ -90,37 +103,48 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 		return refuseImpossible(planned)
 	}
 
-	if again := try(r); again == nil && n.typed.Image == "" { // only the registry objects
+	// Reproduce the error first. try skips the registry, so if it succeeds, the problem was the image.
+	again := try(r)
+	if again == nil && n.typed.Image == "" {
 		return n.blame(err, "image")
-	} else if again == nil || again.Error() != err.Error() {
+	}
+	if again == nil || again.Error() != err.Error() {
 		return err
 	}
 
-	var cures, changes []string
+	// Look for keys whose removal fixes the error. If the file has a second mistake, removing a key only changes
+	// the error, so fall back to those keys.
+	var fixesError, changesError []string
 	for _, s := range n.fromFile.settings {
 		key := cli.FlagName(s.Name)
-		if other := try(n.withoutSetting(r, key)); other == nil {
-			cures = append(cures, key)
-		} else if isAboutRequest(other) && other.Error() != err.Error() { // the file has a second mistake
-			changes = append(changes, key)
+		other := try(n.withoutSetting(r, key))
+		if other == nil {
+			fixesError = append(fixesError, key)
+		} else if isAboutRequest(other) && other.Error() != err.Error() {
+			changesError = append(changesError, key)
 		}
 	}
 
-	if len(cures) == 0 {
-		cures = changes
+	if len(fixesError) > 0 {
+		return n.blame(err, fixesError...)
 	}
-	return n.blame(err, cures...)
+	return n.blame(err, changesError...)
 }
 
 // isAboutRequest reports whether err means that the server rejected the contents of the request.
 func isAboutRequest(err error) bool {
 	code := model.CodeOf(err)
-	return code.IsImpossible() || slices.Contains([]model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied}, code)
+	switch code {
+	case model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied:
+		return true
+	}
+	return code.IsImpossible()
 }
 
 // withoutSetting returns r as it would be if berth.yaml didn't set key.
 func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) model.CreateInstanceRequest {
-	fields := map[string][]any{
+	// Clear the fields that the key sets. This table covers the keys that model.OptionsOf doesn't.
+	fieldsByKey := map[string][]any{
 		"var":         {&r.Template.Variables},
 		"project":     {&r.Project},
 		"description": {&r.Description},
@@ -133,8 +157,8 @@ func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) 
 		"restart":     {&r.RestartPolicy, &r.FailoverAfter, &r.OnFault, &r.TimeoutRestarts},
 		"env-file":    {&r.Env},
 		accessKey:     {&r.WebAccess, &r.WebUsers, &r.ResultsAccess},
-	}[key]
-
+	}
+	fields := fieldsByKey[key]
 	for _, o := range model.OptionsOf(&r) {
 		if o.Flag == key {
 			fields = append(fields, o.Value)

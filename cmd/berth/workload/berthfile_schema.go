@@ -15,13 +15,15 @@ func berthFileSchema() schema {
 			"type":        []string{"string", "array"},
 		},
 		tasksKey: schema{
-			"description":          "named jobs to start with berth run NAME",
-			"type":                 "object",
-			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of commands that stops at the first failure"),
+			"description": "named jobs to start with berth run NAME",
+			"type":        "object",
+			"additionalProperties": taskLevel.commandSchema(
+				"a shell command, or a list of commands that stops at the first failure"),
 		},
 	})
 
-	root["$schema"], root["title"] = "http://json-schema.org/draft-07/schema#", berthFileName
+	root["$schema"] = "http://json-schema.org/draft-07/schema#"
+	root["title"] = berthFileName
 	return root
 }
 
@@ -44,11 +46,14 @@ func (at level) schema(properties schema) schema {
 func flagSchema(f *pflag.Flag) schema {
 	_, description := pflag.UnquoteUsage(f)
 	s := schema{"description": description, "type": []string{"string", "number", "array"}}
-	switch choice, _ := f.Value.(interface{ Words() []string }); {
+
+	choice, _ := f.Value.(interface{ Words() []string })
+	switch {
 	case f.Value.Type() == "bool":
 		s["type"] = "boolean"
 	case choice != nil && len(choice.Words()) > 0:
-		s["type"], s["enum"] = "string", choice.Words()
+		s["type"] = "string"
+		s["enum"] = choice.Words()
 	case isList(f):
 		s["type"] = []string{"string", "number", "array", "object"}
 	}

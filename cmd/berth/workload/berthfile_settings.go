@@ -43,7 +43,8 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 
 	allowed := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if at == sharedLevel || at == taskLevel && f.Name != "name" || slices.Contains(setupSettings, f.Name) {
+		inTask := at == taskLevel && f.Name != "name"
+		if at == sharedLevel || inTask || slices.Contains(setupSettings, f.Name) {
 			allowed.AddFlag(f)
 		}
 	})
@@ -63,15 +64,16 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 			return message.Errorf("%s: unknown setting %q", s.Place, s.Name).Advise("%s", t.level.hintFor(s.Name))
 		}
 
-		if flag.Name == "sweep" && s.IsObject() {
-			if err := r.array.readSweep(s); err != nil {
-				return err
-			}
-		} else if flag.Name == "env" {
-			if err := r.env.readSetting(s); err != nil {
-				return err
-			}
-		} else if err := f.setFlag(flag, s); err != nil {
+		var err error
+		switch {
+		case flag.Name == "sweep" && s.IsObject():
+			err = r.array.readSweep(s)
+		case flag.Name == "env":
+			err = r.env.readSetting(s)
+		default:
+			err = f.setFlag(flag, s)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -80,16 +82,20 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 
 // hintFor says what to write in place of an unknown setting.
 func (at level) hintFor(name string) string {
-	if at == sharedLevel && (name == commandKey || name == commandsKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
+	flags := at.flags(&requestFlags{})
+	isCommand := name == commandKey || name == commandsKey
+	isTaskSetting := taskLevel.flags(&requestFlags{}).Lookup(name) != nil
+
+	if at == sharedLevel && (isCommand || isTaskSetting) {
 		return `This setting belongs in a task, under "tasks:"`
 	}
-	if name == commandKey || name == commandsKey {
+	if isCommand {
 		return "Use either command or commands, not both"
 	}
 	if at == taskLevel && (name == setupKey || name == "name") {
 		return "This setting belongs at the top level of the file"
 	}
-	if dashed := strings.ReplaceAll(name, "_", "-"); at.flags(&requestFlags{}).Lookup(dashed) != nil {
+	if dashed := strings.ReplaceAll(name, "_", "-"); flags.Lookup(dashed) != nil {
 		return "Did you mean " + dashed + "?"
 	}
 	if hint := cli.SettingHint(name); hint != "" {
@@ -100,10 +106,10 @@ func (at level) hintFor(name string) string {
 	if at == sharedLevel {
 		names = []string{setupKey, tasksKey}
 	}
+	flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 
-	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	valid := "Valid settings: " + strings.Join(names, ", ")
-	if nearest := spelling.Nearest(name, names); nearest != "" && taskLevel.flags(&requestFlags{}).Lookup(name) == nil {
+	if nearest := spelling.Nearest(name, names); nearest != "" && !isTaskSetting {
 		return valid + ". Did you mean " + nearest + "?"
 	}
 	return valid
@@ -112,14 +118,15 @@ func (at level) hintFor(name string) string {
 // setFlag passes a setting's values to its flag, as if they had been given on the command line.
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	values, err := s.Values()
-	switch {
-	case !s.IsObject():
-	case flag.Name == accessKey:
-		values, err = accessValues(s)
-	case flag.Name == "var" || flag.Name == "secret":
-		values, err = namedValues(s)
-	case !isList(flag):
-		err = withHelp(s.Errorf("expected a single value, not a mapping"), flag)
+	if s.IsObject() {
+		switch {
+		case flag.Name == accessKey:
+			values, err = accessValues(s)
+		case flag.Name == "var" || flag.Name == "secret":
+			values, err = namedValues(s)
+		case !isList(flag):
+			return withHelp(s.Errorf("expected a single value, not a mapping"), flag)
+		}
 	}
 	if err != nil {
 		return err
@@ -129,7 +136,8 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	if slices.Contains([]string{"upload", "env-file", "follow-links"}, flag.Name) {
 		values = output.Map(values, func(path string) string { return absolutePath(f.folder.Path, path) })
 		if slices.ContainsFunc(values, f.folder.IsOnOtherDrive) {
-			return message.Errorf("%s: %s points to another drive or server", s.Place, s.Name).Advise("Use a path inside %s", f.folder.Path)
+			return message.Errorf("%s: %s points to another drive or server", s.Place, s.Name).
+				Advise("Use a path inside %s", f.folder.Path)
 		}
 	}
 
@@ -181,7 +189,7 @@ type fileSettings struct {
 }
 
 // useFile fills in n.fromFile from the file's top-level settings and those of t, which may be nil.
-func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err error) {
+func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err error) {
 	from := &n.fromFile.requestFlags
 	dir := n.file.folder
 	n.fromFile.settings = n.file.shared.settings
@@ -193,21 +201,20 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	// must not delete a long-running job.
 	if kind == model.KindJob {
 		from.lifetime = nil
+		if from.request.Serve != nil {
+			from.request.Serve = nil
+			from.request.Models = nil
+			from.request.IdleTimeout = nil
+		}
 	}
 
-	if r := &from.request; kind == model.KindJob && r.Serve != nil {
-		r.Serve = nil
-		r.Models = nil
-		r.IdleTimeout = nil
-	}
-
-	if of != nil {
+	if t != nil {
 		var own requestFlags
-		if err := n.file.apply(of, &own); err != nil {
+		if err := n.file.apply(t, &own); err != nil {
 			return err
 		}
 		from.override(&own)
-		n.fromFile.settings = slices.Concat(n.fromFile.settings, of.settings)
+		n.fromFile.settings = slices.Concat(n.fromFile.settings, t.settings)
 	}
 
 	// The file's commands need the project's code, so upload it by default.
@@ -221,14 +228,16 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 
 	// The upload and the env files named in berth.yaml must be inside its directory.
 	from.env.confinedTo = dir
-	if err := from.complete(a); err != nil && from.lifetime != nil && *from.lifetime == 0 {
-		return n.blame(err, "lifetime")
-	} else if err != nil {
+	if err := from.complete(a); err != nil {
+		if from.lifetime != nil && *from.lifetime == 0 {
+			return n.blame(err, "lifetime")
+		}
 		return n.blame(err, "env-file", "var")
 	}
 
 	if n.upload.dir == "" {
-		n.upload.dir, n.upload.confinedTo = from.upload.dir, dir
+		n.upload.dir = from.upload.dir
+		n.upload.confinedTo = dir
 	}
 
 	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)

@@ -20,6 +20,10 @@ func namedValues(s input.Setting) (values []string, err error) {
 	}
 
 	entries, err := s.Settings()
+	if err != nil {
+		return nil, err
+	}
+
 	for _, e := range entries {
 		if e.IsNull() {
 			values = append(values, e.Name)
@@ -31,12 +35,13 @@ func namedValues(s input.Setting) (values []string, err error) {
 		}
 		values = append(values, e.Name+"="+text)
 	}
-	return values, err
+	return values, nil
 }
 
 // foreignVariable matches the substitution syntax of dstack and dev containers. berth doesn't expand it, so the
 // program would get it as literal text.
-var foreignVariable = regexp.MustCompile(`\$\{\{ *(secrets|env|run)\.[^}]*\}\}|\$\{(local|container)(Env:|WorkspaceFolder)[^}]*\}`)
+var foreignVariable = regexp.MustCompile(
+	`\$\{\{ *(secrets|env|run)\.[^}]*\}\}|\$\{(local|container)(Env:|WorkspaceFolder)[^}]*\}`)
 
 // readSetting reads the env key of berth.yaml.
 func (e *envFlags) readSetting(s input.Setting) error {
@@ -44,14 +49,18 @@ func (e *envFlags) readSetting(s input.Setting) error {
 	if err != nil {
 		return err
 	}
-
 	entries, err := s.Entries()
+	if err != nil {
+		return err
+	}
+
 	for i, entry := range entries {
 		if err := model.ValidateEnvName(entry.Place+": env", variableName(values[i])); err != nil {
 			return err
 		}
 		if text := foreignVariable.FindString(values[i]); text != "" {
-			return entry.Errorf("berth doesn't expand %s", text).Advise(`Use "NAME: null" to pass a local variable, or "secret: NAME" for a secret`)
+			return entry.Errorf("berth doesn't expand %s", text).
+				Advise(`Use "NAME: null" to pass a local variable, or "secret: NAME" for a secret`)
 		}
 		if entry.IsNull() {
 			e.required = append(e.required, entry)
@@ -59,15 +68,18 @@ func (e *envFlags) readSetting(s input.Setting) error {
 	}
 
 	e.variables = append(e.variables, values...)
-	return err
+	return nil
 }
 
 // checkRequired returns an error for each variable that berth.yaml requires but the request doesn't set.
 func (n *createFlags) checkRequired() error {
 	var missing []error
 	for _, s := range n.fromFile.env.required {
-		if !slices.ContainsFunc(n.request.Env, func(v process.EnvVar) bool { return v.Name == s.Name }) &&
-			!slices.ContainsFunc(n.request.Secrets, func(r model.SecretRef) bool { return r.EnvName() == s.Name }) {
+		inEnv := slices.ContainsFunc(n.request.Env, func(v process.EnvVar) bool { return v.Name == s.Name })
+		inSecrets := slices.ContainsFunc(n.request.Secrets, func(r model.SecretRef) bool {
+			return r.EnvName() == s.Name
+		})
+		if !inEnv && !inSecrets {
 			missing = append(missing, cli.Usagef("%s: required variable %s isn't set", s.Place, s.Name).
 				Advise("Pass -e %s=VALUE or --secret %[1]s, or export it in your shell", s.Name))
 		}
@@ -96,9 +108,14 @@ var (
 
 // noteForeignVariables warns if script uses a SkyPilot or dstack variable that neither it nor env sets.
 func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
-	for _, m := range launcherVariable.FindAllStringSubmatch(script, -1) {
-		if !strings.Contains(script, m[1]+"=") && !slices.ContainsFunc(env, func(v process.EnvVar) bool { return v.Name == m[1] }) {
-			a.WarnOnce("the command uses $"+m[1]+", which won't be set", "In a gang, use "+cmp.Or(ownVariables[m[2]], "the variables in docs/users/gangs.md"))
+	for _, match := range launcherVariable.FindAllStringSubmatch(script, -1) {
+		name := match[1]
+		inEnv := slices.ContainsFunc(env, func(v process.EnvVar) bool { return v.Name == name })
+		if inEnv || strings.Contains(script, name+"=") {
+			continue
 		}
+
+		replacement := cmp.Or(ownVariables[match[2]], "the variables in docs/users/gangs.md")
+		a.WarnOnce("the command uses $"+name+", which won't be set", "In a gang, use "+replacement)
 	}
 }

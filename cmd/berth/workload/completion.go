@@ -38,13 +38,15 @@ func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 func completeVariables(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		template := cmp.Or(c.Flag("template").Value.String(), defaultJobTemplate)
-		names, directive := a.Complete(func(ctx context.Context, cl *client.Client) ([]string, error) {
+		listVariables := func(ctx context.Context, cl *client.Client) ([]string, error) {
 			t, err := cl.Templates.Get(ctx, template)
 			if err != nil {
 				return nil, err
 			}
 			return output.Map(t.Variables, func(v model.Variable) string { return v.Name + "=" }), nil
-		})(c, nil, start)
+		}
+
+		names, directive := a.Complete(listVariables)(c, nil, start)
 		return names, directive | cobra.ShellCompDirectiveNoSpace
 	}
 }

@@ -29,11 +29,13 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 		return err
 	}
 
-	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == model.CommandVariable })
 	if r.Template.Variables[model.CommandVariable] != "" {
 		return cli.Usagef("command specified twice: after -- and in template variable %q", model.CommandVariable)
 	}
 
+	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool {
+		return v.Name == model.CommandVariable
+	})
 	if hasVariable {
 		setVariable(r, model.CommandVariable, shellLine(command))
 	}
@@ -46,7 +48,10 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 // isShellOnly reports whether a template's command does nothing but pass the "command" variable to a shell.
 func isShellOnly(command []string) bool {
 	args := []string{"-c", "${" + model.CommandVariable + "}"}
-	return slices.Equal(command, process.ShellCommand(args...)) || len(command) == 3 && slices.Equal(command[1:], args)
+	if slices.Equal(command, process.ShellCommand(args...)) {
+		return true
+	}
+	return len(command) == 3 && slices.Equal(command[1:], args)
 }
 
 // programArguments returns a command as a program and its arguments. A single argument that contains spaces or
@@ -78,9 +83,13 @@ func shellLine(command []string) string {
 // from the image isn't in the spec, so it's left out.
 func commandText(s *model.RunSpec) string {
 	if s.CommandDir != "" {
-		return "cd " + cli.ShellQuote(s.CommandDir) + " && " + commandText(&model.RunSpec{Entrypoint: s.Entrypoint, Command: s.Command})
+		command := commandText(&model.RunSpec{Entrypoint: s.Entrypoint, Command: s.Command})
+		return "cd " + cli.ShellQuote(s.CommandDir) + " && " + command
 	}
-	if last := len(s.Command) - 1; last >= 0 && len(s.Entrypoint) == 0 && slices.Equal(s.Command[:last], process.ShellCommand("-c")) {
+
+	// For "SHELL -c SCRIPT", show only the script.
+	last := len(s.Command) - 1
+	if last >= 0 && len(s.Entrypoint) == 0 && slices.Equal(s.Command[:last], process.ShellCommand("-c")) {
 		return s.Command[last]
 	}
 

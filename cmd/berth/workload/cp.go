@@ -71,13 +71,15 @@ Good to know:
 			if err != nil {
 				return err
 			}
-			if to, err = completePath(c.Context(), a, cl, to); err != nil {
+			to, err = completePath(c.Context(), a, cl, to)
+			if err != nil {
 				return err
 			}
 
 			sources := make([]copySource, len(typed))
 			for i := range typed {
-				if sources[i], err = completeSource(c.Context(), a, cl, typed[i], allFiles); err != nil {
+				sources[i], err = completeSource(c.Context(), a, cl, typed[i], allFiles)
+				if err != nil {
 					return err
 				}
 			}
@@ -144,7 +146,8 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 			return nil, to, cli.Usagef("%q and %q are both local paths", from.path, to.path).
 				Advise("Use INSTANCE:PATH for a path in an instance")
 		case (from.instance == "") != (sources[0].instance == ""):
-			return nil, to, cli.Usagef("can't mix local and remote sources (%s and %s)", sources[0], from).Advise("Copy them separately")
+			return nil, to, cli.Usagef("can't mix local and remote sources (%s and %s)", sources[0], from).
+				Advise("Copy them separately")
 		}
 	}
 
@@ -156,26 +159,39 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 
 // pathInBackup matches NAME@WHEN:PATH where WHEN itself contains a colon or a dot, as in a time of day or an age such
 // as 1.5h.
-var pathInBackup = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
+var pathInBackup = regexp.MustCompile(
+	`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
 
 // parseCopyPath parses INSTANCE:PATH or a local path.
 func parseCopyPath(env local.Env, text string) copyPath {
 	if m := pathInBackup.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
-		return copyPath{m[1], filepath.ToSlash(m[2])}
+		return copyPath{instance: m[1], path: filepath.ToSlash(m[2])}
 	}
-	instance, inside, ok := strings.Cut(text, ":")
-	isDrive := platform.IsWindows && len(instance) == 1
-	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) && !isOwnedRef(env, instance) {
+
+	instance, inside, hasColon := strings.Cut(text, ":")
+	if !hasColon || instance == "" {
 		return copyPath{path: text}
 	}
-	return copyPath{instance, filepath.ToSlash(inside)}
+
+	// The colon can also be part of a local path, such as C:\data or ./a:b.
+	isDrive := platform.IsWindows && len(instance) == 1
+	looksLikePath := strings.ContainsAny(instance, `/.\`) && !isOwnedRef(env, instance)
+	if isDrive || looksLikePath {
+		return copyPath{path: text}
+	}
+	return copyPath{instance: instance, path: filepath.ToSlash(inside)}
 }
 
 // isOwnedRef reports whether text is an instance written as OWNER/NAME, rather than a local path.
 func isOwnedRef(env local.Env, text string) bool {
 	owner, name := model.SplitOwnedRef(text)
+	if owner == "" || name == "" || strings.ContainsAny(owner, `/\`) || strings.ContainsAny(name, `.\`) {
+		return false
+	}
+
+	// A local file or directory named OWNER takes precedence.
 	_, err := os.Lstat(env.Path(owner))
-	return owner != "" && name != "" && err != nil && !strings.ContainsAny(owner, `/\`) && !strings.ContainsAny(name, `.\`)
+	return err != nil
 }
 
 // expandWildcards expands local patterns such as *.py on Windows, where shells leave that to the program.
@@ -183,10 +199,14 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	for _, from := range sources {
 		var files []string
 		if platform.IsWindows && strings.ContainsAny(from.path, "*?") {
-			files, _ = filepath.Glob(strings.ReplaceAll(env.Path(from.path), "[", "[[]")) // the pattern is valid
+			pattern := strings.ReplaceAll(env.Path(from.path), "[", "[[]")
+			files, _ = filepath.Glob(pattern) // with [ escaped, the pattern can't be malformed
 		}
-		if !strings.HasPrefix(filepath.Base(from.path), ".") { // as on Unix, * doesn't send .env and .git
-			files = slices.DeleteFunc(files, func(file string) bool { return strings.HasPrefix(filepath.Base(file), ".") })
+
+		// As on Unix, * doesn't match hidden files such as .env and .git.
+		isHidden := func(file string) bool { return strings.HasPrefix(filepath.Base(file), ".") }
+		if !isHidden(from.path) {
+			files = slices.DeleteFunc(files, isHidden)
 		}
 		if len(files) == 0 {
 			files = []string{from.path}
@@ -203,7 +223,8 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 // path in a backup, it also replaces the backup's name with the ID of a temporary volume that holds its files.
 func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
 	if namesBackup(p.instance) {
-		if p.instance, err = openBackup(ctx, a, cl, p.instance); err != nil {
+		p.instance, err = openBackup(ctx, a, cl, p.instance)
+		if err != nil {
 			return p, err
 		}
 	}
@@ -221,15 +242,16 @@ func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath
 	if p.path == "" || strings.HasSuffix(p.path, "/") {
 		full = strings.TrimSuffix(full, "/") + "/" // the trailing slash means "copy into this directory"
 	}
-	return copyPath{p.instance, full}, nil
+	return copyPath{instance: p.instance, path: full}, nil
 }
 
 // findStartDir returns the directory that relative paths in an instance or volume are resolved against. It's / if
 // there is no data directory.
 func findStartDir(ctx context.Context, cl *client.Client, instance string) (string, error) {
-	if v := volumeWithID(ctx, cl, instance); v != nil && v.Detached {
-		return cmp.Or(v.StartDir, "/"), nil
-	} else if v != nil {
+	if v := volumeWithID(ctx, cl, instance); v != nil {
+		if v.Detached {
+			return cmp.Or(v.StartDir, "/"), nil
+		}
 		instance = v.Instance
 	}
 
@@ -244,9 +266,10 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from copySource, to copyPath) error {
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
-	if to.path == "-" && isResult {
-		return archive.WithResultList(a.Stdout, download)
-	} else if to.path == "-" {
+	if to.path == "-" {
+		if isResult {
+			return archive.WithResultList(a.Stdout, download)
+		}
 		return download(a.Stdout)
 	}
 
@@ -275,10 +298,11 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 		return to, strings.TrimPrefix(base, "/"), nil
 	case err == nil && !info.Mode().IsRegular():
 		return "", "", message.Errorf("%s isn't a regular file or directory", to).Advise("To write to stdout, use -")
-	case strings.HasSuffix(filepath.ToSlash(to), "/"), base == "/":
+	case strings.HasSuffix(filepath.ToSlash(to), "/") || base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
 	case err == nil:
-		if to, err = platform.ResolveLinks(env.Path(to)); err != nil {
+		to, err = platform.ResolveLinks(env.Path(to))
+		if err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
 		}
 	}
@@ -300,10 +324,10 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	var packed []archive.Source
 	for _, from := range sources {
 		full, err := a.Env.Abs(from.path)
-		if err == nil {
-			_, err = os.Stat(a.Env.Path(from.path))
-		}
 		if err != nil {
+			return fmt.Errorf("copy: %w", err)
+		}
+		if _, err := os.Stat(a.Env.Path(from.path)); err != nil {
 			return fmt.Errorf("copy: %w", err)
 		}
 		packed = append(packed, archive.Source{Path: full, Name: from.name})
@@ -321,8 +345,9 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	}
 
 	t := newTransfer(a)
-	err = pipe(func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) },
-		func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
+	pack := func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) }
+	upload := func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) }
+	err = pipe(pack, upload)
 	return t.finish(err, to.instance+":"+where)
 }
 
@@ -343,12 +368,14 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 	}
 
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
-	err = pipe(func(w io.Writer) error {
+	relay := func(w io.Writer) error {
 		return pipe(download, func(r io.Reader) (err error) {
 			t.done, err = archive.Relay(io.TeeReader(r, t), w, options)
 			return err
 		})
-	}, func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
+	}
+	upload := func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) }
+	err = pipe(relay, upload)
 	return t.finish(err, to.instance+":"+path.Join(dir, name))
 }
 
@@ -356,16 +383,24 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base string) (dir, name string, err error) {
 	// Find out whether the path is a directory by unpacking an empty tar archive, which is 1024 zero bytes, into it.
 	clean := path.Clean(to.path)
-	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(make([]byte, 1024))) // 1024 zeros: an empty tar archive
-	switch code := model.CodeOf(err); {
-	case err == nil:
+	emptyArchive := make([]byte, 1024)
+	err = cl.CopyTo(ctx, to.instance, clean, bytes.NewReader(emptyArchive))
+	if err == nil {
 		return clean, base, nil
-	case strings.HasSuffix(to.path, "/"), code == model.CodeDenied, code == model.CodeConflict, code == model.CodeUnavailable:
+	}
+
+	// Give up if the path has to be a directory, or if the error isn't about the path.
+	if strings.HasSuffix(to.path, "/") {
+		return "", "", err
+	}
+	switch model.CodeOf(err) {
+	case model.CodeDenied, model.CodeConflict, model.CodeUnavailable:
+		return "", "", err
+	}
+	if _, err := cl.Instances.Get(ctx, to.instance); err != nil && volumeWithID(ctx, cl, to.instance) == nil {
 		return "", "", err
 	}
 
-	if _, missing := cl.Instances.Get(ctx, to.instance); missing != nil && volumeWithID(ctx, cl, to.instance) == nil {
-		return "", "", missing
-	}
+	// The path isn't a directory, so it's the name of the copy.
 	return path.Dir(clean), path.Base(clean), nil
 }

@@ -24,7 +24,8 @@ type copySource struct {
 }
 
 // completeSource resolves a source as the user typed it. allFiles is the value of --all-files.
-func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath, allFiles bool) (copySource, error) {
+func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath,
+	allFiles bool) (copySource, error) {
 	if typed.instance == "" {
 		return completeLocalSource(a, typed)
 	}
@@ -39,9 +40,12 @@ func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed co
 		allFiles: allFiles || isOwnedByCaller(ctx, cl, full.instance),
 	}
 
+	if source.name == "/" {
+		return source, nil
+	}
+
 	typedName := path.Base(path.Clean(typed.path))
 	switch {
-	case source.name == "/":
 	case namesContents(typed.path):
 		source.name = contentsOnly
 	case !source.allFiles && (typedName == "." || typedName == ".."):

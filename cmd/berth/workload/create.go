@@ -20,17 +20,19 @@ import (
 // The request is made of layers. From highest to lowest priority, they are the command line, the task in berth.yaml,
 // the file's top-level settings, and the template. In this package, "typed" means given on the command line.
 type createFlags struct {
-	requestFlags // typed; after buildRequest, the request has all layers
-	typedFile    string
-	dryRun       bool
-	detach       bool
-	trust        bool
-	rebuild      bool
-	timeout      time.Duration
-	canceler     jobCanceler
+	// requestFlags starts out with the typed flags. After buildRequest, its request includes the file's settings too.
+	requestFlags
 
-	typed    model.CreateInstanceRequest // the request of the flags alone
-	file     *berthFile                  // nil: there is none
+	typedFile string
+	dryRun    bool
+	detach    bool
+	trust     bool
+	rebuild   bool
+	timeout   time.Duration
+	canceler  jobCanceler
+
+	typed    model.CreateInstanceRequest // only what was set on the command line
+	file     *berthFile                  // nil if there is no berth.yaml
 	fromFile fileSettings
 
 	// hasKeptSecrets is set if berth up is reusing an earlier --env value that looks like a secret.
@@ -42,9 +44,12 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	addAfterFlag(c, &n.request.After)
 	f := c.Flags()
 
-	// berth.yaml can't have a volume: a file from somebody else could give its image the data of another instance.
-	f.StringVar(&n.request.Volume, "volume", "", "reuse a deleted instance's volume (name or ID) or a backup (NAME@WHEN)")
-	f.StringVarP(&n.typedFile, "file", "f", "", `settings file, or "`+noFile+`" (default: the nearest `+berthFileName+")")
+	// --volume isn't allowed in berth.yaml, or someone else's file could give its image another instance's data.
+	f.StringVar(&n.request.Volume, "volume", "",
+		"reuse a deleted instance's volume (name or ID) or a backup (NAME@WHEN)")
+
+	f.StringVarP(&n.typedFile, "file", "f", "",
+		`settings file, or "`+noFile+`" (default: the nearest `+berthFileName+")")
 	f.BoolVar(&n.dryRun, "dry-run", false, "show the placement and price without creating anything")
 	f.BoolVarP(&n.detach, "detach", "d", false, "return immediately instead of waiting")
 	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5m for instances, no limit for jobs)")
@@ -61,25 +66,29 @@ func nameTwiceError(argument, flag string) error {
 func (n *createFlags) readFile(env local.Env) (err error) {
 	n.typed = n.request
 	n.file, err = readBerthFile(env, n.typedFile)
-	if err == nil && n.rebuild && !n.hasSetup() {
+	if err != nil {
+		return err
+	}
+
+	if n.rebuild && !n.hasSetup() {
 		return cli.Usagef("--rebuild requires a setup in %s", berthFileName)
 	}
-	return err
+	return nil
 }
 
 // buildRequest merges the flags with the settings from berth.yaml and from t, which may be nil. kind overrides the
 // template's kind.
-func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) error {
-	if err := n.readLayers(a, kind, of); err != nil {
+func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, t *task) error {
+	if err := n.readLayers(a, kind, t); err != nil {
 		return err
 	}
 	return n.mergeLayers(a, kind)
 }
 
 // readLayers fills in the values that the file's settings and the flags take from this machine, such as variables.
-func (n *createFlags) readLayers(a *cli.App, kind model.RunKind, of *task) error {
+func (n *createFlags) readLayers(a *cli.App, kind model.RunKind, t *task) error {
 	if n.file != nil {
-		if err := n.useFile(a, kind, of); err != nil {
+		if err := n.useFile(a, kind, t); err != nil {
 			return err
 		}
 	}
@@ -117,13 +126,15 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 }
 
 // completeRequest fills in the parts of the request that need the server: the backup's ID and the command.
-func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
-	if strings.Contains(n.request.Volume, ":/") { // docker run --volume
+func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client,
+	command []string) (err error) {
+	if strings.Contains(n.request.Volume, ":/") { // the user expects it to work like docker run --volume
 		return cli.Usagef("--volume can't mount a directory").Advise("Instead, %s", cli.MountHint)
 	}
 
 	if namesBackup(n.request.Volume) {
-		if n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume); err != nil {
+		n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume)
+		if err != nil {
 			return err
 		}
 	}
@@ -139,7 +150,9 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	} else if len(command) == 1 {
 		command = []string{strictScript(command[0])}
 	}
-	return n.blameTemplate(setCommand(ctx, cl, &n.request, command))
+
+	err = setCommand(ctx, cl, &n.request, command)
+	return n.blameTemplate(err)
 }
 
 // hasSetup reports whether berth.yaml has a setup that applies, so that its image may replace the request's.
@@ -149,7 +162,8 @@ func (n *createFlags) hasSetup() bool {
 
 // planInstance does a dry run of r, and returns the instance it would create or the error it would get. Unless
 // findsImage is set, no registry is contacted, because the user may not have approved the image in berth.yaml yet.
-func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
+func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
+	findsImage bool) (*model.Instance, error) {
 	r.DryRun = true
 	r.SkipsRegistry = !findsImage
 	return cl.Instances.Create(ctx, r)
@@ -168,21 +182,26 @@ func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Clie
 	if !n.hasSetup() {
 		return printPlacementPlan(ctx, a, cl, inst)
 	}
-	if s, err := n.findSetup(ctx, a.Env, cl, &inst.Plan.Spec); err != nil {
+
+	setup, err := n.findSetup(ctx, a.Env, cl, &inst.Plan.Spec)
+	if err != nil {
 		return err
-	} else if len(s.usable) == 0 || n.rebuild {
-		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, s.jobName())
+	}
+	if len(setup.usable) == 0 || n.rebuild {
+		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, setup.jobName())
 	}
 	return printPlacementPlan(ctx, a, cl, inst)
 }
 
 // printPlacementPlan prints the result of a dry run, and returns an error if the instance can't be placed right now.
 func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
-	p := &inst.Plan.Placement
+	n := cli.NewNameResolver(ctx, cl)
 	if inst.JobArray != nil {
-		return printArrayPlan(a, cli.NewNameResolver(ctx, cl), inst)
+		return printArrayPlan(a, n, inst)
 	}
-	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(cli.NewNameResolver(ctx, cl), p)); err != nil {
+
+	p := &inst.Plan.Placement
+	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(n, p)); err != nil {
 		return err
 	}
 

@@ -93,9 +93,11 @@ const maxProtectedNames = 1000
 func (t *transfer) excludeProtected(name string, entry *tar.Header) bool {
 	skipped := folder.ProtectedPart(name, entry.Typeflag == tar.TypeDir)
 
-	// The target may be the user's own .git, which a program would then change by writing to the link.
-	if skipped == "" && entry.Typeflag == tar.TypeSymlink && folder.ProtectedPart(entry.Linkname, true /* isDir */) != "" {
-		skipped = name
+	// A link could point at the user's own .git, and a program that writes through the link would then modify it.
+	if skipped == "" && entry.Typeflag == tar.TypeSymlink {
+		if folder.ProtectedPart(entry.Linkname, true /* isDir */) != "" {
+			skipped = name
+		}
 	}
 	if skipped == "" {
 		return false

@@ -84,7 +84,10 @@ func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, 
 	return instance, command, nil
 }
 
-func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string, command []string, e *execFlags) error {
+// runExec runs a command in an instance, or a shell if command is empty. A nonzero exit code is returned as a
+// cli.ProcessExitError.
+func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string, command []string,
+	e *execFlags) error {
 	env, err := e.env.read(a)
 	if err != nil {
 		return err
@@ -121,10 +124,13 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	if code > signalExitCode {
 		noteEndOfInstance(ctx, a, cl, instance)
 	}
-	if err == nil && code != 0 {
-		err = &cli.ProcessExitError{Code: code}
+	if err != nil {
+		return err
 	}
-	return err
+	if code != 0 {
+		return &cli.ProcessExitError{Code: code}
+	}
+	return nil
 }
 
 // signalExitCode plus a signal's number is the exit code of a process that was killed by that signal.
@@ -134,7 +140,10 @@ const signalExitCode = 128
 // the user why their command was killed.
 func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
 	inst, run := findLatestRun(ctx, cl, ref)
-	if run != nil && (run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal()) {
+	if run == nil {
+		return
+	}
+	if run.Desired == model.RunDesiredStopped || run.Phase == model.PhasePending || run.Phase.IsTerminal() {
 		a.PrintNote("%s", stateText(inst))
 	}
 }
@@ -160,9 +169,10 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 	spec.Size = terminalSize(a)
 	sizes, stop := watchTerminalSize(a, spec.Size)
 	defer stop()
-
 	streams.Resize = sizes
-	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(a.Env.Get("TERM"), "xterm")}}, spec.Env...)
+
+	term := process.EnvVar{Name: "TERM", Value: cmp.Or(a.Env.Get("TERM"), "xterm")}
+	spec.Env = append([]process.EnvVar{term}, spec.Env...)
 	return cl.Exec(ctx, instance, spec, streams)
 }
 
@@ -197,5 +207,11 @@ func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan proc
 			}
 		}
 	})
-	return out, func() { stopWatch(); close(done); watcher.Wait() }
+
+	stop = func() {
+		stopWatch()
+		close(done)
+		watcher.Wait()
+	}
+	return out, stop
 }

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,7 +53,9 @@ func optionFlag(o model.Option) pflag.Value {
 		return quantity.NumberFlag(field, o.Unit, o.Zero)
 	case *[]string:
 		if o.Flag == "models" {
-			return quantity.ListFlag(field, func(text string) ([]string, error) { return strings.Split(text, ","), nil })
+			return quantity.ListFlag(field, func(text string) ([]string, error) {
+				return strings.Split(text, ","), nil
+			})
 		}
 		return quantity.ListFlag(field, func(text string) ([]string, error) { return []string{text}, nil })
 	case *[]model.SecretRef:
@@ -82,7 +83,7 @@ func parseSecret(text string) ([]model.SecretRef, error) {
 // parseShare parses NAME or NAME:/TARGET, where NAME is a shared directory on the node.
 func parseShare(text string) ([]model.ShareMount, error) {
 	var m model.ShareMount
-	if errors.Join(m.UnmarshalText([]byte(text)), m.Validate()) != nil {
+	if m.UnmarshalText([]byte(text)) != nil || m.Validate() != nil {
 		return nil, fmt.Errorf("expected NAME or NAME:/TARGET, e.g. imagenet:/data (got %q)", text)
 	}
 	return []model.ShareMount{m}, nil

@@ -28,15 +28,19 @@ func (f *accessFlag) addFlag(c *cobra.Command) {
 
 func (f *accessFlag) parse(text string) ([]cli.Access, error) {
 	a, err := cli.ParseAccess(text)
-	if err == nil && a.What == cli.AccessPort {
-		_, err = parsePortReference(a.Port)
-	}
 	if err != nil {
 		return nil, err
 	}
+	if a.What == cli.AccessPort {
+		if _, err := parsePortReference(a.Port); err != nil {
+			return nil, err
+		}
+	}
+
 	if f.has(a) {
 		subject, _, _ := strings.Cut(text, "=")
-		return nil, message.Errorf("%s specified twice", subject).Advise("To list several users, separate them with commas")
+		return nil, message.Errorf("%s specified twice", subject).
+			Advise("To list several users, separate them with commas")
 	}
 	return []cli.Access{a}, nil
 }
@@ -61,7 +65,8 @@ func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) 
 		case cli.AccessResults:
 			r.ResultsAccess = model.ResultsAccess(a.Who)
 		default:
-			if r.Ports, err = withPortAccess(r.Ports, a); err != nil {
+			r.Ports, err = withPortAccess(r.Ports, a)
+			if err != nil {
 				return err
 			}
 		}
@@ -73,7 +78,9 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 	for _, a := range *f {
 		switch a.What {
 		case cli.AccessWeb:
-			change.WebAccess, change.WebUsers = model.WebAccess(a.Who), new(append([]string{}, a.Users...)) // nil would be null in JSON
+			users := append([]string{}, a.Users...) // never nil, which would be sent as JSON null
+			change.WebAccess = model.WebAccess(a.Who)
+			change.WebUsers = &users
 		case cli.AccessResults:
 			change.ResultsAccess = model.ResultsAccess(a.Who)
 		default:
@@ -101,7 +108,8 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	ports = slices.Clone(ports)
 	port.Publish = a.Who == cli.WhoPublic
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
-	switch isDefinition := strings.ContainsAny(a.Port, ":/"); {
+	isDefinition := strings.ContainsAny(a.Port, ":/") // more than a bare name or number
+	switch {
 	case at < 0 && port.Number == "" && !port.Publish:
 		return nil, cli.Usagef("can't make port %s private: port number required", a.Port).
 			Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
@@ -131,7 +139,8 @@ func (f *accessFlag) grants() (texts []string) {
 		case a.Users != nil:
 			texts = append(texts, cli.AccessGrants(model.WebOwner, a.Users, model.ResultsOwner, nil)...)
 		case a.Who != cli.WhoOwner:
-			texts = append(texts, strings.TrimSuffix(a.What+":"+a.Port, ":")+"="+a.Who)
+			subject := strings.TrimSuffix(a.What+":"+a.Port, ":")
+			texts = append(texts, subject+"="+a.Who)
 		}
 	}
 	return texts
@@ -141,7 +150,10 @@ func (f *accessFlag) grants() (texts []string) {
 func grantsText(i *model.Instance) string { return strings.Join(grantsOf(i), " ") }
 
 func grantsOf(i *model.Instance) []string {
-	web := cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).WebAccess
+	var web model.WebAccess
+	if i.ChangeableOptions != nil {
+		web = i.ChangeableOptions.WebAccess
+	}
 	return cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, i.PublicPorts)
 }
 

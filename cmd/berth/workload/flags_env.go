@@ -22,19 +22,23 @@ import (
 // envFlags are the flags for environment variables. --env works as in docker run, and --env-file follows Docker
 // Compose's rules for .env files.
 type envFlags struct {
-	variables  []string
-	files      []string
-	required   []input.Setting // the variables that are null in berth.yaml
-	confinedTo *folder.Folder  // directory of berth.yaml, which must contain the files; nil: flags of the command line
+	variables []string
+	files     []string
+	required  []input.Setting // variables that are set to null in berth.yaml
 
-	// Names of variables, set by read:
-	ofFiles []string // all variables of the files
-	ofHost  []string // variables of this machine whose values the flags or the files use
+	// confinedTo is the directory of berth.yaml, which the env files must be inside. It's nil if the flags came from
+	// the command line.
+	confinedTo *folder.Folder
+
+	// read fills in these lists of variable names.
+	ofFiles []string // variables defined in the env files
+	ofHost  []string // local variables whose values are used by the flags or the files
 }
 
 func (e *envFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVarP(&e.variables, "env", "e", nil, "set an environment variable: NAME=VALUE, or NAME for its local value (repeatable)")
+	f.StringArrayVarP(&e.variables, "env", "e", nil,
+		"set an environment variable: NAME=VALUE, or NAME for its local value (repeatable)")
 	f.StringArrayVar(&e.files, "env-file", nil, "read environment variables from a .env file (repeatable)")
 }
 
@@ -64,19 +68,25 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 
 		if value != "" && e.confinedTo == nil && redact.IsSecretVariable(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
-			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
+			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s",
+				name)
 		}
 
 		if !hasValue {
-			if value, hasValue = a.Env.Lookup(name); !hasValue {
-				if !slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name }) { // see checkRequired
+			value, hasValue = a.Env.Lookup(name)
+			if !hasValue {
+				// A missing variable that's required gets an error from checkRequired instead.
+				required := slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name })
+				if !required {
 					a.PrintNote("warning: skipping --env %s: not set in your environment", name)
 				}
 				continue
 			}
 			e.ofHost = append(e.ofHost, name)
 		}
-		env = append(env, process.EnvVar{Name: name, Value: value, Expand: hasReferences(text, e.confinedTo != nil)})
+
+		expand := hasReferences(text, e.confinedTo != nil)
+		env = append(env, process.EnvVar{Name: name, Value: value, Expand: expand})
 	}
 	return env, nil
 }
@@ -113,20 +123,32 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 // hasReferences reports whether the node should expand $NAME in text, which is NAME=VALUE or NAME. On the command line,
 // the local shell may have inserted arbitrary data, so only search paths are expanded there.
 func hasReferences(text string, inBerthFile bool) bool {
-	return strings.Contains(text, "$") && !redact.IsSecretVariable(text) && (inBerthFile || process.IsSearchPath(variableName(text)))
+	if !strings.Contains(text, "$") || redact.IsSecretVariable(text) {
+		return false
+	}
+	return inBerthFile || process.IsSearchPath(variableName(text))
 }
 
 // overrideEnv puts a task's variables on top of the shared ones. A task's PATH=/tools:$PATH extends the shared PATH.
 func overrideEnv(shared, own []string) []string {
 	own = slices.Clone(own)
-	for _, below := range shared {
-		name, value, hasValue := strings.Cut(below, "=")
+	for _, sharedText := range shared {
+		name, value, hasValue := strings.Cut(sharedText, "=")
+		if !hasValue {
+			continue
+		}
+
 		for i, text := range own {
-			if hasValue && variableName(text) == name && hasReferences(text, true) {
-				self := regexp.MustCompile(fmt.Sprintf(`([^$])\$(%s\b|\{%[1]s\})`, regexp.QuoteMeta(name)))
-				if at := self.FindStringSubmatchIndex(text); at != nil {
-					own[i] = text[:at[3]] + value + text[at[1]:]
-				}
+			if variableName(text) != name || !hasReferences(text, true /* inBerthFile */) {
+				continue
+			}
+
+			// Replace the first $NAME or ${NAME} that doesn't follow another $ with the shared value.
+			pattern := fmt.Sprintf(`([^$])\$(%s\b|\{%[1]s\})`, regexp.QuoteMeta(name))
+			if match := regexp.MustCompile(pattern).FindStringSubmatchIndex(text); match != nil {
+				start := match[3] // just past the character before the $
+				end := match[1]
+				own[i] = text[:start] + value + text[end:]
 			}
 		}
 	}
@@ -139,5 +161,9 @@ func envRows(env []process.EnvVar) [][]string {
 
 // specEnvRows returns a run's environment as rows. Secrets are shown by name, because their values can't be read back.
 func specEnvRows(s *model.RunSpec) [][]string {
-	return append(envRows(s.Env), output.Map(s.Secrets, func(r model.SecretRef) []string { return []string{r.EnvName(), "secret " + r.Name} })...)
+	rows := envRows(s.Env)
+	for _, secret := range s.Secrets {
+		rows = append(rows, []string{secret.EnvName(), "secret " + secret.Name})
+	}
+	return rows
 }

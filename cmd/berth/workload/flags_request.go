@@ -43,13 +43,17 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 
 // addJobFlags adds the flags that only apply to jobs.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
-	c.Flags().Func("gang", "`number` of ranks in a multi-node job; they start and stop together", func(text string) (err error) {
-		if r.request.Ranks, err = strconv.Atoi(text); err != nil || r.request.Ranks < model.MinGangSize || r.request.Ranks > model.MaxGangSize {
+	f := c.Flags()
+	f.Func("gang", "`number` of ranks in a multi-node job; they start and stop together", func(text string) error {
+		ranks, err := strconv.Atoi(text)
+		if err != nil || ranks < model.MinGangSize || ranks > model.MaxGangSize {
 			return fmt.Errorf("must be between %d and %d (got %q)", model.MinGangSize, model.MaxGangSize, text)
 		}
+		r.request.Ranks = ranks
 		return nil
 	})
-	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --gang, run the command only on rank 0, which can SSH to the others")
+	f.BoolVar(&r.request.HasLauncher, "launcher", false,
+		"with --gang, run the command only on rank 0, which can SSH to the others")
 	r.array.addFlags(c)
 }
 
@@ -57,13 +61,16 @@ func (r *requestFlags) addJobFlags(c *cobra.Command) {
 func (r *requestFlags) complete(a *cli.App) (err error) {
 	if r.lifetime != nil {
 		if *r.lifetime == 0 {
-			return cli.Usagef("--lifetime 0s would delete the instance immediately").Advise("For an unlimited lifetime, omit the flag")
+			return cli.Usagef("--lifetime 0s would delete the instance immediately").
+				Advise("For an unlimited lifetime, omit the flag")
 		}
 		r.request.ToBeDeletedAt = time.Now().Add(*r.lifetime).UTC().Truncate(time.Second)
 	}
 
 	implyOneGPU(&r.request.Resources)
-	if r.request.Env, err = r.env.read(a); err != nil {
+
+	r.request.Env, err = r.env.read(a)
+	if err != nil {
 		return err
 	}
 	return r.variables.mergeInto(a, &r.request)

@@ -60,35 +60,50 @@ func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
 // returns advice on what to write instead.
 func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest) (advice string) {
 	word, value, hasValue := strings.Cut(part, ":")
-	switch mode := model.RestartMode(word); {
-	case word == model.RestartOnUnreachable:
-		if quantity.NumberFlag(&policies.FailoverAfter, "seconds", "never").Set(value) != nil {
+	switch word {
+	case model.RestartOnUnreachable:
+		flag := quantity.NumberFlag(&policies.FailoverAfter, "seconds", "never")
+		if err := flag.Set(value); err != nil {
 			return "expected a duration or never, e.g. on-unreachable:15m"
 		}
-	case word == model.RestartOnTimeout:
-		limit, err := strconv.Atoi(value)
-		if policies.TimeoutRestarts = &limit; value != "never" && (err != nil || limit < 1) {
+		return ""
+
+	case model.RestartOnTimeout:
+		limit, err := strconv.Atoi(value) // 0 for "never"
+		if value != "never" && (err != nil || limit < 1) {
 			return "expected a limit or never, e.g. on-timeout:5"
 		}
-	case word == model.RestartOnGPUFault:
-		policy, known := map[string]model.FaultPolicy{
-			"":        model.FaultEvict,
-			"never":   model.FaultExclude,
-			"observe": model.FaultObserve,
-		}[value]
-		if spec.OnFault = policy; !known {
+		policies.TimeoutRestarts = &limit
+		return ""
+
+	case model.RestartOnGPUFault:
+		switch value {
+		case "":
+			spec.OnFault = model.FaultEvict
+		case "never":
+			spec.OnFault = model.FaultExclude
+		case "observe":
+			spec.OnFault = model.FaultObserve
+		default:
 			return "expected on-gpu-fault or on-gpu-fault:never"
 		}
-	case !slices.Contains([]model.RestartMode{model.RestartNever, model.RestartOnLoss, model.RestartOnFailure, model.RestartAlways}, mode):
-		return "expected never, on-loss, on-failure, always, on-timeout:N, on-unreachable:DURATION or on-gpu-fault"
-	case policies.RestartPolicy.Mode != "" && policies.RestartPolicy.Mode != mode:
-		return "choose only one of never, on-loss, on-failure and always"
-	default:
-		limit, err := strconv.Atoi(value)
-		if hasValue && (err != nil || limit < 1 || mode == model.RestartNever) {
-			return "expected a restart limit of at least 1, e.g. on-failure:3 (\"never\" takes no limit)"
-		}
-		policies.RestartPolicy = model.RestartRequest{Mode: mode, MaxRestarts: &limit}
+		return ""
 	}
+
+	// Anything else has to be a restart mode, with an optional limit.
+	mode := model.RestartMode(word)
+	modes := []model.RestartMode{model.RestartNever, model.RestartOnLoss, model.RestartOnFailure, model.RestartAlways}
+	if !slices.Contains(modes, mode) {
+		return "expected never, on-loss, on-failure, always, on-timeout:N, on-unreachable:DURATION or on-gpu-fault"
+	}
+	if policies.RestartPolicy.Mode != "" && policies.RestartPolicy.Mode != mode {
+		return "choose only one of never, on-loss, on-failure and always"
+	}
+
+	limit, err := strconv.Atoi(value) // 0 if there is no limit
+	if hasValue && (err != nil || limit < 1 || mode == model.RestartNever) {
+		return "expected a restart limit of at least 1, e.g. on-failure:3 (\"never\" takes no limit)"
+	}
+	policies.RestartPolicy = model.RestartRequest{Mode: mode, MaxRestarts: &limit}
 	return ""
 }

@@ -32,12 +32,13 @@ func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (e
 		if !hasValue {
 			value, hasValue = a.Env.Lookup(name)
 		}
-		if !hasValue && !a.IsInteractive() {
-			return cli.Usagef("--var %s has no value", name).Advise("Use --var %s=VALUE or, for a secret, set the environment variable %[1]s", name)
-		}
-
 		if !hasValue {
-			if value, err = a.ReadSecret("Value for "+name+": ", ""); err != nil {
+			if !a.IsInteractive() {
+				return cli.Usagef("--var %s has no value", name).
+					Advise("Use --var %s=VALUE or, for a secret, set the environment variable %[1]s", name)
+			}
+			value, err = a.ReadSecret("Value for "+name+": ", "")
+			if err != nil {
 				return err
 			}
 		}
@@ -67,8 +68,10 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 
 	for _, text := range *v {
 		name, _, hasValue := strings.Cut(text, "=")
-		isSecret := func(variable model.Variable) bool { return variable.Name == name && variable.Type == model.VarSecret }
-		if hasValue && slices.ContainsFunc(t.Variables, isSecret) {
+		secret := slices.ContainsFunc(t.Variables, func(variable model.Variable) bool {
+			return variable.Name == name && variable.Type == model.VarSecret
+		})
+		if hasValue && secret {
 			return cli.Usagef("can't pass secret %s on the command line: other users of this machine can see it", name).
 				Advise("Use --var %s to read it from $%[1]s or a prompt. If you passed a real secret, rotate it", name)
 		}

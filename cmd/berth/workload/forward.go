@@ -51,7 +51,10 @@ type portForward struct {
 	listener net.Listener
 }
 
-func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string, ports []string, address string) error {
+// forwardPorts listens on address for each [LOCAL:]PORT in ports, and forwards connections to the instance until ctx
+// is canceled.
+func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string, ports []string,
+	address string) error {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {
 		return err
@@ -103,34 +106,36 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 
 // parsePortMapping parses [LOCAL:]PORT. PORT can also be the name of one of the ports in named.
 func parsePortMapping(text string, named []model.Port) (local, remote int, err error) {
-	here, there, both := strings.Cut(text, ":")
-	if !both {
-		there = here
+	localText, remoteText, hasLocal := strings.Cut(text, ":")
+	if !hasLocal {
+		remoteText = text
 	}
-	if i := slices.IndexFunc(named, func(p model.Port) bool { return p.Name == there }); i >= 0 {
-		there = named[i].Number
+	if i := slices.IndexFunc(named, func(p model.Port) bool { return p.Name == remoteText }); i >= 0 {
+		remoteText = named[i].Number
 	}
 
-	remote, err = strconv.Atoi(there)
+	remote, err = strconv.Atoi(remoteText)
 	if err != nil || remote < 1 || remote > 65535 {
 		names := output.Map(named, func(p model.Port) string { return p.Name })
-		return 0, 0, cli.Usagef("invalid port %q: expected a number from 1 to 65535 or a port name", there).
+		return 0, 0, cli.Usagef("invalid port %q: expected a number from 1 to 65535 or a port name", remoteText).
 			Advise("Named ports: %s", cmp.Or(strings.Join(names, ", "), "none"))
 	}
-	if !both {
+	if !hasLocal {
 		return remote, remote, nil
 	}
 
-	local, err = strconv.Atoi(here)
+	local, err = strconv.Atoi(localText)
 	if err != nil || local < 0 || local > 65535 {
-		return 0, 0, cli.Usagef("invalid local port %q: expected a number from 1 to 65535, or 0 for any free port", here)
+		return 0, 0, cli.Usagef("invalid local port %q: expected a number from 1 to 65535, or 0 for any free port",
+			localText)
 	}
 	return local, remote, nil
 }
 
 // localWebAppURL returns the local URL of the web app behind a forwarded port, such as a notebook. The URL includes
 // the app's secret. It's empty if no web app is known to use the port.
-func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run, f *portForward) string {
+func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run,
+	f *portForward) string {
 	i := slices.IndexFunc(run.Spec.Ports, func(p model.Port) bool { return p.Number == strconv.Itoa(f.remote) })
 	if i < 0 {
 		return ""
@@ -162,7 +167,9 @@ func localAddress(listening net.Addr) string {
 func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *portForward) error {
 	var connections sync.WaitGroup
 	defer connections.Wait()
-	defer context.AfterFunc(ctx, func() { f.listener.Close() })()
+
+	stop := context.AfterFunc(ctx, func() { f.listener.Close() })
+	defer stop()
 
 	for {
 		conn, err := f.listener.Accept()
@@ -192,7 +199,12 @@ func forwardConnection(ctx context.Context, cl *client.Client, f *portForward, l
 
 	// If either direction fails or ctx is canceled, close both connections to unblock the copies.
 	both, ctx := errgroup.WithContext(ctx)
-	defer context.AfterFunc(ctx, func() { _, _ = local.Close(), remote.Close() })()
+	stop := context.AfterFunc(ctx, func() {
+		local.Close()
+		remote.Close()
+	})
+	defer stop()
+
 	both.Go(func() error { return copyStream(remote, local) })
 	both.Go(func() error { return copyStream(local, remote) })
 	return both.Wait()

@@ -19,11 +19,14 @@ each task is a gang (NAME_3-0, NAME_3-1).`
 
 // printGangLines lists the ranks of a newly submitted gang, and suggests commands to run next.
 func printGangLines(a *cli.App, gang *model.Instance) {
-	if ranks := gang.GangRanks; gang.IsGang() && a.IsForPeople() {
-		a.PrintLine("  gang of %d ranks (%s to %s)", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
-		a.PrintLine("  To follow the logs: berth logs -f %s", gang.Name)
-		a.PrintLine("  To see nodes and costs: berth get %s", gang.Name)
+	if !gang.IsGang() || !a.IsForPeople() {
+		return
 	}
+
+	ranks := gang.GangRanks
+	a.PrintLine("  gang of %d ranks (%s to %s)", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
+	a.PrintLine("  To follow the logs: berth logs -f %s", gang.Name)
+	a.PrintLine("  To see nodes and costs: berth get %s", gang.Name)
 }
 
 // gangText describes a gang, or a rank's place in its gang. It returns an empty string for any other instance.
@@ -42,11 +45,16 @@ func gangText(i *model.Instance) string {
 // gangSections describes a gang's ranks and its latest attempt.
 func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 	rows := [][]string{{"RANK", "NAME", "NODE", "PHASE", "REASON", "EXIT", "COST"}}
-	for _, m := range gang.GangRanks {
-		if run := m.LatestRun; run != nil {
-			cost := totalCostText(&model.Instance{Cost: m.Cost, LatestRun: run})
-			rows = append(rows, orDashes(strconv.Itoa(m.Rank), m.Name, run.NodeName, string(run.Phase), words.Reason(m.Reason), exitText(run), cost))
+	for _, rank := range gang.GangRanks {
+		run := rank.LatestRun
+		if run == nil {
+			continue
 		}
+
+		cost := totalCostText(&model.Instance{Cost: rank.Cost, LatestRun: run})
+		row := orDashes(strconv.Itoa(rank.Rank), rank.Name, run.NodeName, string(run.Phase),
+			words.Reason(rank.Reason), exitText(run), cost)
+		rows = append(rows, row)
 	}
 
 	sections := []output.Section{
@@ -62,11 +70,12 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		return sections // show what we have without the run's details
 	}
 
-	return slices.Concat(sections, []output.Section{
+	spec := []output.Section{
 		{Label: "Image", Text: run.Spec.Image},
 		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
 		{Label: "Max duration", Text: maxDurationText(run)},
-	}, jobSections(gang, run), failureSections(n, run, gang.Name))
+	}
+	return slices.Concat(sections, spec, jobSections(gang, run), failureSections(n, run, gang.Name))
 }
 
 // networkSections describes a gang's network. network may be nil.

@@ -43,14 +43,18 @@ them can use the instance's published ports.`,
 		ctx := c.Context()
 		ref := args[0]
 		inst, err := cl.Instances.Get(ctx, ref)
-		switch {
-		case model.CodeOf(err) == model.CodeNotFound && isRunID(ctx, cl, ref):
+		if model.CodeOf(err) == model.CodeNotFound && isRunID(ctx, cl, ref) {
 			return cli.ShowObject(ctx, a, cl, w, ref, cli.Runs.Get, runView)
-		case err != nil:
+		}
+		if err != nil {
 			return err
-		case w.Enabled:
-			return cli.ShowObject(ctx, a, cl, w, ref, cli.Instances.Get, (&listFlags{ListOptions: client.ListOptions{Current: true}}).instanceView)
-		case a.Format == "name":
+		}
+
+		if w.Enabled {
+			list := &listFlags{ListOptions: client.ListOptions{Current: true}}
+			return cli.ShowObject(ctx, a, cl, w, ref, cli.Instances.Get, list.instanceView)
+		}
+		if a.Format == "name" {
 			return a.PrintResult(inst, inst.Ref(), "")
 		}
 
@@ -62,7 +66,9 @@ them can use the instance's published ports.`,
 			return instanceDetail(cli.NewNameResolver(ctx, cl), r, a.Format == "wide")
 		})
 	})
-	c.Flags().BoolVar(&showSecrets, "show-secrets", false, "show tokens and generated passwords, including those in URLs")
+
+	c.Flags().BoolVar(&showSecrets, "show-secrets", false,
+		"show tokens and generated passwords, including those in URLs")
 	return c
 }
 
@@ -91,23 +97,27 @@ type instanceReport struct {
 // newInstanceReport fetches the rest of the information that berth get shows for inst. If a part can't be fetched, it
 // prints a warning and leaves that part out, so that the status is always available. The exception is secrets that
 // the user asked for.
-func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, showSecrets bool) (*instanceReport, error) {
+func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance,
+	showSecrets bool) (*instanceReport, error) {
 	r := &instanceReport{Instance: inst}
-	note := func(part string, err error) {
-		if code := model.CodeOf(err); err != nil && code != model.CodeDenied && code != model.CodeNotFound {
+	warn := func(part string, err error) {
+		if code := model.CodeOf(err); code != model.CodeDenied && code != model.CodeNotFound {
 			a.PrintNote("warning: can't get %s for %s: %s", part, inst.Name, cli.ErrorText(err))
 		}
 	}
 
-	err := r.addEndpoints(ctx, cl, showSecrets)
-	if err != nil && showSecrets {
-		return nil, err
+	if err := r.addEndpoints(ctx, cl, showSecrets); err != nil {
+		if showSecrets {
+			return nil, err
+		}
+		warn("URLs", err)
 	}
 
-	note("URLs", err)
 	if inst.Status == model.StatusPending || inst.Status == model.StatusRunning {
 		why, err := cl.ExplainInstance(ctx, inst.ID)
-		if note("scheduling details", err); err == nil {
+		if err != nil {
+			warn("scheduling details", err)
+		} else {
 			r.Queue = why.Queue
 			r.Placement = why.Placement
 			r.Idle = why.Idle
@@ -115,9 +125,13 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 		}
 	}
 
-	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") { // an array can have thousands
-		r.Runs, err = cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
-		note("runs", err)
+	// Don't list the runs of an array, which can have thousands.
+	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") {
+		runs, err := cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
+		if err != nil {
+			warn("runs", err)
+		}
+		r.Runs = runs
 	}
 	return r, ctx.Err()
 }
@@ -135,7 +149,8 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 		return err
 	}
 
-	r.Endpoints, r.forwardAdvice = access.Endpoints, portForwardAdvice(ctx, cl, access)
+	r.Endpoints = access.Endpoints
+	r.forwardAdvice = portForwardAdvice(ctx, cl, access)
 	r.ServiceURLs = completeURLs(cl, access.Service)
 	if showSecrets {
 		r.SecretValues = access.Secrets
@@ -147,7 +162,8 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 
 // explanationSections says why a run is pending or idle, and which network a gang uses.
 func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
-	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network), []output.Section{{Label: "Idle", Text: r.Idle}})
+	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network))
+	sections = append(sections, output.Section{Label: "Idle", Text: r.Idle})
 	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
@@ -178,44 +194,47 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 		secrets.Text = strings.Join(r.hiddenSecrets, ", ") + " (add --show-secrets to see the values)"
 	}
 
-	return []output.Section{{Label: "Endpoints", Rows: rows}, {
-		Label: "Note",
-		Text:  n.About(r.Instance, r.forwardAdvice),
-	}, secrets}
+	return []output.Section{
+		{Label: "Endpoints", Rows: rows},
+		{Label: "Note", Text: n.About(r.Instance, r.forwardAdvice)},
+		secrets,
+	}
 }
 
 // recentRuns is the number of runs that berth get shows without -o wide.
 const recentRuns = 5
 
 // historySections lists the most recent runs. If wide is set, it lists all runs and includes their IDs.
-func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []output.Section {
+func (r *instanceReport) historySections(n *cli.NameResolver, wide bool) []output.Section {
 	shown := r.Runs
-	label := "Runs"
 	if len(shown) == 0 {
 		return nil
 	}
 
-	if !isWide && len(shown) > recentRuns {
-		shown, label = shown[len(shown)-recentRuns:], fmt.Sprintf("Runs (last %d of %d; -o wide shows all)", recentRuns, len(shown))
+	label := "Runs"
+	if !wide && len(shown) > recentRuns {
+		label = fmt.Sprintf("Runs (last %d of %d; -o wide shows all)", recentRuns, len(shown))
+		shown = shown[len(shown)-recentRuns:]
 	}
 
 	rows := [][]string{{"ATTEMPT", "PHASE", "REASON", "NODE", "EXIT", "COST", "AGE"}}
 	if r.IsGang() {
 		rows[0] = append(rows[0], "NAME")
 	}
-	if isWide {
+	if wide {
 		rows[0] = append(rows[0], "ID")
 	}
 
 	for i := range shown {
 		run := &shown[i]
-		row := []string{strconv.Itoa(run.Attempt), string(run.Phase), words.Reason(run.Reason), n.Node(run.Node),
-			exitText(run.Summary()), costText(run), output.Age(run.Times.Created)}
-
+		row := []string{
+			strconv.Itoa(run.Attempt), string(run.Phase), words.Reason(run.Reason), n.Node(run.Node),
+			exitText(run.Summary()), costText(run), output.Age(run.Times.Created),
+		}
 		if r.IsGang() {
 			row = append(row, n.Instance(run.Instance))
 		}
-		if isWide {
+		if wide {
 			row = append(row, run.ID)
 		}
 		rows = append(rows, row)

@@ -44,14 +44,19 @@ directory. Detects uv, pip, conda and Poetry, and never overwrites an existing f
 func createBerthFile(a *cli.App, file *starter.File) error {
 	out, err := os.OpenFile(a.Env.Path(berthFileName), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666) // #nosec G302 -- the umask applies
 	if errors.Is(err, fs.ErrExist) {
-		return message.Errorf("%s already exists", berthFileName).Advise("To see what a new one would contain: `berth init --print`")
-	} else if err != nil {
+		return message.Errorf("%s already exists", berthFileName).
+			Advise("To see what a new one would contain: `berth init --print`")
+	}
+	if err != nil {
 		return err
 	}
 
-	_, err = out.WriteString(file.String())
-	if err = errors.Join(err, out.Close()); err != nil {
-		return errors.Join(err, os.Remove(a.Env.Path(berthFileName)))
+	_, writeErr := out.WriteString(file.String())
+	closeErr := out.Close()
+	if err := errors.Join(writeErr, closeErr); err != nil {
+		// Don't leave a partial file behind. O_EXCL guarantees that it's the one we just created.
+		removeErr := os.Remove(a.Env.Path(berthFileName))
+		return errors.Join(err, removeErr)
 	}
 
 	if file.Tool == "" {

@@ -37,7 +37,10 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	case inst.IsService && inst.Status != model.StatusFailed:
 		// A service's URLs are shown even if it isn't running yet.
 	case inst.Status == model.StatusPending:
-		return []string{"To open a shell once it's running: berth exec " + inst.Name, "To see its URLs: berth get " + inst.Name}
+		return []string{
+			"To open a shell once it's running: berth exec " + inst.Name,
+			"To see its URLs: berth get " + inst.Name,
+		}
 	case inst.Status != model.StatusRunning:
 		return nil
 	}
@@ -74,7 +77,9 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 
 // directEndpoints returns the endpoints that can be reached without the web proxy, by a published port or a command.
 func directEndpoints(x *model.InstanceEndpoints) []model.Endpoint {
-	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Command == "" && w.Port == 0 })
+	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(e model.Endpoint) bool {
+		return e.Command == "" && e.Port == 0
+	})
 }
 
 // withName prefixes an address or command with its endpoint's name. The name goes first, so that the rest of the line

@@ -26,7 +26,8 @@ type instanceAction struct {
 type actionFunc func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error)
 
 // applyAction applies an action to each instance in turn.
-func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction, w waitFlags) error {
+func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction,
+	w waitFlags) error {
 	apply := func(ref string) error {
 		inst, err := act.apply(cl, ctx, ref)
 		if err != nil {
@@ -124,14 +125,15 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 	for _, ref := range refs {
 		inst, err := cl.Instances.Get(ctx, ref)
 		if model.CodeOf(err) == model.CodeNotFound {
-			continue // the action returns this error
-		} else if err != nil {
+			continue // the action itself will report this
+		}
+		if err != nil {
 			return err
 		}
 
-		isOwn := inst.Owner == me.User
+		own := inst.Owner == me.User
 		losesWork := act.targetPhase == "deleted" && (inst.Status == model.StatusRunning || inst.JobArray != nil)
-		if isOwn && !losesWork {
+		if own && !losesWork {
 			continue
 		}
 
@@ -143,7 +145,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			question = "Delete it and the results of all its tasks?"
 		}
-		if !isOwn {
+		if !own {
 			name += " belongs to " + inst.Owner + " and"
 		}
 

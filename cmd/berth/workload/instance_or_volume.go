@@ -21,7 +21,7 @@ type instanceOrVolume struct {
 
 // findInstanceOrVolume looks up ref as an instance or job and, if there is none, as a volume. To select a volume that
 // has the same name as an instance, use its ID.
-func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (found instanceOrVolume, err error) {
+func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (instanceOrVolume, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if model.CodeOf(err) == model.CodeNotFound {
 		v, volumeErr := cl.Volumes.Get(ctx, ref)
@@ -29,19 +29,29 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (f
 			return instanceOrVolume{volume: v}, volumeErr
 		}
 	}
-
-	if found.instance = inst; err != nil || inst.ID == model.CanonicalID(ref) {
-		return found, err
+	if err != nil {
+		return instanceOrVolume{}, err
 	}
 
+	found := instanceOrVolume{instance: inst}
+	if inst.ID == model.CanonicalID(ref) {
+		return found, nil
+	}
+
+	// ref is a name, so it could also refer to the volume of a deleted instance.
 	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: inst.Workspace, Detached: true})
+	if err != nil {
+		return found, err
+	}
 	for i := range volumes {
 		v := &volumes[i]
-		if v.Name == inst.Name && v.Owner == inst.Owner && v.Instance != inst.ID && v.MayHaveData() && !v.Purging && v.ShowsBackup == "" {
+		sameName := v.Name == inst.Name && v.Owner == inst.Owner && v.Instance != inst.ID
+		holdsFiles := v.MayHaveData() && !v.Purging && v.ShowsBackup == ""
+		if sameName && holdsFiles {
 			found.namesake = v
 		}
 	}
-	return found, err
+	return found, nil
 }
 
 // instanceAndVolumeNames lists instances, jobs and detached volumes, for shell completion.
@@ -51,5 +61,11 @@ func instanceAndVolumeNames(ctx context.Context, cl *client.Client) ([]string, e
 		return nil, err
 	}
 	volumes, err := detachedVolumeNames(ctx, cl)
-	return slices.Compact(slices.Sorted(slices.Values(append(instances, volumes...)))), err
+	if err != nil {
+		return nil, err
+	}
+
+	names := slices.Concat(instances, volumes)
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }

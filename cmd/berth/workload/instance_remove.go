@@ -67,11 +67,17 @@ func deleteInstance(a *cli.App) actionFunc {
 // nil if the volume is deleted too, or was never created.
 func keptFilesText(ctx context.Context, cl *client.Client, id string) []string {
 	volumes, err := listDetached(ctx, cl)
+	if err != nil {
+		return nil // the deletion succeeded, and these lines are only informational
+	}
+
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
-	if err != nil || at < 0 || !volumes[at].MayHaveData() {
+	if at < 0 || !volumes[at].MayHaveData() {
 		return nil
 	}
-	return message.New("Keeping volume %s %s", volumes[at].Name, volumeRetentionText(&volumes[at])).
+
+	volume := &volumes[at]
+	return message.New("Keeping volume %s %s", volume.Name, volumeRetentionText(volume)).
 		Advise("To reuse it, create an instance with --volume %s", volumeNames(volumes)[at]).Lines()
 }
 
@@ -79,7 +85,10 @@ func keptFilesText(ctx context.Context, cl *client.Client, id string) []string {
 func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
 	volumes, _ := listDetached(ctx, cl) // the deletion succeeded, and this note is only informational
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
-		return v.MayHaveData() && slices.ContainsFunc(gang.GangRanks, func(m model.RankSummary) bool { return m.ID == v.Instance })
+		inGang := slices.ContainsFunc(gang.GangRanks, func(rank model.RankSummary) bool {
+			return rank.ID == v.Instance
+		})
+		return inGang && v.MayHaveData()
 	})
 	if at >= 0 {
 		a.PrintNote("Keeping the volumes of %s %s", gang.Name, volumeRetentionText(&volumes[at]))

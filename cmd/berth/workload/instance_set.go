@@ -131,26 +131,28 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 // printChange reports an update, and says which changes took effect immediately and which wait for the next start.
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
 	text := inst.Name + " updated"
-	run := inst.LatestRun
 	if inst.IsGang() {
 		text += fmt.Sprintf(" (all %d ranks)", len(inst.GangRanks))
 	}
+	if err := a.PrintResult(inst, inst.Ref(), "%s", text); err != nil {
+		return err
+	}
+	if !a.IsForPeople() {
+		return nil
+	}
 
+	run := inst.LatestRun
 	var details []string
 	if c.Flags().Changed("max-parallel") {
 		details = append(details, maxParallelText(inst.JobArray))
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
-		details = append(details, "all changes apply to queued tasks; running tasks only get changes to the budget, time limits, priority and preemption")
+		details = append(details,
+			"all changes apply to queued tasks; running tasks only get changes to the budget, time limits, priority and preemption")
 	}
 	if run != nil && run.Phase == model.PhasePending {
 		details = append(details, "the queued run uses the new settings and keeps its position")
 	}
-
-	if err := a.PrintResult(inst, inst.Ref(), "%s", text); err != nil || !a.IsForPeople() {
-		return err
-	}
-
 	for _, line := range details {
 		a.PrintLine("  %s", line)
 	}
@@ -162,11 +164,11 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	// List the flags that apply to the active run. Leave out --env and --env-file, whose values may be secret.
 	var now []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
-		isLater := slices.ContainsFunc(inst.NextStart, func(later model.Change) bool { return later.Flag == flag.Name })
+		deferred := slices.ContainsFunc(inst.NextStart, func(ch model.Change) bool { return ch.Flag == flag.Name })
 		if flag.Name == accessKey {
-			isLater = strings.HasPrefix(value, cli.AccessPort+":")
+			deferred = strings.HasPrefix(value, cli.AccessPort+":")
 		}
-		if !isLater && !strings.HasPrefix(flag.Name, "env") { // the values of variables may be secret
+		if !deferred && !strings.HasPrefix(flag.Name, "env") {
 			now = append(now, flag.Name+" "+value)
 		}
 	})
@@ -181,7 +183,8 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	}
 	for _, change := range inst.NextStart {
 		if port, ok := change.ClosedPort(); ok {
-			a.PrintLine("%s", n.About(inst, fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())))
+			warning := fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())
+			a.PrintLine("%s", n.About(inst, warning))
 		}
 	}
 	return nil
@@ -217,10 +220,11 @@ func changeText(c model.Change) string {
 	}
 
 	text := func(value any) string {
-		switch n, isNumber := value.(float64); { // encoding/json decodes numbers as float64
-		case isNumber && n == 0 && unit == "seconds":
+		n, isNumber := value.(float64) // encoding/json decodes all numbers as float64
+		if isNumber && n == 0 && unit == "seconds" {
 			return "none"
-		case isNumber:
+		}
+		if isNumber {
 			return quantity.FormatNumber(int64(n), unit)
 		}
 

@@ -20,14 +20,20 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 	var flags changeFlags
 	start := func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		change, err := flags.request(a)
-		if err == nil && options.FreshVolume {
-			err = confirmSecondCopy(ctx, a, cl, ref)
-		}
-		if err == nil && !reflect.ValueOf(*change).IsZero() {
-			ref, err = changeBeforeStart(ctx, cl, ref, change)
-		}
 		if err != nil {
 			return nil, err
+		}
+
+		if options.FreshVolume {
+			if err := confirmSecondCopy(ctx, a, cl, ref); err != nil {
+				return nil, err
+			}
+		}
+		if !reflect.ValueOf(*change).IsZero() {
+			ref, err = changeBeforeStart(ctx, cl, ref, change)
+			if err != nil {
+				return nil, err
+			}
 		}
 		return cl.StartInstanceWith(ctx, ref, options)
 	}
@@ -65,30 +71,41 @@ package upgrade, and keeps only the data directory. Both move your other changes
 	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume (detaches the old one)")
 	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "reset the root filesystem (keeps the data directory)")
 	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
-	return instanceActionCommand(a, *a.WithYesFlag(c), instanceAction{apply: start, targetPhase: "running"})
+	a.WithYesFlag(c)
+	return instanceActionCommand(a, *c, instanceAction{apply: start, targetPhase: "running"})
 }
 
 // confirmSecondCopy asks for confirmation before giving an instance a fresh volume while it may still be running on an
 // unreachable node.
 func confirmSecondCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	inst, err := cl.Instances.Get(ctx, ref)
-	if err != nil || a.Yes || inst.MayBeRunningOn == "" {
+	if err != nil {
 		return err
 	}
-	effect := inst.Name + " may still be running on unreachable node " + inst.MayBeRunningOn + ", so two copies could run, and both would be billed"
+	if a.Yes || inst.MayBeRunningOn == "" {
+		return nil
+	}
+
+	effect := inst.Name + " may still be running on unreachable node " + inst.MayBeRunningOn +
+		", so two copies could run, and both would be billed"
 	return a.ConfirmEffects([]string{effect}, "Continue without that node?")
 }
 
 // changeBeforeStart applies change to an instance and returns its ID. It fails if the instance has already been
 // started, unless it's an array.
-func changeBeforeStart(ctx context.Context, cl *client.Client, ref string, change *model.UpdateInstanceRequest) (id string, err error) {
+func changeBeforeStart(ctx context.Context, cl *client.Client, ref string,
+	change *model.UpdateInstanceRequest) (id string, err error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {
 		return "", err
 	}
-	if inst.JobArray == nil && inst.Desired == model.DesiredRunning && (inst.Status == model.StatusPending || inst.Status == model.StatusRunning) {
-		return "", model.Errorf(model.CodeConflict, "%s is already %s", inst.Name, strings.ToLower(string(inst.Status))).
-			Advise("To change its settings: `berth set %s`", ref).Advise("To restart it: `berth restart %s`", ref)
+
+	active := inst.Status == model.StatusPending || inst.Status == model.StatusRunning
+	if inst.JobArray == nil && inst.Desired == model.DesiredRunning && active {
+		status := strings.ToLower(string(inst.Status))
+		return "", model.Errorf(model.CodeConflict, "%s is already %s", inst.Name, status).
+			Advise("To change its settings: `berth set %s`", ref).
+			Advise("To restart it: `berth restart %s`", ref)
 	}
 
 	_, err = cl.Instances.Update(ctx, inst.ID, change, 0)

@@ -13,8 +13,12 @@ import (
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
 	n := cli.NewNameResolver(ctx, cl)
-	if err := a.PrintResult(inst, inst.Ref(), "%s", n.About(inst, briefStateText(inst))); err != nil || !a.IsForPeople() {
+	status := n.About(inst, briefStateText(inst))
+	if err := a.PrintResult(inst, inst.Ref(), "%s", status); err != nil {
 		return err
+	}
+	if !a.IsForPeople() {
+		return nil
 	}
 
 	printAdvice(a, n, inst)
@@ -74,9 +78,8 @@ func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance
 			cancel()
 		}
 	})
-
-	if err == nil {
-		return running
+	if err != nil {
+		return inst // the command itself succeeded, so a slightly outdated state is fine
 	}
-	return inst // error ignored: the command has succeeded, even if this state is out of date
+	return running
 }

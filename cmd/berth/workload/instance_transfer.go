@@ -36,16 +36,20 @@ Older backups stay with the previous owner until they expire.`,
 			if r.To == "" {
 				return cli.Usagef("--to USER is required").Advise("To list members: `berth member ls`")
 			}
-			return cli.ForEach(c.Context(), args, func(ref string) error { return transferOwnership(c.Context(), a, cl, ref, r) })
+			return cli.ForEach(c.Context(), args, func(ref string) error {
+				return transferOwnership(c.Context(), a, cl, ref, r)
+			})
 		}),
 	}
 
 	c.Flags().StringVar(&r.To, "to", "", "workspace `member` to transfer to")
-	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files and image for the owner's secrets")
+	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false,
+		"don't check the files and image for the owner's secrets")
 	return a.WithYesFlag(c)
 }
 
-func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref string, r model.TransferOwnershipRequest) error {
+func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref string,
+	r model.TransferOwnershipRequest) error {
 	found, err := findInstanceOrVolume(ctx, cl, ref)
 	if err != nil {
 		return err

@@ -30,12 +30,18 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 		{Title: "EXIT", Wide: l.Current, Cell: ofRun(exitText)},
 		{Title: "GPUS", Cell: gpusCell},
 		{Title: "COST", Wide: l.Current, Cell: totalCostText},
-		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().CPUMilli, words.Milli) }},
-		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().MemoryMiB, words.Size) }},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string {
+			return orAuto(i.ResourcesInUse().CPUMilli, words.Milli)
+		}},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string {
+			return orAuto(i.ResourcesInUse().MemoryMiB, words.Size)
+		}},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
 		{Title: "PUBLIC", IsRare: true, Cell: publicText},
 		{Title: "ADDRESS", Wide: isJobList, Cell: addressText},
-		{Title: "STARTED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })},
+		{Title: "STARTED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string {
+			return output.Ago(r.StartedAt)
+		})},
 		{Title: "FINISHED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })},
 		{Title: "AGE", Wide: l.Current, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
 		{Title: "ENDS", Wide: isJobList && !l.Current, Cell: endText},
@@ -45,28 +51,36 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 
 // instanceView returns the table layout for a list of instances and jobs. The columns depend on the list's flags.
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
-	own := l.detailColumns()
+	first := []output.Column[model.Instance]{
+		{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
+		{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string {
+			return n.Workspace(i.Workspace)
+		}},
+		{Title: "OWNER", Cell: func(i *model.Instance) string { return i.Owner }},
+		{Title: "STATUS", Cell: (*model.Instance).JobStatus},
+		{Title: "REASON", Cell: reasonText},
+	}
+
+	details := l.detailColumns()
 	if l.Array != "" {
-		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
-		own = append(own, l.metrics.columns()...)
+		details = append(details, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
+		details = append(details, l.metrics.columns()...)
+	}
+
+	last := []output.Column[model.Instance]{
+		{Title: "PARENT", IsRare: true, Cell: func(i *model.Instance) string { return i.ParentName }},
+		{Title: "DIRECTORY", IsRare: true, Cell: otherDirectoryText},
+		{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
+		{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string {
+			return n.About(i, i.Message)
+		}},
 	}
 
 	waiting := &waitNotes{resolver: n, isOff: l.isCut}
 	return output.View[model.Instance]{
-		ID:   func(i *model.Instance) string { return i.ID },
-		Name: (*model.Instance).Ref,
-		Columns: slices.Concat([]output.Column[model.Instance]{
-			{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
-			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
-			{Title: "OWNER", Cell: func(i *model.Instance) string { return i.Owner }},
-			{Title: "STATUS", Cell: (*model.Instance).JobStatus},
-			{Title: "REASON", Cell: reasonText},
-		}, own, []output.Column[model.Instance]{
-			{Title: "PARENT", IsRare: true, Cell: func(i *model.Instance) string { return i.ParentName }},
-			{Title: "DIRECTORY", IsRare: true, Cell: otherDirectoryText},
-			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.About(i, i.Message) }},
-		}),
+		ID:      func(i *model.Instance) string { return i.ID },
+		Name:    (*model.Instance).Ref,
+		Columns: slices.Concat(first, details, last),
 		Notes: func(i *model.Instance) []string {
 			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
 		},
@@ -167,7 +181,7 @@ func gpusText(r *model.Resources) string {
 }
 
 // instanceDetail returns the sections that berth get prints. If wide is set, it lists all runs.
-func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []output.Section {
+func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.Section {
 	i := r.Instance
 	state := []output.Section{
 		{Label: "Name", Text: i.Name},
@@ -192,8 +206,12 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Depends on", Rows: dependencyRows(i.After)},
 	}
 
+	digest := ""
+	if i.PinnedImage != nil {
+		digest = i.PinnedImage.Digest
+	}
 	request := []output.Section{
-		{Label: "Image digest", Text: cmp.Or(i.PinnedImage, &model.PinnedImage{}).Digest},
+		{Label: "Image digest", Text: digest},
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
@@ -218,8 +236,19 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 	}
 
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
-	return slices.Concat(state, warnings, r.explanationSections(n), r.endpointSections(n), arraySections(n, i), runs(n, i),
-		provenanceSections(i.Provenance, i.Kind), request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
+	return slices.Concat(
+		state,
+		warnings,
+		r.explanationSections(n),
+		r.endpointSections(n),
+		arraySections(n, i),
+		runs(n, i),
+		provenanceSections(i.Provenance, i.Kind),
+		request,
+		volumeSections(n, i),
+		lifetime,
+		r.historySections(n, wide),
+	)
 }
 
 func imageUpdateText(image *model.PinnedImage) string {
@@ -320,11 +349,13 @@ func priorityText(i *model.Instance) string {
 }
 
 func accessURL(i model.AccessInfo) string {
-	return strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + model.PathWithoutSecrets(i.Path)
+	address := net.JoinHostPort(i.Host, strconv.Itoa(i.Port))
+	return strings.ToLower(i.Protocol) + "://" + address + model.PathWithoutSecrets(i.Path)
 }
 
 func variableRows(values map[string]string) [][]string {
-	return output.Map(slices.Sorted(maps.Keys(values)), func(name string) []string { return []string{name, values[name]} })
+	names := slices.Sorted(maps.Keys(values))
+	return output.Map(names, func(name string) []string { return []string{name, values[name]} })
 }
 
 func idleTimeoutText(i *model.Instance) string {

@@ -37,7 +37,9 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 				}
 				if inst.Kind == model.KindJob {
 					canceler.jobs = []*model.Instance{inst}
-					return canceler.run(c.Context(), cl, w.timeout, func(ctx context.Context) error { return waitForJob(ctx, a, cl, inst, w) })
+					return canceler.run(c.Context(), cl, w.timeout, func(ctx context.Context) error {
+						return waitForJob(ctx, a, cl, inst, w)
+					})
 				}
 			}
 
@@ -46,7 +48,8 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 				return cli.Usagef("--cancel-on-exit only works when waiting for a job to finish")
 			}
 			if w.logs {
-				return cli.Usagef("--logs only works when waiting for a job to finish").Advise("To follow the logs: `berth logs -f %s`", args[0])
+				return cli.Usagef("--logs only works when waiting for a job to finish").
+					Advise("To follow the logs: `berth logs -f %s`", args[0])
 			}
 			if !c.Flags().Changed("timeout") {
 				w.timeout = defaultWait
@@ -54,7 +57,9 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 			return waitForState(c.Context(), a, cl, args[0], cmp.Or(phase, "running"), w.timeout)
 		}),
 	}
-	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped or deleted")
+
+	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for",
+		"state to wait for: running, stopped or deleted")
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (default: 5m for a state, no limit for a job)")
 	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "stream the job's logs")
 	canceler.addFlag(c)
@@ -84,19 +89,22 @@ type waitFlags struct {
 
 const defaultWait = 5 * time.Minute
 
-func (w *waitFlags) addFlags(c *cobra.Command, end string) {
-	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end)
-	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait; the default is extended while a volume is moving")
+func (w *waitFlags) addFlags(c *cobra.Command, phase string) {
+	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+phase)
+	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait,
+		"timeout for --wait; the default is extended while a volume is moving")
 }
 
 // waitForInstance waits until an instance reaches a phase, showing progress on stderr.
-func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
+func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string,
+	timeout time.Duration) (*model.Instance, error) {
 	p := a.NewProgress()
 	defer p.Clear()
 
 	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
-		return nil, message.Errorf("interrupted").Advise("The operation continues in the background. To check on it: `berth ps`")
+		return nil, message.Errorf("interrupted").
+			Advise("The operation continues in the background. To check on it: `berth ps`")
 	}
 	if model.CodeOf(err) == model.CodeConflict {
 		p.Clear()
@@ -107,7 +115,8 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 
 // waitForAction is like waitForInstance, for use after requesting the phase. A stop also counts as complete if the
 // instance failed before or during it, since nothing is running anymore.
-func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase string, timeout time.Duration) (*model.Instance, error) {
+func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase string,
+	timeout time.Duration) (*model.Instance, error) {
 	inst, err := waitForInstance(ctx, a, cl, id, phase, timeout)
 	if phase == "stopped" && model.CodeOf(err) == model.CodeConflict {
 		if ended, getErr := cl.Instances.Get(ctx, id); getErr == nil && ended.Status == model.StatusFailed {
@@ -119,14 +128,19 @@ func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase
 
 // waitBeyondMove is like Client.Wait, but restarts the default timeout if the instance's volume was being moved, which
 // can take hours.
-func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
+func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration,
+	show func(*model.Instance)) (*model.Instance, error) {
 	for {
-		wasIncoming := false
+		sawMove := false
 		inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) {
-			wasIncoming = wasIncoming || i.Reason == model.ReasonVolumeIncoming
+			if i.Reason == model.ReasonVolumeIncoming {
+				sawMove = true
+			}
 			show(i)
 		})
-		if model.CodeOf(err) != model.CodeUnavailable || !wasIncoming || timeout != defaultWait {
+
+		timedOut := model.CodeOf(err) == model.CodeUnavailable
+		if !timedOut || !sawMove || timeout != defaultWait {
 			return inst, err
 		}
 		ref = inst.ID

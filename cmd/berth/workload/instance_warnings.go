@@ -16,10 +16,9 @@ import (
 func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{
-			Label: "Warning",
-			Text:  complete(output.Ending(w.EndsAt, w.Brief())),
-		},
+		ending := output.Ending(w.EndsAt, w.Brief())
+		sections = append(sections,
+			output.Section{Label: "Warning", Text: complete(ending)},
 			output.Section{Label: "Hint", Text: complete(w.Advice)})
 		if fix := w.Fix.String(); fix != w.Command {
 			sections = append(sections, output.Section{Label: "Fix", Text: complete(fix)})
@@ -32,14 +31,16 @@ func warningSections(warnings []model.Warning, complete func(text string) string
 // waiting for the instance's resources.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
+		if w.Fix.Command == "" {
+			continue
+		}
+
 		text := message.Plain(i.Name+" "+output.Ending(w.EndsAt, w.Brief())).Advise("%s", w.Advice)
 		if w.Command == "" { // otherwise the message already includes a command
 			text = text.Advise("To keep it running: %s", w.Fix)
 		}
-		if w.Fix.Command != "" {
-			for _, line := range text.Lines() {
-				notes = append(notes, n.About(i, line))
-			}
+		for _, line := range text.Lines() {
+			notes = append(notes, n.About(i, line))
 		}
 	}
 

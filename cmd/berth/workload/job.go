@@ -18,10 +18,14 @@ func jobCommand(a *cli.App) *cobra.Command {
 // findJob looks up a job by name or ID. It returns an error if ref is an interactive instance.
 func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
-	if err == nil && inst.Kind != model.KindJob {
-		return nil, model.Errorf(model.CodeConflict, "%s is an instance, not a job", inst.Name).Advise("To list jobs: `berth ps -a --kind job`")
+	if err != nil {
+		return nil, err
 	}
-	return inst, err
+	if inst.Kind != model.KindJob {
+		return nil, model.Errorf(model.CodeConflict, "%s is an instance, not a job", inst.Name).
+			Advise("To list jobs: `berth ps -a --kind job`")
+	}
+	return inst, nil
 }
 
 var jobNames = cli.NamesWithRanks(cli.Instances.Where(&client.ListOptions{

@@ -33,34 +33,49 @@ func (j *jobCanceler) addFlag(c *cobra.Command) {
 }
 
 // create creates a job that will be canceled if the command fails.
-func (j *jobCanceler) create(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest) (*model.Instance, error) {
+func (j *jobCanceler) create(ctx context.Context, cl *client.Client,
+	r *model.CreateInstanceRequest) (*model.Instance, error) {
 	return j.track(ctx, func(ctx context.Context) (*model.Instance, error) { return cl.Instances.Create(ctx, r) })
 }
 
 // track calls create, and remembers the job it returns so that it can be canceled.
-func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*model.Instance, error)) (*model.Instance, error) {
+func (j *jobCanceler) track(ctx context.Context,
+	create func(context.Context) (*model.Instance, error)) (*model.Instance, error) {
 	if !j.enabled {
 		return create(ctx)
-	} else if ctx.Err() != nil {
+	}
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 
-	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// The server may create the job even if we're interrupted, so give the request another cancelTimeout to finish.
+	requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { retry.Sleep(patient, cancelTimeout, nil); cancel() })()
+	stop := context.AfterFunc(ctx, func() {
+		retry.Sleep(requestCtx, cancelTimeout, nil)
+		cancel()
+	})
+	defer stop()
 
-	job, err := create(patient)
-	if err != nil && patient.Err() != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the server didn't confirm the job, so it may still start").Advise("To check: `berth ps --mine`")
-	} else if err == nil && job.Plan == nil {
+	job, err := create(requestCtx)
+	if err != nil && requestCtx.Err() != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the server didn't confirm the job, so it may still start").
+			Advise("To check: `berth ps --mine`")
+	}
+	if err != nil {
+		return job, err
+	}
+
+	if job.Plan == nil { // a dry run has nothing to cancel
 		j.jobs = append(j.jobs, job)
 	}
-	return job, err
+	return job, nil
 }
 
 // run calls command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including any
 // setup.
-func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration, command func(context.Context) error) error {
+func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration,
+	command func(context.Context) error) error {
 	if !j.enabled {
 		return command(ctx)
 	}
@@ -87,11 +102,16 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 	defer stop()
 
 	for _, job := range j.jobs {
-		if now, err := cl.Instances.Get(cleanup, job.ID); model.CodeOf(err) == model.CodeNotFound || err == nil && now.IsEndedJob() {
+		current, getErr := cl.Instances.Get(cleanup, job.ID)
+		deleted := model.CodeOf(getErr) == model.CodeNotFound
+		finished := getErr == nil && current.IsEndedJob()
+		if deleted || finished {
 			continue
 		}
-		if _, err := cl.StopInstance(cleanup, job.ID); err != nil {
-			outcome = outcome.Advise("Couldn't cancel job %s (%s). To try again: `berth stop %[1]s`", job.Name, cli.ErrorText(err))
+
+		if _, stopErr := cl.StopInstance(cleanup, job.ID); stopErr != nil {
+			outcome = outcome.Advise("Couldn't cancel job %s (%s). To try again: `berth stop %[1]s`",
+				job.Name, cli.ErrorText(stopErr))
 		} else {
 			outcome = outcome.Advise("Canceled job %s", job.Name)
 		}

@@ -14,19 +14,27 @@ import (
 // addAfterFlag adds --after. If the flag isn't given, *after stays nil. With "none", it becomes an empty list.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
-	c.Flags().Var(quantity.ListFlag(after, func(text string) (more []model.Dependency, err error) {
-		*after = append([]model.Dependency{}, *after...) // not nil from now on
+	parse := func(text string) (more []model.Dependency, err error) {
+		if *after == nil {
+			*after = []model.Dependency{}
+		}
+
 		if text == model.NoDependencies {
 			hasNone = true
-		} else if more, err = model.ParseDependencies(text); err != nil {
-			return nil, err
+		} else {
+			more, err = model.ParseDependencies(text)
+			if err != nil {
+				return nil, err
+			}
 		}
 
 		if hasNone && len(*after)+len(more) > 0 {
 			return nil, errors.New(`can't combine "` + model.NoDependencies + `" with job names`)
 		}
 		return more, nil
-	}), "after",
+	}
+
+	c.Flags().Var(quantity.ListFlag(after, parse), "after",
 		"wait for JOB to succeed (JOB:any accepts any outcome); "+model.NoDependencies+" to clear (repeatable)")
 }
 
