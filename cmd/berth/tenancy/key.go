@@ -38,7 +38,7 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.Key) string { return words.Time(k.ExpiresAt) }},
 			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(output.Ago(k.LastUsedAt), "never") }},
 			{Title: "NAME", IsVerbatim: true, Cell: func(k *model.Key) string { return k.Name }},
-			{Title: "RESTRICTIONS", Wide: true, Cell: keyLimits},
+			{Title: "RESTRICTIONS", Wide: true, Cell: keyRestrictions},
 			{Title: "CREATED BY", Wide: true, Cell: func(k *model.Key) string { return k.CreatedBy }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string {
 				return strings.Join(k.IssuedWith, ",")
@@ -48,8 +48,8 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 	}
 }
 
-// keyLimits lists a key's restrictions: the IP addresses that may use it, and any limit on its permissions.
-func keyLimits(k *model.Key) string {
+// keyRestrictions lists a key's restrictions: the IP addresses that may use it, and any limit on its permissions.
+func keyRestrictions(k *model.Key) string {
 	limits := slices.Clone(k.AllowedIPs)
 	switch {
 	case k.ServicesOnly:

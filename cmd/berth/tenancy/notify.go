@@ -179,9 +179,9 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, urlOnCommandLine bool) e
 	return nil
 }
 
-// refuseURLs is like cli.Args, but also rejects a URL given in place of a target name. URLs contain secrets, so they
-// must not end up in a request path.
-func refuseURLs(names string) cobra.PositionalArgs {
+// targetNameArgs is like cli.Args, but also rejects a URL given in place of a target name. URLs contain secrets, so
+// they must not end up in a request path.
+func targetNameArgs(names string) cobra.PositionalArgs {
 	return cobra.MatchAll(cli.Args(names), func(_ *cobra.Command, args []string) error {
 		if strings.ContainsAny(strings.Join(args, ""), ":@") {
 			return cli.Usagef("expected a target name, not a URL").Advise("To list targets: `berth notify ls`")
@@ -195,7 +195,7 @@ func notifyRemoveCommand(a *cli.App) *cobra.Command {
 		Use:     "rm NAME...",
 		Short:   "Remove notification targets and their queued messages",
 		Example: `  berth notify rm slack`,
-		Args:    refuseURLs("NAME..."),
+		Args:    targetNameArgs("NAME..."),
 	}, cli.Targets, "notification target %s removed")
 }
 
@@ -207,7 +207,7 @@ func notifyTestCommand(a *cli.App) *cobra.Command {
 cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 		Example: `  berth notify test
   berth notify test slack`,
-		Args: refuseURLs("[NAME...]"),
+		Args: targetNameArgs("[NAME...]"),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, refs []string) (err error) {
 			if len(refs) == 0 {
 				refs, err = ownTargets(c.Context(), cl)

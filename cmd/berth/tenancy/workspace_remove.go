@@ -24,7 +24,7 @@ func workspaceArchiveCommand(a *cli.App) *cobra.Command {
 start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`,
 		Example: `  berth workspace archive vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0], affectedRunsText); err != nil {
+			if err := confirmArchiveOrDelete(c.Context(), a, cl, "Archive", args[0], affectedRunsText); err != nil {
 				return err
 			}
 
@@ -53,9 +53,9 @@ ledger under the workspace ID.`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			describeEffects := affectedRunsText
 			if loseVolumes {
-				describeEffects = deletedWorkText
+				describeEffects = lostRunsAndFilesText
 			}
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], describeEffects); err != nil {
+			if err := confirmArchiveOrDelete(c.Context(), a, cl, "Delete", args[0], describeEffects); err != nil {
 				return err
 			}
 
@@ -73,8 +73,8 @@ ledger under the workspace ID.`,
 	return a.WithYesFlag(c)
 }
 
-// confirmWorkspaceEnd shows the effects of archiving or deleting a workspace, and asks for confirmation.
-func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string,
+// confirmArchiveOrDelete shows the effects of archiving or deleting a workspace, and asks for confirmation.
+func confirmArchiveOrDelete(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string,
 	describeEffects func(ctx context.Context, cl *client.Client, id string) (string, error)) error {
 	if a.Yes {
 		return nil
@@ -99,8 +99,8 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 	return a.Confirm("%s", question)
 }
 
-// deletedWorkText is like affectedRunsText, but also says whose files will be lost with the workspace.
-func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string, error) {
+// lostRunsAndFilesText is like affectedRunsText, but also says whose files will be lost with the workspace.
+func lostRunsAndFilesText(ctx context.Context, cl *client.Client, id string) (string, error) {
 	runs, err := affectedRunsText(ctx, cl, id)
 	if err != nil {
 		return "", err

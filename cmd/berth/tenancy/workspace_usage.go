@@ -63,15 +63,15 @@ func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section 
 		{Label: "Kill switch", Text: killSwitch},
 		{Label: "Total spent", Text: words.Money(u.Spent)},
 		{Label: "Reserved", Text: words.Money(u.Reserved)},
-		{Label: "Runs this month", Text: monthText(u)},
+		{Label: "Runs this month", Text: monthlyRunsText(u)},
 		{Label: "Concurrent runs", Text: concurrencyText(&u.Concurrency)},
 		{Label: "Budgets", Rows: budgetRows(u)},
-		{Label: "Active runs", Rows: holderRows(n, u.Concurrency.Holders)},
+		{Label: "Active runs", Rows: activeRunRows(n, u.Concurrency.Holders)},
 		{Label: "Denied today", Rows: deniedRows(u.DeniedToday)},
 	}
 }
 
-func monthText(u *model.WorkspaceUsage) string {
+func monthlyRunsText(u *model.WorkspaceUsage) string {
 	m := &u.MonthlyRuns
 	text := strconv.FormatInt(m.Runs, 10)
 	if m.Limit != nil {
@@ -123,7 +123,7 @@ func budgetRows(u *model.WorkspaceUsage) [][]string {
 	return withHeader(rows, "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
 }
 
-func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
+func activeRunRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
 	rows := output.Map(holders, func(h model.ConcurrencyHolder) []string {
 		return []string{
 			cmp.Or(h.Name, h.Run),
