@@ -15,11 +15,13 @@ import (
 var version = "dev"
 
 func main() {
-	debug.SetGCPercent(400) // the heap is small, and at the default, an upload spends a tenth of its time collecting it
+	// The heap is small, so with the default setting an upload spends a tenth of its time on garbage collection.
+	debug.SetGCPercent(400)
+
 	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run carries out one command line and returns its exit code.
+// run executes one command line and returns its exit code.
 func run(args []string, stdin, stdout, stderr *os.File) int {
 	return cli.Execute(newRootCommand, args, stdin, stdout, stderr)
 }

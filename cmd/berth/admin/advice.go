@@ -7,7 +7,7 @@ import (
 	"berth/internal/message"
 )
 
-// printOutcome is PrintResult for a message whose advice, if any, goes on a second line.
+// printOutcome is like App.PrintResult, but in human-readable output it also prints the message's advice below it.
 func printOutcome(a *cli.App, object any, name string, text message.Text) error {
 	err := a.PrintResult(object, name, "%s", text.Brief())
 	if err == nil && a.IsForPeople() {
@@ -18,7 +18,7 @@ func printOutcome(a *cli.App, object any, name string, text message.Text) error 
 	return err
 }
 
-// messageSection shows the cause next to the label, and the advice below it.
+// messageSection returns a section that shows a message next to the label, with its advice below.
 func messageSection(label string, text message.Text) output.Section {
 	s := output.Section{Label: label, Text: text.Brief()}
 	for _, line := range text.AdviceLines() {

@@ -15,6 +15,7 @@ import (
 	"berth/model"
 )
 
+// AuditCommand returns the "berth admin audit" command.
 func AuditCommand(a *cli.App) *cobra.Command {
 	var o client.ListOptions
 	var last int
@@ -38,6 +39,7 @@ Add --file to also verify the records exported by history.audit_export.`,
 			if file != "" {
 				return cli.Usagef("--file requires --verify")
 			}
+
 			records, err := latestAudit(c.Context(), cl, o, last)
 			if err != nil {
 				return err
@@ -54,7 +56,7 @@ Add --file to also verify the records exported by history.audit_export.`,
 	return c
 }
 
-// latestAudit returns the latest audit records, oldest first; last = 0 means all.
+// latestAudit returns the newest audit records, oldest first. It returns at most last records, or all if last is 0.
 func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, last int) ([]model.AuditRecord, error) {
 	var records []model.AuditRecord
 	o.Limit = cli.PageSize

@@ -20,9 +20,9 @@ import (
 	"berth/model"
 )
 
-// verifyAudit is berth admin audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.
-// The chain is checked through the exported file, if there is one, and then through the cluster's records. The two may
-// overlap.
+// verifyAudit implements "berth admin audit --verify". Audit records form a hash chain, which reveals any changed,
+// missing or inserted record. It verifies the exported file first, if there is one, and then the cluster's records.
+// The two may overlap.
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
 	var chain model.AuditVerifier
 	if file != "" {
@@ -44,6 +44,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 		latestInCluster = records[i].Number
 	}
 
+	// The cluster never deletes its latest record, so the file can't legitimately be ahead of it.
 	count, latest := chain.Verified()
 	if latest > latestInCluster { // the cluster never deletes its latest record
 		return message.Errorf("%s ends at audit record %d, but the cluster's log ends at %d", file, latest, latestInCluster).
@@ -64,6 +65,7 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 
 	lines := bufio.NewReader(f)
 	for number := 1; ; number++ {
+		// The last line may lack a newline, so handle what was read before looking at readErr.
 		line, readErr := lines.ReadBytes('\n')
 		r, err := parseAuditLine(line)
 		if r != nil {
@@ -83,8 +85,8 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 	}
 }
 
-// parseAuditLine parses a line of an exported audit log. The result is nil for a line that a crash has left incomplete,
-// because the export writes that record again.
+// parseAuditLine parses a line of an exported audit log. It returns a nil record for a line that a crash left
+// incomplete. Such a line is safe to skip, because the export writes that record again.
 func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
 	var fields, known map[string]any
@@ -97,7 +99,8 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 		return nil, fmt.Errorf("invalid audit record: %w", err)
 	}
 
-	// Unmarshal ignores unknown fields and the case of names, so other programs could see values that no hash covers.
+	// Unmarshal ignores unknown fields and the case of names, so the line could show other programs values that the
+	// hash doesn't cover. Check that every field survives a round trip through the record.
 	text, err := json.Marshal(r)
 	if err := cmp.Or(err, json.Unmarshal(text, &known)); err != nil {
 		return nil, fmt.Errorf("audit record %d: %w", r.Number, err)

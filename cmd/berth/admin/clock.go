@@ -8,6 +8,7 @@ import (
 	"berth/internal/words"
 )
 
+// ClockCommand returns the "berth admin cluster clock" command group.
 func ClockCommand(a *cli.App) *cobra.Command {
 	reset := &cobra.Command{
 		Use:   "reset",
@@ -25,6 +26,7 @@ or expiration times set while the clock was wrong.`,
 			if err != nil {
 				return err
 			}
+
 			switch {
 			case a.IsMachineReadable():
 				return a.WriteDocument(r)

@@ -11,6 +11,7 @@ import (
 	"berth/gpu"
 )
 
+// DeviceCommand returns the "berth admin device" command group.
 func DeviceCommand(a *cli.App) *cobra.Command {
 	return a.Group("device", "Inspect, drain and repair GPUs", []string{"devices", "dev", "gpu", "gpus"}, deviceNames,
 		deviceListCommand(a), deviceGetCommand(a), deviceDrainCommand(a), deviceEnableCommand(a),
@@ -51,6 +52,7 @@ func deviceGetCommand(a *cli.App) *cobra.Command {
 	}, cli.Devices.Get, deviceView)
 }
 
+// deviceNames lists the names of all GPUs for shell completion.
 var deviceNames = cli.Devices.All().Names(func(d *gpu.Device) string { return d.Name })
 
 func deviceClearCommand(a *cli.App) *cobra.Command {

@@ -20,11 +20,11 @@ import (
 	"berth/model"
 )
 
-// deviceDrainFlags are the flags of device drain.
+// deviceDrainFlags holds the flags of "berth admin device drain".
 type deviceDrainFlags struct {
 	drainFlags
 	request model.DrainDeviceRequest
-	length  *time.Duration
+	length  *time.Duration // the value of --for, or nil if it wasn't given
 	until   string
 }
 
@@ -52,6 +52,7 @@ Repeating the same --deadline doesn't extend it.`,
 			return drainDevices(c.Context(), a, cl, args, f)
 		}),
 	}
+
 	c.Flags().StringVar(&f.request.Reason, "reason", "", "reason for the drain (visible to all users)")
 	c.Flags().StringVar(&f.request.Source, "source", "", "`name` of the tool or check that requested the drain")
 	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "end the drain after this long, e.g. 2h or 3d (default: never)")
@@ -77,7 +78,8 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
 	return nil
 }
 
-// drainDevices drains all GPUs before the first wait, so that no stopped run moves to a GPU that is drained much later.
+// drainDevices drains the given GPUs and prints the result for each. It starts every drain before it waits for any,
+// so that a stopped run doesn't move to a GPU that is about to be drained too.
 func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []string, f *deviceDrainFlags) error {
 	var drained []*gpu.Device
 	refused := cli.ForEach(ctx, refs, func(ref string) error {
@@ -106,7 +108,8 @@ func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []str
 	}))
 }
 
-// countRunsOn returns the present state of a GPU, and the number of holders of the GPU and its slices.
+// countRunsOn returns a GPU's current state and the number of runs that hold it or its MIG slices. If the GPU is no
+// longer listed, it returns d itself.
 func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (now *gpu.Device, runs int, err error) {
 	all, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{Node: d.Node})
 	for i := range all {
@@ -120,7 +123,8 @@ func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (now *gp
 	return cmp.Or(now, d), runs, err
 }
 
-// awaitEmptyGPU waits until no run holds a drained GPU or its slices.
+// awaitEmptyGPU waits until no run holds a drained GPU or its slices. It takes and returns the same values that
+// countRunsOn returns.
 func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int) (*gpu.Device, int, error) {
 	p := a.NewProgress()
 	tick := time.NewTicker(time.Second / 2)
@@ -190,6 +194,7 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 			})
 		}),
 	}
+
 	c.Flags().StringVar(&request.Source, "source", "", "remove the drain you created with this source `name`")
 	c.Flags().BoolVar(&request.All, "all", false, "also remove drains set by other users and tools")
 	return c
@@ -207,7 +212,7 @@ func stillDrainedError(d *gpu.Device) error {
 	return err.Advise("To remove all drains (cluster admins): `berth admin device enable %s --all`", d.Name)
 }
 
-// drainSummary returns the owners, ends and reasons of a device's drains; empty: the device isn't drained.
+// drainSummary describes who drained a device, until when and why. It returns "" if the device isn't drained.
 func drainSummary(d *gpu.Device) string {
 	return strings.Join(output.Map(d.Drains, func(drain gpu.Drain) string {
 		text := "drained by " + drain.Owner()
@@ -231,6 +236,7 @@ func drainRows(d *gpu.Device) [][]string {
 		if !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline) {
 			runs = "stops runs at " + words.Time(drain.Deadline)
 		}
+
 		return []string{drain.Owner(), "since " + words.Time(drain.Since), end, runs, drain.Reason}
 	})
 }

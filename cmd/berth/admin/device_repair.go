@@ -17,7 +17,7 @@ import (
 	"berth/model"
 )
 
-// deviceRepairFlags are the flags of device repair.
+// deviceRepairFlags holds the flags of "berth admin device repair".
 type deviceRepairFlags struct {
 	request             model.RepairDeviceRequest
 	deadline            time.Duration
@@ -56,6 +56,7 @@ another repair succeeds or you use --cancel.`,
 			if !f.cancel {
 				return repairDevice(c.Context(), a, cl, args[0], f)
 			}
+
 			d, err := cl.Devices.Do(c.Context(), args[0], "cancel-repair")
 			if err != nil {
 				return err
@@ -63,6 +64,7 @@ another repair succeeds or you use --cancel.`,
 			return printOutcome(a, d, d.UUID, withRemainingProblem(d, "repair of "+d.Name+" canceled"))
 		}),
 	}
+
 	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the node if a reset doesn't help")
 	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that can be stopped for the reset, or \"all\"")
 	c.Flags().DurationVar(&f.deadline, "deadline", 0, "how long to wait before stopping runs that block the repair (default: let them finish)")
@@ -72,6 +74,7 @@ another repair succeeds or you use --cancel.`,
 	return c
 }
 
+// completeRequest rejects conflicting flags, sets the request's deadline, and expands service names to unit names.
 func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 	for _, pair := range [][2]string{{"now", "deadline"}, {"cancel", "now"}, {"cancel", "deadline"}, {"cancel", "reboot"}, {"cancel", "stop"}} {
 		if err := cli.RejectBoth(c, pair[0], pair[1]); err != nil {
@@ -91,8 +94,8 @@ func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 	return nil
 }
 
-// repairDevice orders a repair and shows its steps. On a terminal, repairDevice asks
-// whether the services in the way may be stopped.
+// repairDevice requests a repair and shows its progress. If services on the host block the reset and the session is
+// interactive, it asks whether to stop them and tries again.
 func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string, f *deviceRepairFlags) error {
 	if f.request.Reboot {
 		if err := warnOfOnlyServer(ctx, a, cl, ref); err != nil {
@@ -129,7 +132,7 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	return message.Errorf("failed to repair %s: %s", d.Name, d.RepairOrder.Message).Advise("The GPU remains out of service")
 }
 
-// warnOfOnlyServer says what a reboot means if the host of a GPU is the only server.
+// warnOfOnlyServer warns that a reboot will take the cluster down if the GPU's node is the only server.
 func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	d, err := cl.Devices.Get(ctx, ref)
 	if err != nil {
@@ -143,8 +146,8 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 	return err
 }
 
-// followRepair prints the steps of a repair until its end. Errors of the connection don't end the wait, because the
-// repair may reboot the server.
+// followRepair prints the steps of a repair until it finishes. It keeps waiting through connection errors, because
+// the repair may reboot the server.
 func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device) (*gpu.Device, error) {
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
@@ -178,7 +181,7 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 	return d, nil
 }
 
-// withRemainingProblem returns the outcome of a repair, and why the GPU is still unavailable if it is.
+// withRemainingProblem returns the outcome of a repair as a message. If the GPU is still unavailable, it adds why.
 func withRemainingProblem(d *gpu.Device, outcome string) message.Text {
 	if d.State != gpu.Unavailable || d.Reason == gpu.ReasonUnusable {
 		return message.Plain(outcome)
@@ -186,7 +189,7 @@ func withRemainingProblem(d *gpu.Device, outcome string) message.Text {
 	return d.Prefix("%s. Still unavailable: ", outcome)
 }
 
-// repairText returns the latest repair of a GPU; empty: there was none.
+// repairText describes a GPU's latest repair, or returns "" if it has never had one.
 func repairText(d *gpu.Device) string {
 	o := d.RepairOrder
 	if o == nil {

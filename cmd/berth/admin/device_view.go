@@ -79,8 +79,8 @@ func metricRows(n *cli.NameResolver, d *gpu.Device) [][]string {
 	})
 }
 
-// deviceHealth returns "missing", "broken", "worn" or "single GPU only" if such a word applies, or else
-// the general health of the device.
+// deviceHealth returns the text of the HEALTH column. A specific condition, such as "missing" or "worn", takes
+// precedence over the device's general health.
 func deviceHealth(d *gpu.Device) string {
 	switch {
 	case d.Missing:
@@ -97,7 +97,7 @@ func deviceHealth(d *gpu.Device) string {
 	return string(d.Health)
 }
 
-// deviceMessages returns the messages of a device's problem, its drains and its notices.
+// deviceMessages returns the full messages about a device's problem, drains and notices.
 func deviceMessages(d *gpu.Device) (messages []string) {
 	if d.Message != "" {
 		messages = append(messages, d.Message)
@@ -129,8 +129,8 @@ func deviceSource(d *gpu.Device) string {
 	return "driver"
 }
 
-// holderText returns the instances that hold a device, with their GPU fractions, or else the container that blocks the
-// device. Such a container is quarantined: it belongs to no run of this cluster.
+// holderText lists the instances that hold a device, with their GPU fractions. If there are none, it names the
+// quarantined container that blocks the device, if any. Such a container doesn't belong to any run in this cluster.
 func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	if len(d.Holders) == 0 && d.Blocked != "" {
 		return "container " + d.Blocked
@@ -143,11 +143,12 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	}), ", ")
 }
 
-// withTolerated adds the processes of the host that use a device to the text about its holders.
+// withTolerated appends the host processes that are using a device to the description of its holders.
 func withTolerated(holders string, d *gpu.Device) string {
 	if len(d.Tolerated) == 0 {
 		return holders
 	}
+
 	names := d.Tolerated[0]
 	if len(d.Tolerated) > 1 {
 		names += ", …"
@@ -155,7 +156,7 @@ func withTolerated(holders string, d *gpu.Device) string {
 	return strings.TrimSpace(holders + " (host: " + names + ")")
 }
 
-// reservationText names the present or next reservation of a device; empty: no reservation.
+// reservationText names a device's current or next reservation, or returns "" if it has none.
 func reservationText(d *gpu.Device) string {
 	if d.Reservation == "" {
 		return ""
@@ -173,7 +174,7 @@ func holderState(h gpu.Holder) string {
 	return string(gpu.Held)
 }
 
-// holderNames returns the instances that hold any of the devices.
+// holderNames returns the names of the instances that hold any of the devices, without duplicates.
 func holderNames(n *cli.NameResolver, devices []gpu.Device) []string {
 	var found []string
 	for i := range devices {

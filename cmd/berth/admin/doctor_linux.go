@@ -20,6 +20,7 @@ import (
 	"berth/runtime"
 )
 
+// DoctorCommand returns the "berth admin doctor" command.
 func DoctorCommand(a *cli.App) *cobra.Command {
 	var o doctor.Options
 	var subnet, runDir string
@@ -42,11 +43,13 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
   sudo berth admin doctor --data-dir /srv/berth --subnet 10.200.0.0/16
   berth admin doctor -o json | jq -r '.[] | select(.status == "fail") | .message'`,
 	}
+
 	f := c.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "/var/lib/berth", "data directory (data_dir in berthd.toml)")
 	f.StringVar(&runDir, "run-dir", "/run/berth", "runtime directory (run_dir in berthd.toml)")
 	f.StringVar(&subnet, "subnet", "", "container subnet (network.subnet in berthd.toml)")
 	f.StringVar(&o.Bridge, "bridge", "berth0", "bridge name (network.bridge in berthd.toml)")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if a.Addr != "" {
 			return cli.Usagef("doctor can only check this machine").Advise("Run it on the node itself, without --addr")
@@ -56,11 +59,13 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 		if subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
 			return cli.Usagef("invalid --subnet %q: must be an IPv4 CIDR, e.g. 10.89.0.0/16", subnet)
 		}
+
 		o.Socket = cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET"), client.DefaultSocket)
 		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf(a.Env)
 		o.Daemon = askDaemon(a.Env, o.Socket)
-		// The guard is a separate process that ends runs at their deadlines, even while berthd is down.
+		// The guard is a separate process that stops runs at their deadlines, even while berthd is down.
 		o.Guard = doctor.AskGuard(runDir)
+
 		checks := doctor.Check(c.Context(), doctor.ThisHost(), o)
 		if err := c.Context().Err(); err != nil {
 			return fmt.Errorf("checks interrupted: %w", err)
@@ -70,11 +75,12 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 	return c
 }
 
-// askDaemon returns a function that asks this host's berthd for its status, even if the environment names another one.
+// askDaemon returns a function that asks the local berthd for its status, even if the environment points the CLI at
+// another one.
 func askDaemon(env local.Env, socket string) func(context.Context) (doctor.Daemon, error) {
 	return func(ctx context.Context) (doctor.Daemon, error) {
 		// First try without an API key: the control socket needs none, and a worker forwards requests with a key to a
-		// server instead of answering for its own host.
+		// server instead of answering for itself.
 		d, err := describeDaemon(ctx, client.Options{Socket: socket})
 		if model.CodeOf(err) == model.CodeUnauthorized && env.Get("BERTH_TOKEN") != "" {
 			return describeDaemon(ctx, client.Options{Socket: socket, Token: env.Get("BERTH_TOKEN")})
@@ -83,6 +89,7 @@ func askDaemon(env local.Env, socket string) func(context.Context) (doctor.Daemo
 	}
 }
 
+// describeDaemon connects to berthd and collects what the checks need to know about it and its node.
 func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err error) {
 	cl, err := client.New(o)
 	if err != nil {
@@ -97,7 +104,9 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 
 	d.Version = s.Version
 	d.IsWorker = s.Role == model.NodeWorker
-	if d.IsWorker { // a worker doesn't have the cluster's state, so only its warnings describe it
+
+	// A worker doesn't have the cluster's state, so its warnings are all there is to go on.
+	if d.IsWorker {
 		for _, w := range s.Warnings {
 			switch w.Code {
 			case model.WarningNoServer:
@@ -124,7 +133,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	d.Reason = node.Reason
 	d.Message = node.Message
 	d.DNSProblem = node.Facts.DNSProblem
-	if s.Nodes.Total > 1 { // the gangs of a single host use no interface
+	if s.Nodes.Total > 1 { // on a single node, gangs don't use a network interface
 		d.GangNetworkProblem = node.Facts.GangNetworkProblem()
 	}
 
@@ -133,7 +142,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	return d, err
 }
 
-// berthdBesideSelf returns the program berthd in the directory of this program, or "".
+// berthdBesideSelf returns the path of the berthd binary in the same directory as this one, or "" if there is none.
 func berthdBesideSelf(env local.Env) string {
 	self, err := os.Executable()
 	path := filepath.Join(filepath.Dir(self), "berthd")

@@ -8,7 +8,8 @@ import (
 	"berth/cmd/berth/cli"
 )
 
-// DoctorCommand only says where the checks can run, because messages of berthd suggest the command.
+// DoctorCommand returns a hidden stub that tells the user to run the checks on a node. It exists on other systems
+// because berthd's messages suggest the command.
 func DoctorCommand(*cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:    "doctor",

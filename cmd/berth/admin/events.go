@@ -14,7 +14,7 @@ import (
 	"berth/model"
 )
 
-// eventSubject returns the instance that an event is about, or else its node.
+// eventSubject returns the name of the instance that an event is about, or of its node if it has no instance.
 func eventSubject(n *cli.NameResolver, e *model.Event) string {
 	if e.Instance == "" && e.Node != "" {
 		return "node " + n.Node(e.Node)
@@ -25,7 +25,7 @@ func eventSubject(n *cli.NameResolver, e *model.Event) string {
 	if name := n.Instance(e.Instance); name != e.Instance {
 		return name
 	}
-	return "" // deleted before the event; -o wide has the ID
+	return "" // the instance was deleted before the event, but -o wide shows its ID
 }
 
 // eventActor returns the name of the user or node that caused an event.
@@ -55,6 +55,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 	}
 }
 
+// EventsCommand returns the "berth events" command.
 func EventsCommand(a *cli.App) *cobra.Command {
 	var follow bool
 	var last int
@@ -80,6 +81,7 @@ prints one event per line.`,
 			if after != "" && !follow {
 				return cli.Usagef("--after requires --follow")
 			}
+
 			if instance != "" {
 				i, err := cl.Instances.Get(c.Context(), instance)
 				if err != nil {
@@ -97,6 +99,7 @@ prints one event per line.`,
 			return followEvents(c.Context(), a, cl, client.EventFilter{After: after, Object: object}, last, timeout)
 		}),
 	}
+
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "stream new events")
 	c.Flags().DurationVar(&timeout, "timeout", 0, "stop following after this long (default: never)")
 	c.Flags().IntVarP(&last, "last", "n", 50, "number of past events to show (0 for all)")
@@ -106,7 +109,7 @@ prints one event per line.`,
 	return c
 }
 
-// latestEvents returns the latest events, oldest first; last = 0 means all.
+// latestEvents returns the newest events, oldest first. It returns at most last events, or all if last is 0.
 func latestEvents(ctx context.Context, cl *client.Client, object string, last int) ([]model.Event, error) {
 	events, err := cli.ListAll(ctx, cl.Events, client.ListOptions{Object: object})
 	if last > 0 && len(events) > last {
@@ -115,8 +118,8 @@ func latestEvents(ctx context.Context, cl *client.Client, object string, last in
 	return events, err
 }
 
-// followEvents prints the latest events, unless the filter says where to begin, then new events. It returns nil when ctx
-// or the timeout ends the stream.
+// followEvents streams new events. Unless the filter says where to resume, it prints the latest past events first.
+// It returns nil when ctx is canceled or the timeout expires.
 func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter client.EventFilter, last int, timeout time.Duration) (err error) {
 	ctx, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -10,18 +10,21 @@ import (
 	"berth/model"
 )
 
+// ImageCommand returns the "berth image" command group.
 func ImageCommand(a *cli.App) *cobra.Command {
 	c := a.Group("image", "Manage container images", []string{"images", "img"}, imageReferences,
 		imageListCommand(a), imagePullCommand(a), imageImportCommand(a), imagePublishCommand(a), imageRemoveCommand(a))
-	c.AddCommand(imageSaveCommand(a)) // its first argument is an instance
+
+	// These don't take an image reference as their first argument, so they don't get the group's completion.
+	c.AddCommand(imageSaveCommand(a))
 	c.AddCommand(imageWithdrawCommand(a), imageWithdrawnCommand(a), imageReinstateCommand(a))
 	return c
 }
 
-// shortDigest returns the beginning of a digest, which is enough to tell images apart.
+// shortDigest abbreviates a digest to 12 hex digits, which is enough to tell images apart.
 func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
-// imageOwner returns who may use an image, as WORKSPACE or WORKSPACE/USER; empty: everybody.
+// imageOwner returns who can use an image, as WORKSPACE or WORKSPACE/USER. It returns "" if everyone can.
 func imageOwner(n *cli.NameResolver, i *model.ImageOnNode) string {
 	owner := n.Workspace(i.Workspace)
 	if i.Owner != "" {
@@ -73,4 +76,5 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// imageReferences lists the references of all images for shell completion.
 var imageReferences = cli.Images.All().Names(func(i *model.ImageOnNode) string { return i.Reference })

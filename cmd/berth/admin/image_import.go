@@ -48,6 +48,7 @@ Who can use an image depends on who imports it:
 			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
 		}),
 	}
+
 	c.Flags().StringVar(&o.Node, "node", "", "node to import to (default: the node you're connected to)")
 	c.Flags().StringSliceVar(&nodes, "nodes", nil, "comma-separated nodes to import to, or \"all\"")
 	c.MarkFlagsMutuallyExclusive("node", "nodes")
@@ -55,14 +56,15 @@ Who can use an image depends on who imports it:
 	return c
 }
 
-// importedImage is an image that was imported to a node.
+// importedImage is an image that was stored on a node by an import, pull or save.
 type importedImage struct {
 	model.NodeImage
-	Node string `json:"node,omitempty"` // empty for the daemon's host
+
+	// Node is the node's name, or empty for the node that the CLI is connected to.
+	Node string `json:"node,omitempty"`
 }
 
-// importToNodes imports an archive to one node after another. An error of one node doesn't stop the
-// import to the next nodes.
+// importToNodes imports an archive to each node in turn. If one node fails, it continues with the rest.
 func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file string, nodes []string, o client.ImportOptions) error {
 	if slices.Equal(nodes, []string{"all"}) {
 		var err error
@@ -91,7 +93,7 @@ func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file stri
 	return errors.Join(errs...)
 }
 
-// openArchive opens a file and returns its size. For standard input the size is 0.
+// openArchive opens a file, or standard input if file is "-", and returns its size. The size of standard input is 0.
 func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	if file == "-" {
 		return io.NopCloser(a.Stdin), 0, nil
@@ -142,7 +144,7 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 	})
 }
 
-// printStored prints a line for each image, such as "image demo:1 imported on gpu-1". how is the word "imported" there.
+// printStored prints a line for each image, such as "image demo:1 imported on gpu-1", where verb is "imported".
 func printStored(a *cli.App, images []importedImage, how string) error {
 	switch {
 	case a.IsMachineReadable():

@@ -38,8 +38,8 @@ to 7 days.`,
 	return c
 }
 
-// pullImage shows a progress bar on a terminal, and elsewhere a line for each ten percent. It then prints which nodes have
-// the image.
+// pullImage pulls an image and prints which nodes got it. Meanwhile, it shows a progress bar on a terminal, or else a
+// line for every ten percent.
 func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) error {
 	p := a.NewProgress()
 	progress := pullProgress{}
@@ -74,10 +74,11 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 	return errors.Join(err, printStored(a, done, "pulled"))
 }
 
-// pullProgress has the latest event of each node.
+// pullProgress holds the latest event from each node, keyed by node name.
 type pullProgress map[string]model.NodePullEvent
 
-// describe returns the average progress, with the bytes and layers of a single node or the count of finished nodes.
+// describe returns the average progress over all nodes. The detail shows bytes and layers if there is only one node,
+// and otherwise how many nodes have finished.
 func (p pullProgress) describe() (percent int64, detail string) {
 	finished := 0
 	for _, e := range p {

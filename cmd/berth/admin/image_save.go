@@ -29,6 +29,7 @@ credential files such as ~/.ssh. If you already have an image with this name, it
 					notify(text)
 				}
 			}
+
 			image, err := cl.SaveImage(c.Context(), args[0], model.SaveImageRequest{Reference: args[1]})
 			p.Clear()
 			if err != nil {

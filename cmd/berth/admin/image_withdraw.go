@@ -31,10 +31,12 @@ Affected users are notified and keep their files. To resume, they run: berth sta
 			if err := a.ConfirmOnTerminal("Withdraw %s? If this image was saved or imported, it will be permanently deleted.", shortDigest(args[0])); err != nil {
 				return err
 			}
+
 			w, err := cl.WithdrawnImages.Put(c.Context(), args[0], request)
 			if err != nil {
 				return err
 			}
+
 			text := "image " + shortDigest(w.Digest) + " withdrawn"
 			if len(w.InUseBy) > 0 {
 				text += " (still in use by " + strings.Join(w.InUseBy, ", ") + ")"
@@ -42,6 +44,7 @@ Affected users are notified and keep their files. To resume, they run: berth sta
 			return a.PrintResult(w, w.Digest, "%s", text)
 		}),
 	}
+
 	c.Flags().StringVar(&request.Message, "reason", "", "reason shown to the image's users (required)")
 	a.WithYesFlag(c)
 	return c

@@ -10,6 +10,7 @@ import (
 	"berth/model/label"
 )
 
+// NodeCommand returns the "berth admin node" command group.
 func NodeCommand(a *cli.App) *cobra.Command {
 	return a.Group("node", "Manage nodes", []string{"nodes", "host", "hosts"},
 		cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),

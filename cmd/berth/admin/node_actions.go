@@ -12,17 +12,17 @@ import (
 	"berth/model"
 )
 
-// nodeAction changes one node. ref is the name or id of the node.
+// nodeAction changes the node whose name or ID is ref, and returns the updated node.
 type nodeAction func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error)
 
-// plainAction returns an action of the API without parameters, such as cordon.
+// plainAction returns a nodeAction for an API action that takes no parameters, such as cordon.
 func plainAction(name string) nodeAction {
 	return func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		return cl.Nodes.Do(ctx, ref, name)
 	}
 }
 
-// nodeActionCommand makes a command that calls do for each node in its arguments, and prints message(node) each time.
+// nodeActionCommand returns a command that calls do for each node in its arguments and prints the outcome.
 func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -69,7 +69,8 @@ To accept all changes automatically: berth admin cluster set --auto-accept alway
 		if waiting == nil {
 			return n, nil
 		}
-		// A caller who may not see the items needs no question: the server refuses the request below.
+
+		// There's no point in asking a caller who isn't allowed to see the items: the server will refuse the request.
 		if len(waiting.Items) > 0 {
 			a.PrintNote("node %s reports:", n.Name)
 			for _, item := range waiting.Items {
@@ -142,6 +143,7 @@ a server's kernel. If the node simply died and no other worker has room, add --t
 				if err := a.ConfirmOnTerminal(question, ref); err != nil {
 					return err
 				}
+
 				if err := cl.RestoreNode(c.Context(), ref, request); err != nil {
 					return err
 				}

@@ -39,6 +39,7 @@ unschedulable until it passes.`,
 			if load < 0 || load > model.MaxHealthCheckLoad*time.Second {
 				return cli.Usagef("--load must be between 0s and %s (got %s)", words.Seconds(model.MaxHealthCheckLoad), load)
 			}
+
 			if len(nodes) == 0 {
 				if nodes, err = reachableNodes(c.Context(), cl); err != nil {
 					return err
@@ -51,13 +52,14 @@ unschedulable until it passes.`,
 	return c
 }
 
-// reachableNodes returns the names of the nodes that answer.
+// reachableNodes lists the names of the nodes that are sending heartbeats.
 var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Reachable }).Names(func(n *model.Node) string { return n.Name })
 
-// checkNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
+// checkNodes runs the health check on all nodes concurrently, and prints the results for all GPUs in one table.
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
 	progress := a.NewProgress()
 	progress.Show("checking GPUs on " + strings.Join(nodes, ", "))
+
 	results := make([]*model.NodeHealthCheck, len(nodes))
 	errs := make([]error, len(nodes))
 	var tests sync.WaitGroup
@@ -86,7 +88,7 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 
 // healthCheckErrors summarizes the GPUs that failed or couldn't be checked. The totals leave out skipped GPUs.
 func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
-	counts := map[string]int{} // by result
+	counts := map[string]int{} // keyed by result
 	for _, g := range gpus {
 		counts[healthCheckResult(g.Result)]++
 	}
@@ -142,7 +144,7 @@ func healthCheckResult(v *gpu.HealthCheck) string {
 	return "ok"
 }
 
-// healthCheckMessage returns why a GPU was skipped or has failed, or the details of a test that the GPU has passed.
+// healthCheckMessage says why a GPU was skipped or failed the check. For a GPU that passed, it gives the details.
 func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	v := d.Result
 	if v == nil {
@@ -165,7 +167,7 @@ func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	return strings.Join(parts, ", ")
 }
 
-// checkedText returns the result and the time of the latest test of a GPU; empty: there was none.
+// checkedText returns the result and time of a GPU's latest health check, or "" if it has never had one.
 func checkedText(d *gpu.Device) string {
 	if d.HealthCheck == nil {
 		return ""

@@ -35,14 +35,14 @@ you're sure that none of its old containers are still running.`,
 	}, plainAction("uncordon"), func(n *model.Node) message.Text { return nodeMessage(n, "uncordoned") })
 }
 
-// drainFlags are the flags that node drain and device drain share.
+// drainFlags holds the flags that "node drain" and "device drain" share.
 type drainFlags struct {
 	deadline, timeout time.Duration
 	now, wait         bool
 	volumes           bool // only for nodes
 }
 
-// addTo adds the flags to a command that drains an object, such as "node".
+// addTo adds the flags to c. object is what c drains, such as "node", for use in the help text.
 func (f *drainFlags) addTo(c *cobra.Command, object string) {
 	c.Flags().DurationVar(&f.deadline, "deadline", model.DefaultDrainTimeout, "stop remaining runs after this long")
 	c.Flags().BoolVar(&f.now, "now", false, "stop all runs immediately")
@@ -50,7 +50,7 @@ func (f *drainFlags) addTo(c *cobra.Command, object string) {
 	c.Flags().DurationVar(&f.timeout, "timeout", 0, "how long to wait with --wait (default: the deadline plus 10m)")
 }
 
-// timeForRuns returns the time until the remaining runs are stopped.
+// timeForRuns returns how long active runs can continue before the drain stops them.
 func (f *drainFlags) timeForRuns() time.Duration {
 	if f.now {
 		return 0
@@ -58,6 +58,7 @@ func (f *drainFlags) timeForRuns() time.Duration {
 	return f.deadline
 }
 
+// waitTimeout returns how long --wait waits for the runs to stop.
 func (f *drainFlags) waitTimeout() time.Duration {
 	return cmp.Or(f.timeout, f.timeForRuns()+drainWaitMargin)
 }
@@ -91,6 +92,7 @@ for the moves (with no default timeout) and fails if a volume can't be moved.`,
 // drainWaitMargin is how long --wait waits after the drain's deadline by default.
 const drainWaitMargin = 10 * time.Minute
 
+// drainNode starts draining a node. With --wait, it then waits for the runs to stop and for any volumes to move.
 func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f *drainFlags) (*model.Node, error) {
 	n, err := cl.DrainNode(ctx, ref, f.timeForRuns(), f.volumes)
 	if err != nil || !f.wait {

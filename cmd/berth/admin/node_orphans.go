@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// nodeOrphan is a quarantined container with its node. The container belongs to no run of this cluster, and keeps
-// running until an operator removes (reap) or adopts it.
+// nodeOrphan is a quarantined container and the node that it's on. The container doesn't belong to any run in this
+// cluster, and keeps running until an operator reaps or adopts it.
 type nodeOrphan struct {
 	Node     string `json:"node"`
 	NodeName string `json:"node_name"`
@@ -57,7 +57,8 @@ To reattach one to its instance: berth admin node adopt`,
 	return c
 }
 
-// orphansOf returns a fetcher for the quarantined containers of *node; "": of all nodes. Each fetch reads *node again.
+// orphansOf returns a fetcher for the quarantined containers on *node, or on all nodes if *node is empty. It takes a
+// pointer because the fetcher is created before the arguments are parsed.
 func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
 	return func(ctx context.Context, cl *client.Client) (found []nodeOrphan, err error) {
 		var nodes []model.Node
@@ -103,8 +104,8 @@ budgets. The instance keeps its settings from the snapshot.`,
 	}, "adopt", "was reattached to its instance")
 }
 
-// orphanActionCommand makes a command that carries out an action on quarantined containers of a node. done
-// says in the message what happened to the container.
+// orphanActionCommand returns a command that applies an API action to quarantined containers on a node. done finishes
+// the sentence that reports success, as in "is being removed".
 func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {
 	return &cobra.Command{
 		Use:     c.Use,

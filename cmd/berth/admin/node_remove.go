@@ -30,6 +30,7 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 		Example: `  berth admin node drain gpu-2 --now --volumes --wait
   berth admin node remove gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			// --lose-volumes destroys data, so name the volumes before asking for confirmation.
 			lost := ""
 			if loseVolumes {
 				var err error
@@ -40,6 +41,7 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 			if err := a.ConfirmOnTerminal("Permanently remove node %s%s?", args[0], lost); err != nil {
 				return err
 			}
+
 			if err := cl.RemoveNode(c.Context(), args[0], loseVolumes); err != nil {
 				return err
 			}
@@ -51,7 +53,8 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 	return a.WithYesFlag(c)
 }
 
-// describeVolumesOn returns ", with the data of …" for the volumes that the removal of a node loses, or "" for none.
+// describeVolumesOn lists the volumes that would be lost if a node were removed, in a clause such as
+// ", along with the data in demo (10 GiB)". It returns "" if there are none.
 func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (string, error) {
 	node, err := cl.Nodes.Get(ctx, ref)
 	if err != nil {

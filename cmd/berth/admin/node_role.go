@@ -13,12 +13,15 @@ import (
 )
 
 const (
-	roleTimeout  = 5 * time.Minute // for a change of the role
+	// roleTimeout is how long changeRole waits for a node to take on its new role.
+	roleTimeout = 5 * time.Minute
+
+	// roleInterval is how often changeRole checks on the node.
 	roleInterval = 250 * time.Millisecond
 )
 
-// changeRole makes a node a server (a member of Raft) or a worker, and waits until the node has the role. The cluster
-// carries out the change in the background; NextRole is set until then.
+// changeRole makes a node a server (a Raft member) or a worker, and waits until the change is complete. The cluster
+// makes the change in the background, and the node's NextRole is set in the meantime.
 func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role string) (*model.Node, error) {
 	n, err := cl.SetNodeRole(ctx, ref, role)
 	if err != nil || n.NextRole == "" {
@@ -65,7 +68,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		Advise("The change is still in progress. Check the node's berthd log and `berth admin cluster status`")
 }
 
-// isAnsweringServer reports whether the leader has heard from a node as a server.
+// isAnsweringServer reports whether the leader considers a node a healthy server.
 func isAnsweringServer(ctx context.Context, cl *client.Client, node string) bool {
 	servers, _ := cl.Servers(ctx) // after an error, the caller asks again
 	return slices.ContainsFunc(servers, func(s model.Server) bool { return s.Node == node && s.Healthy })

@@ -41,7 +41,9 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 		if role == "" {
 			return cl.Nodes.DoWith(ctx, ref, "update", change)
 		}
-		if !reflect.ValueOf(change).IsZero() { // first, because this server may become a worker
+
+		// Apply the other settings first, because the role change may demote the server that we're connected to.
+		if !reflect.ValueOf(change).IsZero() {
 			if _, err := cl.Nodes.DoWith(ctx, ref, "update", change); err != nil {
 				return nil, err
 			}
@@ -59,6 +61,7 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 		}
 		return cli.RequireChange(c, change)
 	}
+
 	c.Flags().Var(quantity.WordFlag(&role, model.NodeServer, model.NodeWorker), "role",
 		"server or worker (use the current role to cancel a pending change)")
 	addNodeSettingFlags(c, &change.SetLabels, &runs)
@@ -66,7 +69,7 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 	return c
 }
 
-// addNodeSettingFlags adds the flags --label and --runs.
+// addNodeSettingFlags adds the --label and --runs flags to c.
 func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *string) {
 	c.Flags().Func("label", "set a `KEY=VALUE` label, e.g. pool=teaching (repeatable)", func(text string) error {
 		for pair := range strings.SplitSeq(text, ",") {
@@ -89,7 +92,7 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs", "schedule runs on the node: on, or off for a dedicated server")
 }
 
-// describeNodeSettings returns a sentence with the settings of a node that a command has changed.
+// describeNodeSettings returns the line that confirms an update, with the new values of the settings that changed.
 func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showsRole bool) string {
 	var parts []string
 	if showsRole {

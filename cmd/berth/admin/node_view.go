@@ -85,7 +85,7 @@ func nodeStatus(w *model.Node) string {
 	return status
 }
 
-// waitingHardwareSection lists the new or changed hardware of a node that a cluster admin has yet to accept.
+// waitingHardwareSection lists a node's new or changed hardware that a cluster admin hasn't accepted yet.
 func waitingHardwareSection(w *model.Node) output.Section {
 	s := output.Section{Label: "New hardware"}
 	if w.Waiting != nil {
@@ -96,7 +96,7 @@ func waitingHardwareSection(w *model.Node) output.Section {
 	return s
 }
 
-// nodeRunCells returns the cells of a run on a node, with what a drain would do to the run.
+// nodeRunCells returns the table row for a run on a node, including what a drain would do to it.
 func nodeRunCells(r model.NodeRun) []string {
 	ends := ""
 	if !r.EndsAt.IsZero() {
@@ -211,7 +211,7 @@ func freeDevices(devices []gpu.Device) int {
 	return free
 }
 
-// rdmaText describes the RDMA devices of a node, or why gangs get none.
+// rdmaText describes a node's RDMA devices, or says why gangs can't use RDMA there.
 func rdmaText(f model.RDMAFacts) string {
 	if f.Link == "" {
 		return f.Problem

@@ -14,10 +14,10 @@ import (
 	"berth/model"
 )
 
-// maxNamedVolumes is how many volumes of a node a message names.
+// maxNamedVolumes is the most volumes that a message lists by name.
 const maxNamedVolumes = 10
 
-// drainOutcome returns the state of a node's drain, and names the volumes that are still on the node.
+// drainOutcome describes the state of a node's drain and lists the volumes that are still on the node.
 func drainOutcome(n *model.Node) message.Text {
 	text := nodeMessage(n, "is draining")
 	if len(n.Runs) == 0 {
@@ -27,7 +27,6 @@ func drainOutcome(n *model.Node) message.Text {
 	names := output.Map(n.Volumes, func(v model.NodeVolume) string {
 		return fmt.Sprintf("%s (%s, %s)", v.Name, v.Owner, words.Size(v.DataMiB))
 	})
-
 	if more := len(names) - maxNamedVolumes; more > 0 {
 		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", more))
 	}
@@ -45,7 +44,8 @@ func nodeVolumeCells(v model.NodeVolume) []string {
 	return []string{v.Name, v.Owner, words.Size(v.DataMiB), v.ID, v.Message}
 }
 
-// waitForVolumes waits until a drained node has no volumes, and returns an error for each thing that can't leave it.
+// waitForVolumes waits until everything that can move off a drained node has moved. The error lists whatever is stuck
+// on the node.
 func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p *output.Progress) (*model.Node, error) {
 	n, err := cl.WaitVolumesMoved(ctx, node.ID, func(n *model.Node) {
 		example := ""
@@ -60,7 +60,6 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 		}
 		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
 	})
-
 	if ctx.Err() != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "node %s is still moving volumes or backups in the background", node.Name).
 			Advise("To check progress: `berth admin node get %s`", node.Name)

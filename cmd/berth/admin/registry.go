@@ -11,6 +11,7 @@ import (
 	"berth/model"
 )
 
+// RegistryCommand returns the "berth admin registry" command group.
 func RegistryCommand(a *cli.App) *cobra.Command {
 	return a.Group("registry", "Manage registry credentials", []string{"registries"}, registryHosts,
 		registryListCommand(a), registryLoginCommand(a), registryLogoutCommand(a))
@@ -62,6 +63,7 @@ users can see command lines.`,
 			return a.PrintResult(r, r.Host, "credentials for %s saved (user %s)", r.Host, r.Username)
 		}),
 	}
+
 	c.Flags().StringVarP(&user, "username", "u", "", "registry username")
 	c.Flags().BoolVar(&fromStdin, "password-stdin", false, "read the password or token from stdin")
 	return c
@@ -93,4 +95,5 @@ func registryLogoutCommand(a *cli.App) *cobra.Command {
 	}, cli.Registries, "credentials for %s removed")
 }
 
+// registryHosts lists the registries with saved credentials for shell completion.
 var registryHosts = cli.Registries.All().Names(func(r *model.Registry) string { return r.Host })

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 )
 
+// ReservationCommand returns the "berth admin reservation" command group.
 func ReservationCommand(a *cli.App) *cobra.Command {
 	byStart := func(ctx context.Context, cl *client.Client) ([]model.Reservation, error) {
 		all, err := cli.Reservations.All()(ctx, cl)
@@ -44,6 +45,7 @@ You must be the holder, an owner or admin of the holder's workspace, or a cluste
 		}, cli.Reservations, "reservation %s deleted"))
 }
 
+// reservedForText names the holder of a reservation, which is a user or a whole workspace.
 func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 	switch {
 	case r.Workspace == "":
@@ -54,7 +56,7 @@ func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 	return r.User + " in workspace " + n.Workspace(r.Workspace)
 }
 
-// reservedText returns a text such as "8 H100 on gpu-1 and 4 H100 on gpu-2".
+// reservedText describes the reserved GPUs, as in "8 H100 on gpu-1 and 4 H100 on gpu-2".
 func reservedText(n *cli.NameResolver, r *model.Reservation) string {
 	return cmp.Or(strings.Join(output.Map(r.Hosts, func(h model.ReservedHost) string {
 		if r.GPUType == "" {

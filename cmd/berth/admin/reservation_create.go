@@ -18,16 +18,16 @@ import (
 	"berth/model"
 )
 
-// reserveFlags are the flags of berth admin reservation create.
+// reserveFlags holds the flags of "berth admin reservation create".
 type reserveFlags struct {
 	request model.CreateReservationRequest
 	periodFlags
 }
 
-// periodFlags are the flags for the period of a reservation.
+// periodFlags holds the flags that set when a reservation starts and ends.
 type periodFlags struct {
 	from, until string
-	length      *time.Duration
+	length      *time.Duration // the value of --for, or nil if it wasn't given
 }
 
 func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
@@ -36,7 +36,8 @@ func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
 	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "reservation length, e.g. 4h or 2d")
 }
 
-// parse returns the start, and the end or the length in seconds. Without --from, the start is the given one.
+// parse returns the reservation's start, and either its end or its length in seconds. Both of those are zero if
+// neither flag was given. Without --from, the start is defaultStart.
 func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, seconds int64, err error) {
 	if from = start; f.from != "" {
 		if from, err = quantity.ParseMoment(f.from, now, now); err != nil {
@@ -91,6 +92,7 @@ occurrence. For --until, that's the next one after the start.`,
 			})
 		}),
 	}
+
 	f := c.Flags()
 	r := &flags.request
 	flags.addTo(c, "now")
@@ -102,19 +104,23 @@ occurrence. For --until, that's the next one after the start.`,
 	return a.WithYesFlag(c)
 }
 
+// gpusPattern matches a GPU count with an optional type, such as "8" or "8xH100".
 var gpusPattern = regexp.MustCompile(`^(\d{1,6})(?: ?[xX×*] ?(\S.*))?$`)
 
+// setGPUs parses the GPUS argument into the request.
 func (f *reserveFlags) setGPUs(text string) (err error) {
 	m := gpusPattern.FindStringSubmatch(text)
 	if m == nil {
 		return cli.Usagef("invalid GPU count %q", text).Advise("Use a number with an optional type, e.g. 8 or 8xH100")
 	}
+
 	f.request.GPUType = m[2]
 	f.request.GPUCount, err = strconv.Atoi(m[1])
 	return err
 }
 
-// setPeriod sets the start and the end of the request. For "now" the start stays unset, because the cluster's clock may differ.
+// setPeriod sets the request's start and end. If the start is "now", it's left unset so that the cluster uses its own
+// clock, which may differ from ours.
 func (f *reserveFlags) setPeriod(now time.Time) error {
 	from, until, seconds, err := f.parse(now, now)
 	if err == nil && until.IsZero() && seconds == 0 {
@@ -128,8 +134,8 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 	return err
 }
 
-// reserve makes or changes a reservation by a call of send. If runs are in the way, reserve first asks for confirmation
-// on a terminal.
+// reserve calls send to create or change a reservation, and prints the result. On a terminal, it first does a dry run
+// and asks for confirmation if any runs would be stopped.
 func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool) (*model.Reservation, error)) error {
 	if !dryRun && !a.Yes && a.IsInteractive() {
 		r, err := send(true)

@@ -38,6 +38,8 @@ For time formats, see berth admin reservation create --help-all`,
 			if err := cli.RequireChange(c, change); err != nil {
 				return err
 			}
+
+			// --for-workspace without --for-user reserves the GPUs for all members, so clear the previous user.
 			if change.Workspace != "" && change.User == nil {
 				change.User = new("")
 			}
@@ -47,6 +49,7 @@ For time formats, see berth admin reservation create --help-all`,
 			})
 		}),
 	}
+
 	period.addTo(c, "")
 	f := c.Flags()
 	f.Var(quantity.NumberFlag(&change.GPUCount, ""), "gpus", "number of GPUs")
@@ -56,7 +59,8 @@ For time formats, see berth admin reservation create --help-all`,
 	return a.WithYesFlag(c)
 }
 
-// change writes the new period of a reservation to a request. For "now" the cluster's clock counts.
+// change writes a reservation's new period to request. A start of "now" is sent as StartsNow rather than as a time,
+// so that the cluster uses its own clock.
 func (f *periodFlags) change(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) (err error) {
 	var from time.Time
 	from, request.Until, request.DurationSeconds, err = f.parse(now, old.From)

@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// RunbookCommand prints the pages of docs/runbooks.
+// RunbookCommand returns the "berth admin runbook" command, which prints the pages in docs/runbooks.
 func RunbookCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "runbook [NAME]",
@@ -31,10 +31,12 @@ Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 			if len(args) == 0 {
 				return output.PrintList(a.Printer, runbookView, runbooks.All())
 			}
+
 			r, known := runbooks.Find(args[0])
 			if !known {
 				return model.Errorf(model.CodeNotFound, "runbook %.40q not found", args[0]).Advise("To list runbooks: `berth admin runbook`")
 			}
+
 			if a.IsMachineReadable() {
 				return a.WriteDocument(r)
 			}
@@ -52,7 +54,8 @@ var runbookView = output.View[runbooks.Runbook]{
 	Name: func(r *runbooks.Runbook) string { return r.Name },
 }
 
-// runbookCommands returns the commands that print the runbooks for some warnings, or an empty text. Notes need no runbook.
+// runbookCommands returns the commands that print the runbooks for the given warnings, or "" if there are none.
+// Informational notes don't need a runbook.
 func runbookCommands(warnings []model.StatusWarning) string {
 	var commands []string
 	for _, w := range warnings {

@@ -12,6 +12,7 @@ import (
 	"berth/model"
 )
 
+// ClusterStatusCommand returns the "berth admin cluster status" command.
 func ClusterStatusCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
@@ -68,14 +69,17 @@ func serverRole(s *model.Server) string {
 	return "candidate"
 }
 
-// printUpgrade prints what an unfinished upgrade waits for. It prints nothing if the request is slow or fails.
+// printUpgrade prints what an unfinished upgrade is waiting for. This is only extra detail, so it prints nothing if
+// the request is slow or fails.
 func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
+
 	s, err := cl.Status(ctx)
 	if err != nil {
 		return
 	}
+
 	for _, warning := range s.Warnings {
 		if warning.Code == "upgrade_unfinished" {
 			printWarning(a, &warning)

@@ -21,6 +21,7 @@ import (
 	"berth/model/snapshotfile"
 )
 
+// SnapshotCommand returns the "berth admin cluster snapshot" command group.
 func SnapshotCommand(a *cli.App) *cobra.Command {
 	return a.Group("snapshot", "Back up and restore the cluster state", nil, nil,
 		snapshotSaveCommand(a), snapshotInspectCommand(a), snapshotRestoreCommand(a))
@@ -54,6 +55,8 @@ existing file is replaced only after the new one is complete.`,
 				}
 				file = snapshotFile(cluster.Name, time.Now())
 			}
+
+			// Verify the snapshot before WriteFrom puts it in place, so that a bad one never replaces a good one.
 			var head model.SnapshotHeader
 			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) (err error) {
 				if err = save(w); err == nil {
@@ -69,8 +72,8 @@ existing file is replaced only after the new one is complete.`,
 	}
 }
 
-// snapshotFile returns the default name of a snapshot's file. The cluster's name comes from the server and isn't
-// trusted: Slugify removes path characters such as / and dots.
+// snapshotFile returns the default file name for a snapshot. The cluster's name comes from the server and isn't
+// trusted, so Slugify strips path characters such as slashes and dots from it.
 func snapshotFile(cluster string, at time.Time) string {
 	return cmp.Or(model.Slugify(cluster), "cluster") + "-" + at.UTC().Format("20060102T150405Z") + ".snapshot"
 }
@@ -131,6 +134,8 @@ func openSnapshot(env local.Env, file string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
+
+	// This check only improves the error message, so it doesn't matter if Stat fails.
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		f.Close()
 		return nil, fmt.Errorf("%s is a directory, not a snapshot file", file)

@@ -31,6 +31,7 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 		Example: `  berth admin cluster snapshot restore berth.snapshot --dry-run
   berth admin cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			// A restore undoes everything since the snapshot, so show what it would change unless --yes was given.
 			if dryRun || !a.Yes {
 				plan, err := sendSnapshot(c, a.Env, cl, args[0], true) // dry run
 				if err != nil {
@@ -43,6 +44,7 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 					return err
 				}
 			}
+
 			done, err := sendSnapshot(c, a.Env, cl, args[0], false) // the real restore
 			if err != nil {
 				return err
@@ -104,7 +106,7 @@ func restorationText(r *model.RestoreResult) []string {
 	return lines
 }
 
-// joinLimited joins the first names of a long list.
+// joinLimited joins names with commas. It cuts a long list short and says how many names it left out.
 func joinLimited(names []string) string {
 	const most = 20
 	if len(names) > most {

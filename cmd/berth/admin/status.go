@@ -21,6 +21,7 @@ import (
 	"berth/model"
 )
 
+// StatusCommand returns the "berth status" command.
 func StatusCommand(a *cli.App) *cobra.Command {
 	var isAll bool
 	command := &cobra.Command{
@@ -45,10 +46,11 @@ with more than 10 nodes. Use --all to see everything.`,
 			if err != nil {
 				return err
 			}
+
 			switch {
 			case a.IsMachineReadable():
 				return a.WriteDocument(s)
-			case a.Format == "name" && s.Cluster != nil: // nil: a worker
+			case a.Format == "name" && s.Cluster != nil: // a worker's status has no cluster
 				a.PrintLine("%s", s.Cluster.Name)
 				return nil
 			case s.Role == model.NodeWorker:
@@ -58,6 +60,7 @@ with more than 10 nodes. Use --all to see everything.`,
 					return err
 				}
 			}
+
 			for _, warning := range s.Warnings {
 				printWarning(a, &warning)
 			}
@@ -73,7 +76,7 @@ with more than 10 nodes. Use --all to see everything.`,
 
 var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", model.SeverityInfo: "NOTE"}
 
-// printWarning prints a warning, with its advice and the command for details indented below it.
+// printWarning prints a warning. Below it go its advice and the command that shows more details.
 func printWarning(a *cli.App, w *model.StatusWarning) {
 	a.PrintLine("%s: %s", cmp.Or(severityLabels[w.Severity], "WARNING"), w.Brief())
 	for _, line := range w.AdviceLines() {
@@ -84,7 +87,7 @@ func printWarning(a *cli.App, w *model.StatusWarning) {
 	}
 }
 
-// maxListedNodes is the size of the largest cluster whose status has a table of the nodes.
+// maxListedNodes is the most nodes that "berth status" lists in a table. For larger clusters, it only counts them.
 const maxListedNodes = 10
 
 func nodeCountsText(n model.NodeCounts) string {
@@ -157,7 +160,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	return nil
 }
 
-// backupsText says how recent the backups of the volumes are; empty: no volume needs a backup.
+// backupsText says how up to date the volume backups are. It returns "" if no volume needs a backup.
 func backupsText(s *model.Overview) string {
 	c := s.Backups
 	total := c.Current + c.Changed + c.Missing
@@ -178,7 +181,7 @@ func backupsText(s *model.Overview) string {
 	return text
 }
 
-// versionsText counts the nodes by their version of berthd; empty: all nodes have the same version.
+// versionsText counts nodes by berthd version. It returns "" if they all run the same version.
 func versionsText(nodes []model.Node) string {
 	counts := map[string]int{}
 	for i := range nodes {
@@ -186,6 +189,7 @@ func versionsText(nodes []model.Node) string {
 			counts["on berthd "+version]++
 		}
 	}
+
 	if len(counts) < 2 {
 		return ""
 	}
@@ -203,7 +207,7 @@ func clusterText(s *model.Overview) string {
 	return text
 }
 
-// deviceCounts returns the number of GPUs by state. A GPU with MIG slices counts as its slices.
+// deviceCounts summarizes GPUs by state. A GPU with MIG slices counts as its slices.
 func deviceCounts(devices []gpu.Device) string {
 	counts := map[string]int{}
 	var total, bad, simulated int
@@ -236,16 +240,16 @@ func deviceCounts(devices []gpu.Device) string {
 	return text
 }
 
-// hasSlices reports whether a list of devices has a MIG slice of the GPU.
+// hasSlices reports whether devices contains a MIG slice of the GPU whole.
 func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
 	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == whole.UUID })
 }
 
-// optionalRequestTimeout limits requests that only add details. They may wait for a node whose GPU driver hangs.
+// optionalRequestTimeout limits requests that only add details, since they can block on a node with a hung GPU driver.
 const optionalRequestTimeout = 2 * time.Second
 
-// idleDevicesText says how many GPUs are held by runs but idle, and what they cost; empty: none, or the
-// nodes don't answer.
+// idleDevicesText says how many GPUs are allocated but idle, and what they cost. It returns "" if there are none, or
+// if the nodes don't respond.
 func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
@@ -273,12 +277,14 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	return fmt.Sprintf("%d allocated but idle, costing %s/h (see berth top)", count, words.Money(rate))
 }
 
+// The order in which "berth status" lists instance statuses and run phases.
 var (
 	statusOrder = []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "DELETED"}
 	phaseOrder  = []string{"pending", "assigned", "pulling", "starting", "running", "stopping", "succeeded", "failed", "stopped", "lost"}
 )
 
-// countsText lists the counts that aren't 0, such as "2 free, 1 held": first the names in order, then all other names.
+// countsText lists the nonzero counts, as in "2 free, 1 held". The names in order come first, and any others follow
+// alphabetically.
 func countsText(counts map[string]int, order []string) string {
 	var parts []string
 	for _, name := range append(slices.Clone(order), slices.Sorted(maps.Keys(counts))...) {

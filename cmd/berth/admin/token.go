@@ -18,6 +18,7 @@ import (
 	"berth/model/label"
 )
 
+// TokenCommand returns the "berth admin cluster token" command group.
 func TokenCommand(a *cli.App) *cobra.Command {
 	return a.Group("token", "Manage join tokens for new nodes",
 		[]string{"tokens"}, tokenIDs, tokenCreateCommand(a), tokenListCommand(a), tokenRevokeCommand(a))
@@ -40,7 +41,7 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 	}
 }
 
-// joinedHosts returns the hosts that joined with a token, each with its address at that time.
+// joinedHosts lists the nodes that joined with a token, each with the address that it connected from.
 func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (hosts []string) {
 	for _, id := range j.Nodes {
 		text := n.Node(id)
@@ -69,7 +70,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Example: `  berth admin cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for i, text := range args {
-				// The argument may be a whole token: berth-ROLE-ID-SECRET-…. Send only its id, or the audit log would
+				// The argument may be a whole token, berth-ROLE-ID-SECRET-…. Send only its ID, or the audit log would
 				// record the secret.
 				if parts := strings.Split(text, "-"); len(parts) > 3 && parts[0] == "berth" {
 					args[i] = parts[2]
@@ -108,6 +109,7 @@ command lines.`,
 			if err != nil {
 				return err
 			}
+
 			if !a.IsForPeople() || !prompt.IsTerminal(a.Stdout) {
 				return a.PrintResult(made, made.ID, "%s", made.Token)
 			}
@@ -122,8 +124,8 @@ command lines.`,
 	return c
 }
 
-// printJoinLines prints the lines to paste into the shell of the new host. A here-document passes the token, because
-// all users of a host can read command lines. "sudo NAME=TOKEN berthd" would show the token too.
+// printJoinLines prints the lines to paste into a shell on the new node. They pass the token in a here-document,
+// because every user on a machine can read command lines. "sudo NAME=TOKEN berthd" would expose it too.
 func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	a.PrintLine("Run this as root on the new %s (valid until %s):", made.Role, words.Time(made.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {

@@ -19,9 +19,10 @@ import (
 	"berth/model"
 )
 
-// topInterval is the time between two requests. The nodes measure every 10 s.
+// topInterval is how often the display refreshes. Nodes take a sample every 10 seconds.
 const topInterval = 5 * time.Second
 
+// TopCommand returns the "berth top" command.
 func TopCommand(a *cli.App) *cobra.Command {
 	var once, instances bool
 	c := &cobra.Command{
@@ -52,7 +53,9 @@ type gpuLoad struct {
 	gpu.Device
 	Values    metrics   `json:"values"`
 	IdleSince time.Time `json:"idle_since,omitzero"`
-	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
+
+	// Owners lists the owners of the instances that hold the GPU, leaving out instances that the caller can't see.
+	Owners []string `json:"owners,omitempty"`
 }
 
 func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
@@ -104,7 +107,7 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 	}
 }
 
-// findingsText returns the reasons of a GPU's problem and notices, such as " [hardware slowdown]".
+// findingsText returns a tag such as " [hardware slowdown]" for a GPU's problem and for each of its notices.
 func findingsText(d *gpu.Device) (text string) {
 	if reason := d.ShownProblem().Reason; reason != "" {
 		text = " [" + words.Reason(reason) + "]"
@@ -115,7 +118,7 @@ func findingsText(d *gpu.Device) (text string) {
 	return text
 }
 
-// pressureText returns the resources that the runs on a GPU lack, such as " [storage full]".
+// pressureText returns a tag such as " [storage full]" for each run on a GPU that is low on some resource.
 func pressureText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 	for _, h := range holders {
 		if pressure := words.Reason(n.ResourcePressure(h.Run)); pressure != "" {
@@ -174,7 +177,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 // metrics maps each measured quantity, such as power or temperature, to its current value.
 type metrics map[gpu.Quantity]float64
 
-// format returns the text of a measurement, or "" if the quantity is unknown.
+// format formats a measurement with the function text. It returns "" if the quantity wasn't measured.
 func (l metrics) format(q gpu.Quantity, text func(value float64) string) string {
 	value, known := l[q]
 	if !known {
@@ -188,7 +191,7 @@ func (l metrics) text(q gpu.Quantity) string {
 	return l.format(q, func(value float64) string { return metricText(q, value) })
 }
 
-// gpuMemory returns the used memory and the size of GPUs, such as 54/80 GiB.
+// gpuMemory returns used and total GPU memory, such as "54/80 GiB". q is the quantity that measures used memory.
 func (l metrics) gpuMemory(q gpu.Quantity, size float64) string {
 	return l.format(q, func(used float64) string { return words.PartOfSize(int64(used)>>20, int64(size)>>20) })
 }

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// The subjects of --access WHAT=WHO.
+// The values of WHAT in --access WHAT=WHO.
 const (
 	AccessWeb     = "web"
 	AccessResults = "results"
@@ -22,27 +22,33 @@ const (
 	WhoPublic  = "public"
 )
 
-// userPrefix marks a name as a user's, for users who are called owner, members or public.
+// userPrefix marks a name as a user name. Users who happen to be called owner, members or public need it.
 const userPrefix = "user:"
 
 var accessGroups = []string{WhoOwner, WhoMembers, WhoPublic}
 
-// accessForms has the valid forms of each subject, for errors.
+// accessForms holds the valid syntax for each WHAT, for use in error messages.
 var accessForms = map[string]string{
 	AccessWeb:     "web=owner|members|public|USER,...",
 	AccessResults: "results=owner|members",
 	AccessPort:    "port:PORT=owner|public",
 }
 
-// Access is one value of --access.
+// Access is one parsed value of --access.
 type Access struct {
-	What  string
-	Port  string   // with AccessPort: a port as for --ports, or its name
-	Who   string   // WhoOwner if there are Users
-	Users []string // only with AccessWeb
+	What string
+
+	// Port is a port in the syntax of --ports, or a port's name. It's set only if What is AccessPort.
+	Port string
+
+	// Who is WhoOwner, WhoMembers or WhoPublic. It's WhoOwner if Users is set.
+	Who string
+
+	// Users lists the individual users who get access. It can be set only if What is AccessWeb.
+	Users []string
 }
 
-// ParseAccess parses WHAT=WHO.
+// ParseAccess parses a value of --access, which has the form WHAT=WHO.
 func ParseAccess(text string) (Access, error) {
 	subject, who, hasWho := strings.Cut(text, "=")
 	what, port, hasPort := strings.Cut(subject, ":")
@@ -57,7 +63,6 @@ func ParseAccess(text string) (Access, error) {
 	case what != AccessWeb || who == "":
 		return a, fmt.Errorf("invalid value %q (expected %s)", text, accessForms[what])
 	}
-
 	a.Who = WhoOwner
 	for name := range strings.SplitSeq(who, ",") {
 		if name = strings.TrimSpace(name); slices.Contains(accessGroups, name) {

@@ -16,16 +16,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Messages of the client and of the daemon suggest commands, such as "berth start nb". No message needs to know how the
-// user has called berth: completeCommands adds the workspace, the cluster and sudo to each command that is printed.
+// Messages from the client and the daemon suggest commands, such as "berth start nb". Their authors don't need to know
+// how the user invoked berth, because completeCommands adds the workspace, the cluster and sudo to each command before
+// it's printed.
 
-// Scope says which global flags a command needs when a message suggests the command.
+// Scope says which global flags a command needs when a message suggests it.
 type Scope string
 
 const (
-	ScopeWorkspace Scope = ""        // the flags for the daemon and for the workspace
-	ScopeCluster   Scope = "cluster" // only the flags for the daemon
-	ScopeHost      Scope = "host"    // no flags
+	ScopeWorkspace Scope = ""        // needs the flags that select the daemon and the workspace
+	ScopeCluster   Scope = "cluster" // needs only the flags that select the daemon
+	ScopeHost      Scope = "host"    // needs no flags
 )
 
 const scopeAnnotation = "scope"
@@ -44,7 +45,7 @@ func SetScope(root *cobra.Command, scope Scope, paths ...string) {
 	}
 }
 
-// ScopeOf returns the scope of a command.
+// ScopeOf returns a command's scope, which it inherits from its parent unless it has its own.
 func ScopeOf(c *cobra.Command) Scope {
 	for ; c != nil; c = c.Parent() {
 		if scope, ok := c.Annotations[scopeAnnotation]; ok {
@@ -54,8 +55,8 @@ func ScopeOf(c *cobra.Command) Scope {
 	return ScopeWorkspace
 }
 
-// FindCommand returns the subcommand that the first words name, and the other words. Aliases don't count, because
-// messages don't use aliases, and some aliases are common words.
+// FindCommand returns the subcommand of c that the leading words name, and the remaining words. It ignores aliases,
+// because messages don't use them and some of them are common words.
 func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest []string) {
 	for _, sub := range c.Commands() {
 		if len(words) > 0 && sub.Name() == words[0] {
@@ -66,17 +67,18 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 }
 
 var (
-	// programOrQuote matches either the word berth with the following space, or a quoted string. A quoted string is
-	// data, such as a path or a description, or a command for another host or person. Such a string is not rewritten.
+	// programOrQuote matches either "berth " or a quoted string. Matching quoted strings keeps them from being
+	// rewritten: they hold data, such as a path or a description, or a command meant for another machine or person.
 	programOrQuote = regexp.MustCompile("(?:^|[ (`\n])berth |" + `(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
 	// commandWords matches the words that may be names of commands.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
-	// needsNoFlags matches the rest of a command that shows a help text.
+
+	// needsNoFlags matches what follows "berth " in a command that only prints help.
 	needsNoFlags = regexp.MustCompile(`^[^,;:()]* --help`)
 )
 
-// rewriteCommands replaces the word "berth" at the beginning of each command in a text by the result of program. program
-// gets the scope of the command, and whether the command has the flag -w already.
+// rewriteCommands finds each berth command in text and replaces the word "berth" with what program returns. program
+// receives the command's scope, and whether the command already has a -w flag.
 func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
 	var out strings.Builder
 	done := 0
@@ -103,9 +105,9 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 	return out.String() + text[done:]
 }
 
-// completeCommands makes the commands in a text use the daemon and the workspace of this call. The flags come directly
-// after "berth", because commands such as exec take no flags after their arguments. BERTH_WORKSPACE and BERTH_CONTEXT
-// become flags too, because people often set these variables for a single command.
+// completeCommands adds flags to the commands in text so that they use the same daemon and workspace as this
+// invocation. The flags go right after "berth", because commands such as exec take no flags after their arguments.
+// BERTH_WORKSPACE and BERTH_CONTEXT become flags too, because people often set them for just one command.
 func (a *App) completeCommands(text string) string {
 	text = withID(a.subject, text)
 	for _, ref := range a.arguments { // advice about anna/train must not lead to the user's own train
@@ -143,16 +145,18 @@ func (a *App) completeCommands(text string) string {
 	})
 }
 
-// SetSubject names the job that all further output is about, so that advice has its ID if the name means another job here.
+// SetSubject records the job that the rest of the output is about. If its name would resolve to a different job,
+// suggested commands use its ID instead.
 func (a *App) SetSubject(job *model.Instance) { a.subject = job }
 
-// findSubject calls SetSubject if the command's only argument is an ID.
+// findSubject looks up the subject (see SetSubject) if the command's only argument is an ID.
 func (a *App) findSubject(ctx context.Context, cl *client.Client) {
 	if job, _ := splitPartID(strings.Join(a.arguments, "")); len(a.arguments) == 1 && uuid.Validate(job) == nil {
 		a.subject, _ = cl.Instances.Get(ctx, job) // the command reports any error
 	}
 }
 
+// withID replaces inst's name with its ID in the commands in text, if the name is ambiguous. inst can be nil.
 func withID(inst *model.Instance, text string) string {
 	if inst == nil || !inst.NeedsID {
 		return text
@@ -160,24 +164,24 @@ func withID(inst *model.Instance, text string) string {
 	return inst.WithID(text)
 }
 
-// WithID replaces a job's name by its ID in the commands of a text, if the name means another job here. id is that of
-// an instance or of its latest run.
+// WithID replaces a job's name with its ID in the commands in text, if the name would resolve to a different job.
+// id is the ID of an instance or of its latest run.
 func (n *NameResolver) WithID(id, text string) string {
 	if !strings.Contains(text, "berth ") {
 		return text
 	}
 	job, _ := splitPartID(id)
-	n.Instance(job) // requests the instances
+	n.Instance(job) // called only to load the instance into n.foreign
 	return withID(n.foreign[job], text)
 }
 
-// PrintNote writes a line to standard error, formatted by Sprintf.
+// PrintNote formats a line with App.Sprintf and writes it to standard error.
 func (a *App) PrintNote(format string, args ...any) {
 	a.Console.PrintNote("%s", a.Sprintf(format, args...))
 }
 
-// InWorkspace adds -w with the workspace of an object to the commands in a text about the object. The object may be
-// outside of the current workspace, because lists and events cover several workspaces, and ids are valid everywhere.
+// InWorkspace adds "-w WORKSPACE" to the commands in a message about an object in that workspace, unless it's the
+// current one. Objects from other workspaces show up because lists and events span workspaces, and IDs work anywhere.
 func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 	if workspaceID == "" || !strings.Contains(text, "berth ") {
 		return text
@@ -185,7 +189,7 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 
 	slug := n.Workspace(workspaceID)
 	if n.current == "" {
-		n.current, _ = WorkspaceRef(n.ctx, n.cl, nil) // error ignored: the commands then name the workspace
+		n.current, _ = WorkspaceRef(n.ctx, n.cl, nil) // if this fails, the commands simply get an explicit -w
 	}
 
 	root, _ := n.ctx.Value(rootKey{}).(*cobra.Command)
@@ -201,22 +205,23 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 	})
 }
 
-// About is InWorkspace for a text about an instance. For the instance of a colleague, the commands get the owner too,
-// because the name alone may mean an instance of the user.
+// About is like InWorkspace for a message about an instance. If the instance belongs to someone else, it also adds the
+// owner to the commands, because the name alone could refer to one of the user's own instances.
 func (n *NameResolver) About(inst *model.Instance, text string) string {
 	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), withID(inst, text)))
 }
 
-// EventMessage is About for the message of an event.
+// EventMessage returns an event's message, with its commands rewritten as in About.
 func (n *NameResolver) EventMessage(e *model.Event) string {
 	text := n.WithOwner(e.Owner, e.InstanceName, e.Message)
 	text = n.WithOwner(e.Owner, numberSuffix.ReplaceAllString(e.InstanceName, ""), text) // a rank's gang, or a task's array
 	return n.InWorkspace(e.Workspace, text)
 }
 
+// numberSuffix matches the number that the name of a rank or task adds to the name of its gang or array.
 var numberSuffix = regexp.MustCompile(`(_\d+)?[-_]\d+$`)
 
-// WithOwner replaces a name by OWNER/NAME in the commands of a text, unless the user is the owner.
+// WithOwner replaces name with OWNER/NAME in the commands in text, unless the user is the owner.
 func (n *NameResolver) WithOwner(owner, name, text string) string {
 	if owner == "" || name == "" || !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
 		return text
@@ -225,7 +230,7 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	if n.user == "" {
 		me, err := n.cl.Identity(n.ctx)
 		if err != nil {
-			return text
+			return text // the message is still worth printing without the owner
 		}
 		n.user = me.User
 	}
@@ -236,21 +241,24 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	return addOwner(owner, name, text)
 }
 
-// addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
+// addOwner replaces name with OWNER/NAME in the commands in text. It does the same for the names of an array's tasks
+// and a gang's ranks.
 func addOwner(owner, name, text string) string {
 	return message.ReplaceName(text, name, func(suffix string) string { return LocalQuote(model.OwnedRef(owner, name+suffix)) })
 }
 
-// rootKey is the key of the root command in the context of a command.
+// rootKey is the context key for the root command.
 type rootKey struct{}
 
-// VisitTypedFlags calls visit for each flag on the command line, in the order of the command line, with the value as the
-// user has typed the value. Global flags are left out.
+// VisitTypedFlags calls visit for each flag on the command line, in order, with its value exactly as the user typed
+// it. It skips global flags.
 func (a *App) VisitTypedFlags(c *cobra.Command, visit func(flag *pflag.Flag, value string)) {
 	flags := pflag.NewFlagSet(c.Name(), pflag.ContinueOnError)
 	flags.SetNormalizeFunc(normalizeFlag)
 	flags.AddFlagSet(c.Flags())
-	_ = flags.ParseAll(a.args, func(flag *pflag.Flag, value string) error { // cobra has parsed the same arguments already
+
+	// This can't fail, because cobra has already parsed the same arguments.
+	_ = flags.ParseAll(a.args, func(flag *pflag.Flag, value string) error {
 		if c.Root().PersistentFlags().Lookup(flag.Name) == nil {
 			visit(flag, value)
 		}

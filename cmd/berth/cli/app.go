@@ -20,31 +20,46 @@ import (
 	"berth/model"
 )
 
-// App is the context of a command: the streams, the environment, the printer and the global flags.
+// App holds what every command needs: the standard streams, the environment, the printer and the global flags.
 type App struct {
 	*output.Printer
 	prompt.Console
 	Env local.Env
 
-	// StdoutFile is Stdout for other programs. With Stdout, a program would get a pipe in place of the terminal.
+	// StdoutFile is the file behind Stdout. Pass it to child processes, which would otherwise get a pipe instead of the
+	// terminal.
 	StdoutFile *os.File
 
-	// FixedOptions names the daemon and the caller in place of flags, environment and logins. Only tests set the field.
+	// FixedOptions, if set, selects the daemon and credentials instead of the flags, environment and saved logins.
+	// Only tests set it.
 	FixedOptions *client.Options
 
+	// The values of --socket, --addr, --yes, --context and --workspace.
 	Socket, Addr string
-	Yes          bool // flag --yes: don't ask for confirmation
+	Yes          bool
 	context      string
 	workspace    string
-	request      *input.Document // the file that ReadRequest has read; nil: none
-	root         *cobra.Command
-	args         []string        // the command line, without the name of the program
-	arguments    []string        // of the command, if they are names of instances
-	subject      *model.Instance // see SetSubject
-	warned       map[string]bool
+
+	// request is the file that ReadRequest read, or nil if it hasn't been called.
+	request *input.Document
+
+	root *cobra.Command
+
+	// args is the whole command line, without the program name.
+	args []string
+
+	// arguments holds the command's positional arguments, but only if its usage line starts with NAME or INSTANCE.
+	arguments []string
+
+	// subject is the job that the output is about, or nil. Suggested commands use its ID if its name is ambiguous.
+	subject *model.Instance
+
+	// warned is the set of warnings that WarnOnce has printed.
+	warned map[string]bool
 }
 
-// WithOutputAsNotes returns an App that writes its results to standard error, for a step before the result of a command.
+// WithOutputAsNotes returns a copy of a that prints results to standard error. Use it for a preliminary step whose
+// output shouldn't mix with the command's real result.
 func (a *App) WithOutputAsNotes() *App {
 	notes := *a
 	printer := *a.Printer
@@ -54,12 +69,13 @@ func (a *App) WithOutputAsNotes() *App {
 	return &notes
 }
 
-// WarnOnce prints a warning and its advice, which may be empty, unless the command has printed it already.
+// WarnOnce prints a warning and its optional advice, unless the same warning has already been printed.
 func (a *App) WarnOnce(warning, advice string) {
 	if a.warned[warning] {
 		return
 	}
 	a.warned[warning] = true
+
 	a.PrintNote("warning: %s", warning)
 	if advice != "" {
 		a.PrintNote("  %s", advice)
@@ -69,7 +85,7 @@ func (a *App) WarnOnce(warning, advice string) {
 // NewProgress returns a progress display on standard error.
 func (a *App) NewProgress() *output.Progress { return output.NewProgress(a.Env, a.Stderr) }
 
-// ReadSecret is Console.ReadSecret for a file that may be relative to the working directory.
+// ReadSecret is like Console.ReadSecret, but resolves file against the working directory in a.Env.
 func (a *App) ReadSecret(question, file string) (string, error) {
 	if file != "-" {
 		file = a.Env.Path(file)
@@ -77,9 +93,9 @@ func (a *App) ReadSecret(question, file string) (string, error) {
 	return a.Console.ReadSecret(question, file)
 }
 
-// client connects to the daemon that the flags name, or else the environment, or else the current context (a saved
-// login). Any of these flags overrides both BERTH_SOCKET and BERTH_ADDR. The API key of a context is sent only to the
-// address of that context.
+// client connects to the daemon selected by the flags, the environment or the current context (a saved login), in that
+// order of precedence. Any one of the flags overrides both BERTH_SOCKET and BERTH_ADDR. A context's API key is only
+// ever sent to that context's address.
 func (a *App) client() (*client.Client, error) {
 	if a.FixedOptions != nil {
 		return a.newClient(*a.FixedOptions)
@@ -110,11 +126,13 @@ func (a *App) client() (*client.Client, error) {
 	return a.newClient(o)
 }
 
+// newClient returns a client for o that also honors --workspace and the project in the working directory, if any.
 func (a *App) newClient(o client.Options) (*client.Client, error) {
 	o.Workspace = cmp.Or(a.workspace, o.Workspace)
 	if project := folder.FindProject(a.Env, "."); project != nil {
 		o.Scope = project.Scope
 	}
+
 	cl, err := client.New(o)
 	if err == nil {
 		cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }
@@ -122,11 +140,11 @@ func (a *App) newClient(o client.Options) (*client.Client, error) {
 	return cl, err
 }
 
-// UseWorkspace is like the flag --workspace.
+// UseWorkspace selects a workspace as if it had been given with --workspace.
 func (a *App) UseWorkspace(ref string) { a.workspace = ref }
 
-// ConnectionArgs returns the flags with which another process of berth connects to the same daemon. The process
-// inherits the API key in BERTH_TOKEN.
+// ConnectionArgs returns the flags that make another berth process connect to the same daemon. They don't include the
+// API key, which the process inherits in BERTH_TOKEN.
 func (a *App) ConnectionArgs() (args []string) {
 	for _, f := range []struct{ name, value string }{
 		{"--socket", a.Socket}, {"--addr", a.Addr}, {"--context", a.context}, {"--workspace", a.workspace},
@@ -138,7 +156,7 @@ func (a *App) ConnectionArgs() (args []string) {
 	return args
 }
 
-// WithClient connects to the daemon before a command's function runs, and disconnects after it.
+// WithClient returns a cobra RunE function that connects to the daemon, calls do and disconnects.
 func (a *App) WithClient(do func(*cobra.Command, *client.Client, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		cl, err := a.client()
@@ -146,13 +164,14 @@ func (a *App) WithClient(do func(*cobra.Command, *client.Client, []string) error
 			return err
 		}
 		defer cl.Close()
+
 		a.findSubject(c.Context(), cl)
 		return do(c, cl, args)
 	}
 }
 
-// AddConnectionFlags adds the flags that name the daemon and the workspace. There is no flag for the API key, because
-// all users of a host can read command lines.
+// AddConnectionFlags adds the flags that select the daemon and the workspace. There is no flag for the API key,
+// because every user on a machine can read command lines.
 func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVar(&a.Socket, "socket", "",
@@ -160,6 +179,7 @@ func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f.StringVar(&a.Addr, "addr", "", "berthd address, e.g. http://127.0.0.1:7180 (env: BERTH_ADDR)")
 	f.StringVar(&a.context, "context", "", "saved login to use (env: BERTH_CONTEXT)")
 	f.StringVarP(&a.workspace, "workspace", "w", "", "workspace slug or ID (env: BERTH_WORKSPACE)")
+
 	a.CompleteFlag(root, "context", a.contextNames)
 	a.CompleteFlag(root, "workspace", a.Complete(WorkspaceNames))
 }
@@ -171,6 +191,7 @@ func (a *App) addOutputFlags(root *cobra.Command) {
 	a.CompleteFlag(root, "output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp))
 }
 
+// checkOutputFormat returns an error if c doesn't support the value of --output.
 func (a *App) checkOutputFormat(c *cobra.Command) error {
 	possible := outputFormats
 	if own, ok := c.Annotations[OutputsAnnotation]; ok && c.Flags().Changed("output") {
@@ -183,8 +204,8 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 	return nil
 }
 
-// WorkspaceRef returns the workspace that the argument names, or else that of --workspace,
-// BERTH_WORKSPACE or the login, or else the one that the server uses for requests without a workspace.
+// WorkspaceRef returns the slug or ID of the workspace to act on. That's the first argument if there is one, then the
+// workspace from --workspace, BERTH_WORKSPACE or the saved login, and finally the server's default for the user.
 func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
@@ -204,8 +225,7 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 	return "", model.Errorf(model.CodeNotFound, "no workspace selected").Advise("Choose one with -w. To list workspaces: `berth workspace ls`")
 }
 
-// WithWorkspace is WithClient for commands about one workspace. The function gets the workspace of
-// WorkspaceRef.
+// WithWorkspace is like WithClient, but also passes do the current workspace, as returned by WorkspaceRef.
 func (a *App) WithWorkspace(do func(c *cobra.Command, cl *client.Client, ref string, args []string) error) func(*cobra.Command, []string) error {
 	return a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		ref, err := WorkspaceRef(c.Context(), cl, nil)
@@ -218,6 +238,6 @@ func (a *App) WithWorkspace(do func(c *cobra.Command, cl *client.Client, ref str
 
 var outputFormats = []string{"table", "wide", "json", "yaml", "name"}
 
-// OutputsAnnotation is the cobra annotation of a command whose --output takes other formats than
-// usual: the formats, separated by blanks.
+// OutputsAnnotation is the cobra annotation for a command whose --output accepts different formats than usual. Its
+// value lists the formats, separated by spaces.
 const OutputsAnnotation = "outputs"

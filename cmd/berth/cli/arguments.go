@@ -12,8 +12,8 @@ import (
 	"berth/cmd/berth/input"
 )
 
-// Args checks the number of positional arguments. "NAME" stands for one argument, "NAME..." for one
-// or more, "[NAME]" for an optional one.
+// Args returns a validator for the number of positional arguments. "NAME" stands for one argument, "NAME..." for one
+// or more, and "[NAME]" for an optional one.
 func Args(names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		minArgs := 0
@@ -49,7 +49,7 @@ func RejectBoth(c *cobra.Command, x, y string) error {
 	return nil
 }
 
-// RequireChange returns an error if the flags of a command have left a request empty.
+// RequireChange returns a usage error if request is still its zero value, meaning that no flag changed anything.
 func RequireChange(c *cobra.Command, request any) error {
 	if reflect.ValueOf(request).IsZero() {
 		return withUsage(c, Usagef("no changes specified"))
@@ -57,8 +57,8 @@ func RequireChange(c *cobra.Command, request any) error {
 	return nil
 }
 
-// ReadRequest reads a file of YAML or JSON into v. The file "-" is standard input. If the daemon refuses
-// a field of the request, the error says where the file has the field.
+// ReadRequest reads a YAML or JSON file into v, or standard input if file is "-". It remembers the document, so that
+// if the daemon rejects a field, the error can say where in the file that field is.
 func (a *App) ReadRequest(file string, v any) error {
 	name, read := file, func() ([]byte, error) { return os.ReadFile(a.Env.Path(file)) }
 	if file == "-" {

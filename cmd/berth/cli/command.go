@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Group makes a command that only has subcommands (verbs). names lists the shell completions for the arguments of the
-// subcommands; nil: the names of instances.
+// Group returns a command that does nothing but hold subcommands (verbs). names provides the shell completions for
+// their arguments. If it's nil, they complete instance names.
 func (a *App) Group(use, short string, aliases []string, names NameLister, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Aliases: aliases, Args: cobra.ArbitraryArgs, RunE: showHelp}
 	for _, verb := range verbs {
@@ -19,12 +19,12 @@ func (a *App) Group(use, short string, aliases []string, names NameLister, verbs
 	return c
 }
 
-// usualAliases are the other names of subcommands that have no aliases of their own.
+// usualAliases holds the aliases for commands that don't declare their own.
 var usualAliases = map[string][]string{"get": {"show"}, "create": {"new"}, "set": {"update"}, "rm": {"delete", "remove"}}
 
-// AddDefaults gives c and its subcommands the usual aliases, a check of the number of arguments, and shell completion.
-// The check and the completion follow the usage line. A command with COMMAND in its usage line checks its arguments
-// itself. flags maps the name of a flag to the completion of its values.
+// AddDefaults gives c and its subcommands the usual aliases, an argument count check and shell completion. The last two
+// are derived from the usage line, except that a command with COMMAND in its usage line checks its own arguments.
+// flags maps flag names to the functions that complete their values.
 func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFunc) {
 	for _, sub := range c.Commands() {
 		a.AddDefaults(sub, flags)
@@ -55,7 +55,7 @@ func argumentsOf(c *cobra.Command) (names []string) {
 	return names
 }
 
-// Must panics with an error that only a bug in this program can cause.
+// Must panics if err isn't nil. Use it only for errors that indicate a bug in berth.
 func Must(err error) {
 	if err != nil {
 		panic(err)

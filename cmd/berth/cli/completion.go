@@ -13,15 +13,15 @@ import (
 	"berth/model"
 )
 
-// completionTimeout is short because the shell waits for the names.
+// completionTimeout is short because the user's shell blocks until completion returns.
 const completionTimeout = time.Second
 
-// NameLister returns the names that completion offers.
+// NameLister fetches the names to offer for shell completion.
 type NameLister func(context.Context, *client.Client) ([]string, error)
 
-// Complete offers the names that aren't on the command line yet. Without an answer of the daemon
-// there are no names: a shell can't show an error. Names with special characters aren't offered:
-// the completion scripts evaluate the command line, so such a name could run a command.
+// Complete returns a completion function that offers the names that aren't on the command line yet. If the daemon
+// doesn't respond, it offers nothing, since a shell can't show an error. It never offers names with special
+// characters: the completion scripts evaluate the command line, so such a name could run a command.
 func (a *App) Complete(names NameLister) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		cl, err := a.client()
@@ -41,7 +41,7 @@ func (a *App) Complete(names NameLister) cobra.CompletionFunc {
 	}
 }
 
-// CompleteOne is Complete for a command with a single name.
+// CompleteOne is like Complete, for a command that takes a single name.
 func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	many := a.Complete(names)
 	return func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -52,10 +52,10 @@ func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	}
 }
 
-// completeArguments derives the completion of arguments from the usage line of c. For a choice such as on|off, the shell
-// offers "on" and "off". It offers the result of names for the first argument, for the argument after a choice, and for
-// each argument of a usage such as "rm NAME...". A command that has a completion already, or whose first argument is a
-// file or directory, stays unchanged.
+// completeArguments sets up completion for c's arguments based on its usage line. For a choice such as on|off, it
+// offers the alternatives. It offers names for the first argument, for the argument after a choice, and for every
+// argument of a usage such as "rm NAME...". It leaves c alone if c already has a completion function, or if its first
+// argument is a file or directory.
 func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	arguments := argumentsOf(c)
 	if c.ValidArgsFunction != nil || len(arguments) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, arguments[0]) {
@@ -80,20 +80,22 @@ func (a *App) isCompleting() bool {
 	return slices.Contains(a.args, cobra.ShellCompRequestCmd) || slices.Contains(a.args, cobra.ShellCompNoDescRequestCmd)
 }
 
-// CompleteFlag sets the function that completes the values of a flag, if a shell asks for a completion. cobra keeps these
-// functions in a global map, so a process that runs many command lines would otherwise never free their commands.
+// CompleteFlag sets the function that completes a flag's values. It does nothing unless a shell is asking for
+// completions, because cobra keeps these functions in a global map, and a process that runs many command lines would
+// never free their commands.
 func (a *App) CompleteFlag(c *cobra.Command, flag string, complete cobra.CompletionFunc) {
 	if a.isCompleting() {
 		Must(c.RegisterFlagCompletionFunc(flag, complete))
 	}
 }
 
-// completeFlags completes the flags with fixed values, and the flags whose names are in completions.
+// completeFlags sets up completion for c's flags that have a fixed set of values or an entry in completions.
 func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, complete := c.GetFlagCompletionFunc(f.Name); complete {
 			return
 		}
+
 		if fixed, ok := f.Value.(interface{ Words() []string }); ok && fixed.Words() != nil {
 			a.CompleteFlag(c, f.Name, cobra.FixedCompletions(fixed.Words(), cobra.ShellCompDirectiveNoFileComp))
 		} else if names := completions[f.Name]; names != nil {
@@ -102,12 +104,12 @@ func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.Compl
 	})
 }
 
-// excludeNames removes the used names, and names with characters that are special for a shell.
+// excludeNames removes the names that are in used or that contain shell metacharacters.
 func excludeNames(names, used []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(used, name) || !model.IsPlain(name) })
 }
 
-// NamesWithRanks returns a function that fetches the names of instances and of their ranks.
+// NamesWithRanks returns a NameLister for the instances that fetch returns, including the ranks of gangs.
 func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
 	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
 		all, err := fetch(ctx, cl)
@@ -121,7 +123,7 @@ func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
 	}
 }
 
-// The names that commands of several packages complete.
+// NameListers that commands in several packages share.
 var (
 	InstanceNames  = NamesWithRanks(Instances.Where(&client.ListOptions{MaxWaiting: PageSize, MaxEnded: PageSize}))
 	WorkspaceNames = Workspaces.All().Names(func(w *model.Workspace) string { return w.Slug })

@@ -9,12 +9,12 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// ContextCommand makes the commands for contexts. As in kubectl, a context is a named login to a cluster.
+// ContextCommand returns the "berth context" command group. As in kubectl, a context is a named login to a cluster.
 func ContextCommand(a *App) *cobra.Command {
 	return a.Group("context", "Manage saved cluster logins", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a))
 }
 
-// contextRow is a context without its API key, as berth context ls shows it.
+// contextRow is what "berth context ls" shows about a context. It deliberately leaves out the API key.
 type contextRow struct {
 	Name      string `json:"name"`
 	Current   bool   `json:"current"`
@@ -22,6 +22,7 @@ type contextRow struct {
 	Workspace string `json:"workspace,omitempty"`
 }
 
+// rows returns the built-in local context, followed by the saved logins sorted by name.
 func (c *savedLogins) rows() []contextRow {
 	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "berthd on this node"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Logins)) {
@@ -90,6 +91,7 @@ The built-in context "local" connects to berthd on this node.`,
 	}
 }
 
+// contextNames is the shell completion function for context names.
 func (a *App) contextNames(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	c, err := loadLogins(a.Env)
 	if err != nil {

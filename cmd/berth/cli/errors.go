@@ -15,14 +15,14 @@ import (
 	"berth/model"
 )
 
-// The exit codes. Scripts depend on the values.
+// Exit codes. Scripts depend on these values.
 const (
 	exitOK          = 0
 	exitError       = 1
 	exitUsage       = 2
 	exitNotFound    = 3
 	exitDenied      = 4
-	exitConflict    = 5 // conflict or limit
+	exitConflict    = 5 // also used when a limit is exceeded
 	exitUnavailable = 6
 )
 
@@ -39,8 +39,7 @@ func (e *UsageError) Advise(format string, args ...any) *UsageError {
 	return &UsageError{e.Text.Advise(format, args...)}
 }
 
-// ProcessExitError is the exit code of a process that berth ran in a container; berth exits with
-// the same code.
+// ProcessExitError carries the exit code of a process that berth ran in a container. berth exits with the same code.
 type ProcessExitError struct{ Code int }
 
 func (e *ProcessExitError) Error() string {
@@ -78,8 +77,8 @@ func exitCode(err error) int {
 	return exitError
 }
 
-// printError writes an error: its cause, any invalid fields that the cause doesn't mention, where the request file has
-// them, and the advice. It writes nothing for a process that exited in a container, which has printed its own message.
+// printError writes an error's cause, then details about any invalid fields, then its advice. It writes nothing for a
+// ProcessExitError, because the process has already printed its own message. request can be nil.
 func printError(w io.Writer, err error, request *input.Document) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && isJoined(err, joined.Unwrap()) { //nolint:errorlint // only the outermost error
 		for _, one := range joined.Unwrap() {
@@ -87,6 +86,7 @@ func printError(w io.Writer, err error, request *input.Document) {
 		}
 		return
 	}
+
 	if _, ok := errors.AsType[*ProcessExitError](err); ok {
 		return
 	}
@@ -106,7 +106,8 @@ func printError(w io.Writer, err error, request *input.Document) {
 	}
 }
 
-// printFields writes the invalid fields of an error whose message, text, has already been printed.
+// printFields writes what's wrong with each invalid field, and where the request file sets it. It doesn't repeat
+// anything in text, the error message that has already been printed.
 func printFields(w io.Writer, e *model.Error, text string, request *input.Document) {
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		value := words.Sanitize(e.Fields[field])
@@ -119,7 +120,7 @@ func printFields(w io.Writer, e *model.Error, text string, request *input.Docume
 	}
 }
 
-// isJoined reports whether err is the result of errors.Join, and not one message with several causes.
+// isJoined reports whether err came from errors.Join, as opposed to being a single message that wraps several errors.
 func isJoined(err error, all []error) bool {
 	return err.Error() == errors.Join(all...).Error()
 }

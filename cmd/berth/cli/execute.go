@@ -16,8 +16,8 @@ import (
 	"berth/internal/prompt"
 )
 
-// Execute runs one command line of the program whose root command newRoot makes, and returns the
-// exit code. An interrupt, SIGTERM or the end of the terminal cancels the command's context.
+// Execute runs one command line and returns the exit code. newRoot builds the command tree. An interrupt, SIGTERM or
+// a terminal hangup cancels the command's context.
 func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	ctx, stop := signal.NotifyContext(context.Background(), endSignals()...)
 	defer stop()
@@ -26,7 +26,8 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	return ExecuteContext(ctx, local.ProcessEnv(), newRoot, args, stdin, stdout, stderr)
 }
 
-// ExecuteContext is like Execute, but runs the command in env and ignores signals. Canceling ctx interrupts the command.
+// ExecuteContext is like Execute, but runs the command in env and doesn't handle signals. Canceling ctx interrupts the
+// command.
 func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
 	a := &App{
@@ -45,6 +46,8 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	a.root = root
 	a.warned = map[string]bool{}
 	a.CompleteCommands = a.completeCommands
+
+	// berth validates the command line and prints errors itself, rather than leaving that to cobra.
 	root.Args = cobra.ArbitraryArgs
 	root.RunE = showHelp
 	root.SilenceErrors = true
@@ -52,6 +55,7 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
 	root.PersistentPreRunE = a.checkCommandLine
 	root.SetFlagErrorFunc(flagError)
+
 	a.addOutputFlags(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
 	root.SetArgs(args)
@@ -68,6 +72,7 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	}
 
 	if err != nil {
+		// Go through a.Sprintf, so that any suggested commands get the right flags.
 		var text strings.Builder
 		printError(&text, err, a.request)
 		fmt.Fprint(stderr, a.Sprintf("%s", text.String()))
@@ -99,8 +104,7 @@ func endSignals() []os.Signal {
 	return signals
 }
 
-// checkedFile remembers a failed write, so that a command whose output is lost on a full disk
-// fails.
+// checkedFile remembers a failed write, so that a command fails if its output was lost, for example to a full disk.
 type checkedFile struct {
 	*os.File
 	writeErr error

@@ -43,7 +43,7 @@ func flagError(c *cobra.Command, err error) error {
 	return withHint(&UsageError{text}, hint)
 }
 
-// withUsage points to the command's help.
+// withUsage adds advice that points to the command's help.
 func withUsage(c *cobra.Command, err *UsageError) *UsageError {
 	return err.Advise("Run `%s --help` for usage", c.CommandPath())
 }
@@ -56,14 +56,14 @@ func withHint(err *UsageError, hint string) *UsageError {
 	return err.Advise("%s%s", strings.ToUpper(hint[:1]), hint[1:])
 }
 
-// isParseError reports whether an error comes from the standard library, whose messages name
-// functions of Go.
+// isParseError reports whether err comes from the standard library's number or duration parsers. Their messages
+// mention Go functions, so users shouldn't see them.
 func isParseError(err error) bool {
 	var number *strconv.NumError
 	return errors.As(err, &number) || strings.HasPrefix(err.Error(), "time: ")
 }
 
-// flagValues describes the values of flags by the type that pflag gives them.
+// flagValues describes the values that a flag accepts, keyed by pflag's name for its type.
 var flagValues = map[string]string{
 	"int":      "an integer",
 	"duration": "a duration like 90s, 30m or 2h",

@@ -17,6 +17,7 @@ type FlagHint struct {
 // FlagHints is a table of hints.
 type FlagHints []FlagHint
 
+// find returns the hint for a flag name, or "" if there is none.
 func (all FlagHints) find(name string) string {
 	for _, h := range all {
 		if slices.Contains(strings.Fields(h.Names), name) {
@@ -26,7 +27,7 @@ func (all FlagHints) find(name string) string {
 	return ""
 }
 
-// MountHint is the answer to Docker's bind mounts.
+// MountHint is the hint for users who try Docker's bind mounts.
 const MountHint = "use --upload DIR to copy files in, or --share NAME:/PATH to mount a node's shared directory"
 
 const (
@@ -34,15 +35,15 @@ const (
 	retryFlags  = "retries retry max-restarts max-retries backoff-limit"
 )
 
-// credentialFlags apply to all commands.
+// credentialFlags holds hints for attempts to pass a credential as a flag. They apply to all commands.
 var credentialFlags = FlagHints{
 	{"token", "set BERTH_TOKEN or use berth login instead. " +
 		"Other users on this machine can see command lines, so rotate this key: berth key rotate ID"},
 	{"password", "enter the password at the prompt or pipe it to stdin. Change this password, since other users on this machine may have seen it on the command line"},
 }
 
-// ContainerFlags has what people type for run, up and set: guesses, and flags of Docker, SkyPilot and kubectl. SlurmOptions
-// has those of sbatch.
+// ContainerFlags holds hints for flags that people try with run, up and set: plain guesses, and flags from Docker,
+// SkyPilot and kubectl. sbatch's flags are in SlurmOptions.
 var ContainerFlags = FlagHints{
 	{"depends-on", "use --after JOB"},
 	{retryFlags, "use --restart on-failure:3"},
@@ -83,7 +84,7 @@ var ContainerFlags = FlagHints{
 	{"image-pull-policy", "images are pinned at creation; to get the latest, use berth start --pull NAME"},
 }
 
-// LaunchFlags apply to the commands with --detach.
+// LaunchFlags holds hints for the commands that have a --detach flag.
 var LaunchFlags = FlagHints{
 	{"i interactive tty stdin", "for a shell, run berth up NAME --image IMAGE, then berth shell NAME"},
 	{"rm down", "GPUs are released when a job finishes; to delete the job automatically, use --lifetime"},
@@ -93,7 +94,7 @@ var LaunchFlags = FlagHints{
 	{"command", "put the command after --"},
 }
 
-// execFlags apply to the commands that enter a container.
+// execFlags holds hints for the commands that run something inside an existing container.
 var execFlags = FlagHints{{"u user", "commands run as the image's user"}, {"privileged", "containers are never privileged"}}
 
 // unknownFlagHint returns the hint for a flag that c doesn't have, or an empty string. hyphens is - or --.
@@ -127,7 +128,7 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	return hint
 }
 
-// globalFlags are the names that other tools have for berth's global flags.
+// globalFlags holds hints for the names that other tools use for berth's global flags.
 var globalFlags = FlagHints{
 	{"q quiet", "use -o name to print only names"},
 	{"json", "use -o json"},
@@ -136,7 +137,7 @@ var globalFlags = FlagHints{
 	{"n namespace", "use --workspace NAME (or -w NAME)"},
 }
 
-// commonFlagHint returns the hint for a flag that people try on any command, or an empty string.
+// commonFlagHint returns the hint for a flag that people try on any command, or "" if there is none.
 func commonFlagHint(c *cobra.Command, name string) string {
 	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
 	switch isForce := name == "force" || name == "f" && (has("yes") || c.Name() == "rm" || c.Name() == "stop"); {
@@ -155,7 +156,8 @@ func commonFlagHint(c *cobra.Command, name string) string {
 	return globalFlags.find(name)
 }
 
-// foreignSettings has the keys of SkyPilot, dstack, submitit, dev container and Compose files, in lowercase.
+// foreignSettings holds hints for keys from SkyPilot, dstack, submitit, dev container and Compose files. The keys are
+// in lowercase.
 var foreignSettings = FlagHints{
 	{"run script cmd", "put commands in a task, as in tasks: {train: python train.py}"},
 	{"args", "add the arguments to the task's command"},
@@ -191,9 +193,9 @@ var foreignSettings = FlagHints{
 	{"requeue", "use restart: on-timeout:5"},
 }
 
-// SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
+// SettingHint returns what to write instead of a key that berth.yaml doesn't support, or "" if there is no hint.
 func SettingHint(key string) string {
-	key = strings.ReplaceAll(strings.ToLower(key), "_", "-") // SkyPilot's files have num_nodes
+	key = strings.ReplaceAll(strings.ToLower(key), "_", "-") // SkyPilot uses underscores, as in num_nodes
 	return cmp.Or(foreignSettings.find(key), ContainerFlags.find(key), credentialFlags.find(key))
 }
 
@@ -208,7 +210,7 @@ func dockerValueHint(flag, value string) string {
 	return ""
 }
 
-// checkWorkspaceFlag rejects Docker's -w DIR. A slug or an ID is never a path.
+// checkWorkspaceFlag rejects Docker's -w DIR. A workspace's slug or ID never looks like a path.
 func checkWorkspaceFlag(c *cobra.Command) error {
 	f := c.Flags().Lookup("workspace")
 	if f == nil || !f.Changed || !strings.ContainsAny(f.Value.String(), `/\`) && f.Value.String() != "." {

@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// ForEach calls do for each item, and returns all errors together. After an error, ForEach continues with the next
-// item, unless the user has interrupted the command.
+// ForEach calls do for each item and joins the errors. It keeps going after an error, unless the user has interrupted
+// the command.
 func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 	var errs []error
 	for _, item := range items {
@@ -19,7 +19,8 @@ func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// ForEach calls the function ForEach, and prints a line after each success. done is its format, with %s for the name.
+// ForEach is like the ForEach function, but prints a line after each success. done is the format of that line, with %s
+// for the name.
 func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
 		err := do(name)

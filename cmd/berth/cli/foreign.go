@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagSynonyms maps short or singular names of flags to the names in the help.
+// flagSynonyms maps abbreviated, singular and other alternative flag names to the names shown in the help.
 var flagSynonyms = map[string]string{
 	"gpu":     "gpus",
 	"cpu":     "cpus",
@@ -18,20 +18,20 @@ var flagSynonyms = map[string]string{
 	"publish": "ports",
 }
 
-// FlagName returns the name in the help for a flag or one of its synonyms.
+// FlagName returns the canonical name of a flag, given that name or a synonym.
 func FlagName(name string) string { return cmp.Or(flagSynonyms[name], name) }
 
 func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(FlagName(name))
 }
 
-// flagAliasGroups are groups of names that different commands, or other programs, use for the same thing.
+// flagAliasGroups lists groups of flag names that different commands, or other tools, use for the same thing.
 var flagAliasGroups = [][]string{
 	{"stdin", "interactive"}, {"tail", "last"}, {"status", "state", "phase"}, {"file", "from-file"}, {"dir", "workdir"},
 	{"policy", "storage-policy"}, {"node", "nodes"},
 }
 
-// addFlagAliases lets a command that has one flag of a group in flagAliasGroups accept the other names too.
+// addFlagAliases makes a command that has one flag from a group in flagAliasGroups accept the other names too.
 func addFlagAliases(c *cobra.Command) {
 	f := c.Flags()
 	for _, names := range flagAliasGroups {

@@ -9,9 +9,10 @@ import (
 	"berth/model"
 )
 
-// Kind stands for one type of API objects, such as templates. The function returns the collection of these objects. It is
-// a function because commands are built before there is a client. For example, Nodes.All().Only(isReady) sends no request:
-// it returns a Fetcher, which the command calls when it runs.
+// Kind represents one type of API object, such as templates. Calling it returns the collection of those objects.
+//
+// It's a function because commands are built before there is a client. For example, Nodes.All().Only(isReady) sends no
+// request. It returns a Fetcher, which the command calls when it runs.
 type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], error)
 
 // The kinds that commands list, get and delete.
@@ -64,10 +65,10 @@ func (k Kind[T]) Where(o *client.ListOptions) Fetcher[T] {
 	}
 }
 
-// All returns a function that fetches all objects.
+// All returns a Fetcher for all objects of this kind.
 func (k Kind[T]) All() Fetcher[T] { return k.Where(&client.ListOptions{}) }
 
-// Get returns an object by name or id.
+// Get returns an object by name or ID.
 func (k Kind[T]) Get(ctx context.Context, cl *client.Client, ref string) (*T, error) {
 	collection, err := k(ctx, cl)
 	if err != nil {
@@ -79,7 +80,7 @@ func (k Kind[T]) Get(ctx context.Context, cl *client.Client, ref string) (*T, er
 // Fetcher requests a list from the daemon.
 type Fetcher[T any] func(context.Context, *client.Client) ([]T, error)
 
-// Only returns a function that fetches only the objects that isWanted accepts.
+// Only returns a Fetcher for just the objects that wanted returns true for.
 func (fetch Fetcher[T]) Only(isWanted func(*T) bool) Fetcher[T] {
 	return func(ctx context.Context, cl *client.Client) ([]T, error) {
 		items, err := fetch(ctx, cl)
@@ -87,7 +88,7 @@ func (fetch Fetcher[T]) Only(isWanted func(*T) bool) Fetcher[T] {
 	}
 }
 
-// Names returns a function that fetches the names of the objects. Each name is returned once.
+// Names returns a NameLister for the fetched objects. It omits duplicate names.
 func (fetch Fetcher[T]) Names(nameOf func(*T) string) NameLister {
 	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
 		items, err := fetch(ctx, cl)

@@ -10,20 +10,21 @@ import (
 	"berth/model"
 )
 
-// Limits of LastOutput.
+// Limits on what LastOutput fetches and returns.
 const (
 	lastOutputLines   = 10
-	lastOutputWidth   = 300      // characters of a line
-	lastOutputBytes   = 64 << 10 // kept in memory
+	lastOutputWidth   = 300      // in characters per line
+	lastOutputBytes   = 64 << 10 // how much of the log to keep in memory
 	lastOutputTimeout = 3 * time.Second
 )
 
-// LastOutput returns the last lines that a failed run has written, without empty lines. The result is
-// empty if the run hasn't failed, or if the caller can't read the output.
+// LastOutput returns the last nonempty lines that a failed run wrote. It returns nil if the run hasn't failed, or if
+// the caller can't read its output.
 func (n *NameResolver) LastOutput(r *model.Run) []string {
 	if r == nil || r.Phase != model.PhaseFailed || r.Node == "" || r.Instance == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(n.ctx, lastOutputTimeout)
 	defer cancel()
 	end := &endBuffer{}
@@ -34,11 +35,10 @@ func (n *NameResolver) LastOutput(r *model.Run) []string {
 	return lastLines(string(end.text))
 }
 
-// terminalSequence matches a command to a terminal, such as a colour.
+// terminalSequence matches a terminal escape sequence, such as one that sets a color.
 var terminalSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
 
-// lastLines returns the last lines of a text as a terminal would show them: if a progress bar has rewritten
-// a line, the result has only the last version of the line.
+// lastLines returns the last nonempty lines of text as a terminal would show them.
 func lastLines(text string) (lines []string) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(terminalSequence.ReplaceAllString(line, ""), " \t\r\n")
@@ -53,7 +53,8 @@ func lastLines(text string) (lines []string) {
 	return lines[max(0, len(lines)-lastOutputLines):]
 }
 
-// endBuffer keeps the last lastOutputBytes that are written to it.
+// endBuffer is a writer that keeps at least the last lastOutputBytes written to it. It grows to twice that size before
+// it discards anything, so that it rarely has to copy.
 type endBuffer struct{ text []byte }
 
 func (b *endBuffer) Write(p []byte) (int, error) {

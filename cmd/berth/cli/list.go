@@ -13,16 +13,17 @@ import (
 	"berth/gpu"
 )
 
-// ViewFunc makes the view (table columns and detail page) for one output. The resolver turns ids into names.
+// ViewFunc builds the view (table columns and detail page) used to print objects. The resolver turns IDs into names.
 type ViewFunc[T any] func(*NameResolver) output.View[T]
 
-// ListCommand makes the command "ls", which lists objects once or, with --watch, whenever they
-// change.
+// ListCommand returns a command that lists objects once or, with --watch, whenever they change. The command is named
+// "ls" unless c.Use is set.
 func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc[T]) *cobra.Command {
 	if c.Use == "" {
 		c.Use = "ls"
 		c.Aliases = []string{"list"}
 	}
+
 	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, _ []string) error {
 		return ShowList(cmd.Context(), a, cl, w, fetch, view)
@@ -49,13 +50,14 @@ func ShowList[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFla
 	return err
 }
 
-// printNotes writes the first notes about the items of a list to standard error.
+// printNotes writes the first few notes about the items to standard error.
 func printNotes[T any](a *App, view output.View[T], items []T) {
 	const maxNotes = 5
 	var notes []string
 	for i := range items {
 		notes = append(notes, view.Notes(&items[i])...)
 	}
+
 	for _, note := range notes[:min(len(notes), maxNotes)] {
 		a.PrintNote("%s", note)
 	}
@@ -64,8 +66,7 @@ func printNotes[T any](a *App, view output.View[T], items []T) {
 	}
 }
 
-// GetCommand makes the command "get", which shows one object once or, with --watch, whenever it
-// changes.
+// GetCommand returns a command that shows one object once or, with --watch, whenever it changes.
 func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) *cobra.Command {
 	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, args []string) error {
@@ -74,7 +75,7 @@ func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *clien
 	return &c
 }
 
-// ShowObject prints the page of one object or, with --watch, its row whenever it changes.
+// ShowObject prints an object's detail page. With --watch, it instead prints the object's row whenever it changes.
 func ShowObject[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFlags, ref string,
 	get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) error {
 	if w.Enabled {
@@ -96,7 +97,8 @@ func ShowObject[T any](ctx context.Context, a *App, cl *client.Client, w *WatchF
 	return output.PrintObject(a.Printer, item, v.NameOf(item), v.Detail)
 }
 
-// DeleteCommand makes a command that deletes the objects that its arguments name. done is as for App.ForEach.
+// DeleteCommand returns a command that deletes the objects named in its arguments. done is the format of the line
+// printed after each deletion, with %s for the name.
 func DeleteCommand[T any](a *App, c cobra.Command, kind Kind[T], done string) *cobra.Command {
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		collection, err := kind(c.Context(), cl)
@@ -108,10 +110,10 @@ func DeleteCommand[T any](a *App, c cobra.Command, kind Kind[T], done string) *c
 	return &c
 }
 
-// PageSize is the number of objects that one request for a list asks for.
+// PageSize is the number of objects to request per page of a list.
 const PageSize = 500
 
-// ListAll returns the objects of all pages of a list.
+// ListAll fetches every page of a list and returns all the objects.
 func ListAll[T any](ctx context.Context, list client.Collection[T], o client.ListOptions) ([]T, error) {
 	o.Limit = PageSize
 	var items []T
@@ -124,7 +126,7 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 	return items, nil
 }
 
-// AllDevices returns devices sorted by node and index, and MIG slices after their GPU.
+// AllDevices returns the devices that match o, sorted by node and index. MIG slices follow their GPU.
 func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
 	devices, err := ListAll(ctx, cl.Devices, o)
 	indexes := map[string]int{}
@@ -132,6 +134,7 @@ func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([
 		indexes[d.UUID] = d.Index
 	}
 	indexOfGPU := func(d gpu.Device) int { return indexes[cmp.Or(d.Parent, d.UUID)] }
+
 	slices.SortStableFunc(devices, func(x, y gpu.Device) int {
 		return cmp.Or(cmp.Compare(x.Node, y.Node), cmp.Compare(indexOfGPU(x), indexOfGPU(y)),
 			cmp.Compare(x.Parent, y.Parent), cmp.Compare(x.Index, y.Index))

@@ -16,9 +16,10 @@ import (
 
 const (
 	apiPort      = "7181"
-	loginTimeout = 15 * time.Second // for each request
+	loginTimeout = 15 * time.Second // per request
 )
 
+// LoginCommand returns the "berth login" command.
 func LoginCommand(a *App) *cobra.Command {
 	var name string
 	var login savedLogin
@@ -57,6 +58,7 @@ Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
 			return logIn(c.Context(), a, name, login)
 		},
 	}
+
 	c.Flags().StringVar(&name, "name", "", "context name (default: the cluster name)")
 	c.Flags().StringVar(&login.CAHash, "ca-hash", "", "expected SHA-256 fingerprint of the server's CA")
 	c.Flags().StringVar(&login.CAFile, "ca-file", "", "PEM file with CA certificates to trust for this cluster")
@@ -64,7 +66,7 @@ Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
 	return c
 }
 
-// RemoteLogin returns the login command for other hosts, or "" if the API isn't open to other hosts.
+// RemoteLogin returns the command for logging in from another machine, or "" if the API isn't reachable remotely.
 func RemoteLogin(s *model.Overview) string {
 	switch {
 	case s.Address == "":
@@ -75,8 +77,8 @@ func RemoteLogin(s *model.Overview) string {
 	return "berth login " + s.Address + " --ca-hash " + s.Authority
 }
 
-// parseClusterAddress completes the address that somebody typed: the default is HTTPS and the usual
-// port. An address that begins with https:// has the port 443 by default, as in a browser.
+// parseClusterAddress turns an address that the user typed into a URL. A bare host name gets HTTPS and apiPort. An
+// address that starts with https:// defaults to port 443 instead, as it would in a browser.
 func parseClusterAddress(typed string) (string, error) {
 	hasScheme := strings.Contains(typed, "://")
 	if !hasScheme {
@@ -87,7 +89,9 @@ func parseClusterAddress(typed string) (string, error) {
 	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
 		return "", Usagef("invalid cluster address %q (expected e.g. gpu.lab or 10.0.0.1:%s)", typed, apiPort)
 	}
-	if u.Scheme != "https" { // also for a loopback address, where any user can listen while berthd is stopped
+
+	// Require HTTPS even for a loopback address, where any local user could listen while berthd is stopped.
+	if u.Scheme != "https" {
 		return "", Usagef("refusing to send your API key unencrypted to %s", typed).
 			Advise("Use https://, or omit the address if you're on a cluster node")
 	}
@@ -98,7 +102,8 @@ func parseClusterAddress(typed string) (string, error) {
 	return u.Scheme + "://" + u.Host, nil
 }
 
-// logIn checks the API key with the cluster, and saves address and key as the current context (saved login).
+// logIn verifies the API key with the cluster, saves the login under name, and makes it the current context. If name
+// is empty, it uses the cluster's name.
 func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	known, err := loadLogins(a.Env)
 	if err != nil {
@@ -142,8 +147,8 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	return nil
 }
 
-// authenticate verifies the server's certificate, then the API key. The key is sent only to a
-// verified server.
+// authenticate verifies the server's certificate and then the API key, so that the key is only sent to a trusted
+// server. It stores the key, and any CA fingerprint that the user confirmed, in login.
 func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overview, error) {
 	o := login.options()
 	requestCtx, cancel := context.WithTimeout(ctx, loginTimeout)
@@ -186,11 +191,12 @@ func confirmAuthority(a *App, address, hash string) error {
 		"Does 'berth status' on a server show the same fingerprint?", address, hash)
 }
 
-// readAPIKey returns the API key of BERTH_TOKEN, or else reads the key from the terminal or standard input.
+// readAPIKey returns the API key in BERTH_TOKEN, or else reads one from the terminal or standard input.
 func readAPIKey(a *App, address string) (string, error) {
 	if token := a.Env.Get("BERTH_TOKEN"); token != "" {
 		return token, nil
 	}
+
 	key, err := a.ReadSecret("API key for "+address+": ", "")
 	key = strings.Trim(key, " \uFEFF") // in a pipe, cmd.exe adds a blank, and PowerShell may add a byte order mark
 	if err == nil && key == "" {

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 )
 
+// LogoutCommand returns the "berth logout" command.
 func LogoutCommand(a *App) *cobra.Command {
 	var revokes bool
 	c := &cobra.Command{
@@ -42,8 +43,8 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 	return c
 }
 
-// chooseLogin returns the context that the argument, the flags or the environment select, in the order of App.client.
-// An address or a socket must belong to exactly one login, or to the named one.
+// chooseLogin returns the name of the context selected by the argument, the flags or the environment, with the same
+// precedence as in App.client. An address or socket must match exactly one login, or the named one if there is a name.
 func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	if name != "" && a.context != "" && name != a.context {
 		return "", Usagef("two contexts specified: %s and %s", name, a.context)
@@ -59,8 +60,10 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 		return cmp.Or(name, a.Env.Get("BERTH_CONTEXT"), known.Current, localContext), nil
 	}
 
-	fullAddr, _ := parseClusterAddress(addr) // errors ignored: an invalid address or path matches no login
+	// Errors don't matter here: an invalid address or path simply matches no login.
+	fullAddr, _ := parseClusterAddress(addr)
 	fullSocket, _ := a.Env.Abs(socket)
+
 	var matches []string
 	for _, other := range slices.Sorted(maps.Keys(known.Logins)) {
 		login := known.Logins[other]
@@ -79,7 +82,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	}
 }
 
-// logOut removes a saved login. name is the command's argument, if any.
+// logOut removes a saved login, and revokes its API key if revoke is set. name is the command's argument, if any.
 func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	known, err := loadLogins(a.Env)
 	if err != nil {
@@ -118,7 +121,7 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	if revokes {
 		a.PrintLine("API key %s revoked", id)
 	} else {
-		// a.PrintNote would add the flags that select the removed login to the command.
+		// Bypass a.PrintNote, which would add flags to the suggested command that select the login we just removed.
 		a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
 			cmp.Or(id, "ID"))
 	}
@@ -129,15 +132,17 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	return nil
 }
 
-// revokeLogin revokes the saved key with that key itself, whatever the environment selects.
+// revokeLogin revokes a login's API key. It authenticates with that same key, regardless of the environment.
 func revokeLogin(ctx context.Context, login savedLogin, keyID string) error {
 	if keyID == "" {
 		return errors.New("the saved token wasn't issued by berth")
 	}
+
 	cl, err := client.New(login.options())
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	return cl.Keys.DeleteWith(ctx, keyID, map[string]any{"keep_issued": true})

@@ -10,8 +10,8 @@ import (
 	"berth/model"
 )
 
-// nouns maps the words that kubectl users type before a name, as in berth rm volume NAME, to the command that manages
-// such objects. The commands for instances and jobs are at the root.
+// nouns maps the resource types that kubectl users type before a name, as in "berth rm volume NAME", to the command
+// group that manages them. An empty path means the top level, where the commands for instances and jobs are.
 var nouns = map[string]string{
 	"instance":    "",
 	"job":         "",
@@ -41,7 +41,7 @@ var nouns = map[string]string{
 	"token":       "admin cluster token",
 }
 
-// groupOfNoun returns the command that manages the objects that a singular or plural noun stands for, or nil.
+// groupOfNoun returns the command group for a singular or plural noun, or nil if word isn't a known noun.
 func groupOfNoun(root *cobra.Command, word string) *cobra.Command {
 	path, isNoun := nouns[strings.TrimSuffix(word, "s")]
 	if !isNoun {
@@ -51,8 +51,8 @@ func groupOfNoun(root *cobra.Command, word string) *cobra.Command {
 	return group
 }
 
-// checkNoun rejects a noun before a list of names, unless an object has that name. Otherwise berth rm volume NAME would
-// delete the instance NAME. It also rejects berth get pods.
+// checkNoun rejects a resource type in front of a list of names, unless an object really has that name. Otherwise
+// "berth rm volume NAME" would delete the instance NAME. It also rejects "berth get pods".
 func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	if len(args) == 0 || groupOfNoun(c.Root(), args[0]) == nil {
 		return nil
@@ -70,7 +70,7 @@ func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	return nounError(c, args)
 }
 
-// isName reports whether a word names an object that c can act on.
+// isName reports whether word is the name of an object that c can act on.
 func (a *App) isName(c *cobra.Command, word string) (exists bool, err error) {
 	if c.Parent() != c.Root() {
 		names, _ := c.ValidArgsFunction(c, nil, word)
@@ -91,6 +91,7 @@ func (a *App) isName(c *cobra.Command, word string) (exists bool, err error) {
 	return err == nil, err
 }
 
+// acceptsVolumes reports whether a top-level command takes the names of volumes as well as instances.
 func acceptsVolumes(c *cobra.Command) bool { return c.Name() == "keep" || c.Name() == "transfer" }
 
 // nounError returns the error for arguments that start with a noun, with the command that the user probably meant.
@@ -103,9 +104,9 @@ func nounError(c *cobra.Command, args []string) error {
 		return err.Advise("To list them: `%s`", list)
 	case meant == c, group.Name() == "volume" && acceptsVolumes(c):
 		return err.Advise("Run the command again without %q", args[0])
-	case c.Parent() != c.Root(): // berth member rm user NAME doesn't mean berth admin user rm
+	case c.Parent() != c.Root(): // "berth member rm user NAME" doesn't mean "berth admin user rm"
 		return withUsage(c, err)
-	case len(rest) > 0:
+	case len(rest) > 0: // the group has no such verb
 		return withUsage(group, err)
 	}
 
@@ -116,7 +117,7 @@ func nounError(c *cobra.Command, args []string) error {
 	return err.Advise("Use `%s`", strings.Join(words, " "))
 }
 
-// listCommandOf returns the command line that lists the objects of a group, or "".
+// listCommandOf returns the command line that lists a group's objects, or "" if there is none.
 func listCommandOf(group *cobra.Command) string {
 	switch list, rest := FindCommand(group, []string{"ls"}); {
 	case !group.HasParent():

@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// explainOlderDaemon replaces the error of a daemon that doesn't know a flag or a command by an error with both versions.
-// Other errors stay as they are.
+// explainOlderDaemon handles the error from a daemon that is too old to know a flag or command, by reporting both the
+// daemon's version and the client's. It returns other errors unchanged.
 func explainOlderDaemon(c *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*client.UnknownError](err)
 	if !ok {
@@ -45,8 +45,8 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		Advise("Upgrade berthd to %s to match this client", own)
 }
 
-// flagOfField returns the flag on the command line whose name is most similar to the last part of a field's path, such as
-// --idle-timeout for spec.idle_timeout_seconds; empty: none.
+// flagOfField guesses which flag on the command line set a request field, such as --idle-timeout for
+// spec.idle_timeout_seconds. It returns "" if no flag has a similar name.
 func flagOfField(c *cobra.Command, path string) (best string) {
 	field, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")
 	field = strings.ReplaceAll(field, "_", "-")

@@ -14,8 +14,8 @@ import (
 	"berth/model"
 )
 
-// NameResolver looks up what a table or a detail page shows besides its own objects, mostly the names for ids. Each list
-// is requested once, when it is first needed. Errors are ignored: without a name, the id is shown.
+// NameResolver looks up related information for a table or detail page, mostly the names behind IDs. It fetches each
+// list once, when it's first needed. It ignores errors, because the output can always fall back on showing the ID.
 type NameResolver struct {
 	ctx        context.Context
 	cl         *client.Client
@@ -37,7 +37,8 @@ type NameResolver struct {
 	singleRequests int  // number of calls of findOlderJob
 }
 
-// NewNameResolver returns a resolver for one output. ctx applies to all requests.
+// NewNameResolver returns a resolver that uses ctx for all its requests. It never refreshes what it has fetched, so
+// create a new one for each table or page.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
 	return &NameResolver{
 		ctx:      ctx,
@@ -61,16 +62,18 @@ func (n *NameResolver) Workspace(id string) string {
 // Project returns the title of a project.
 func (n *NameResolver) Project(id string) string {
 	return findName(n, &n.projects, id, Workspaces.All(), func(w *model.Workspace) {
-		projects, _ := ListAll(n.ctx, n.cl.Projects(w.ID), client.ListOptions{})
+		projects, _ := ListAll(n.ctx, n.cl.Projects(w.ID), client.ListOptions{}) // on error, the IDs are shown
 		for i := range projects {
 			n.projects[projects[i].ID] = projects[i].Title
 		}
 	})
 }
 
-// Instance returns the name of an instance by its id, or by the id of its latest run.
+// Instance returns the name of an instance, given its ID or the ID of its latest run. If the name is unknown, it
+// returns id.
 func (n *NameResolver) Instance(id string) string {
-	if job, suffix := splitPartID(id); suffix != "" { // lists have no tasks or ranks
+	// Lists don't include tasks or ranks, so derive their names from their job's.
+	if job, suffix := splitPartID(id); suffix != "" {
 		return n.Instance(job) + suffix
 	}
 	if n.instances == nil && id != "" {
@@ -82,8 +85,8 @@ func (n *NameResolver) Instance(id string) string {
 	return cmp.Or(n.instances[id], id)
 }
 
-// Object returns the name of a node, workspace, instance or project. It also knows the instances, runs and volumes that
-// the stored events mention, which may be deleted. Any other ID is returned as it is.
+// Object returns the name of a node, workspace, instance or project. It also finds instances, runs and volumes that
+// stored events mention, even if they've been deleted. It returns any other ID unchanged.
 func (n *NameResolver) Object(id string) string {
 	if uuid.Validate(id) == nil {
 		for _, find := range []func(string) string{n.Node, n.Workspace, n.Instance, n.Project} {
@@ -108,7 +111,7 @@ func splitPartID(id string) (job, suffix string) {
 	return job, id[len(job):]
 }
 
-// InstanceOfRun returns the name of a run's instance, which may be deleted.
+// InstanceOfRun returns the name of a run's instance, followed by "(deleted)" if the instance no longer exists.
 func (n *NameResolver) InstanceOfRun(r *model.Run) string {
 	if name := n.Instance(r.Instance); name != r.Instance || name == "" {
 		return name
@@ -116,7 +119,7 @@ func (n *NameResolver) InstanceOfRun(r *model.Run) string {
 	return strings.TrimSpace(n.pastName(r.Instance) + " (deleted)")
 }
 
-// pastName returns the latest name that the events have for an instance, run or volume; empty: none.
+// pastName returns the most recent name that the events record for an instance, run or volume, or "" if there is none.
 func (n *NameResolver) pastName(id string) string {
 	if n.past == nil {
 		n.past = map[string]string{}
@@ -131,11 +134,15 @@ func (n *NameResolver) pastName(id string) string {
 }
 
 const (
-	recentJobs        = 100 // number of waiting jobs, and of ended jobs, that a NameResolver requests at first
-	maxSingleRequests = 20  // for older jobs; then a NameResolver requests all
+	// recentJobs is how many queued jobs, and how many finished ones, a NameResolver fetches at first.
+	recentJobs = 100
+
+	// maxSingleRequests is how many older jobs a NameResolver fetches one by one before it fetches them all.
+	maxSingleRequests = 20
 )
 
-// addInstances requests the instances, with a number of the newest waiting and ended jobs; 0: all.
+// addInstances fills the instance cache. jobs limits how many of the newest queued and finished jobs it fetches. If
+// jobs is 0, it fetches all of them.
 func (n *NameResolver) addInstances(jobs int) {
 	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{
 		Workspace:  "*",
@@ -143,6 +150,7 @@ func (n *NameResolver) addInstances(jobs int) {
 		MaxWaiting: jobs,
 		MaxEnded:   jobs,
 	})
+
 	n.instances = map[string]string{}
 	n.mayLackJobs = jobs > 0 && len(all) >= jobs
 	for i := range all {
@@ -159,13 +167,14 @@ func (n *NameResolver) addInstance(i *model.Instance) {
 	}
 }
 
-// findOlderJob requests a job by its id, or by the id of a run.
+// findOlderJob adds a job that wasn't among the recent ones to the cache, given its ID or the ID of one of its runs.
 func (n *NameResolver) findOlderJob(id string) {
 	if n.singleRequests++; n.singleRequests > maxSingleRequests {
 		n.addInstances(0)
 		return
 	}
-	n.instances[id] = ""
+
+	n.instances[id] = "" // don't look for it again if the requests fail
 	if run, err := n.cl.Runs.Get(n.ctx, id); err == nil {
 		id = run.Instance
 	}
@@ -174,18 +183,19 @@ func (n *NameResolver) findOlderJob(id string) {
 	}
 }
 
-// ResourcePressure returns which resource, such as storage, the latest run of an instance lacks; empty: none.
+// ResourcePressure returns the resource, such as storage, that an instance's latest run is low on, or "" if none.
 func (n *NameResolver) ResourcePressure(run string) string {
-	n.Instance(run) // requests the instances
+	n.Instance(run) // called only to fill the caches
 	return n.pressure[run]
 }
 
-// QueueEntry returns the first entry of an instance or an array in the queue; nil: there is none.
+// QueueEntry returns the first queue entry for an instance or array, or nil if it isn't queued.
 func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	if n.queue == nil {
 		n.queue = []model.QueueEntry{}
-		// The first page has all runs with an expected start. For each further page, the daemon would simulate the
-		// scheduler again.
+
+		// The first page includes every run that has an expected start time. Each further page would make the daemon
+		// simulate the scheduler again.
 		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: PageSize}); err == nil {
 			n.queue = append(n.queue, page.Items...)
 		}
@@ -200,12 +210,13 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	return nil
 }
 
-// findName returns the name for an id, or the id if the name is unknown. *names is a cache. On the first use, findName
-// fetches the objects and calls add, which stores the name of one object in the cache.
+// findName looks up id in the cache *names, and returns id itself if the name is unknown. On first use, it fetches the
+// objects and calls add for each one to store its name in the cache.
 func findName[T any](n *NameResolver, names *map[string]string, id string, fetch Fetcher[T], add func(*T)) string {
 	if id == "" {
 		return ""
 	}
+
 	if *names == nil {
 		*names = map[string]string{}
 		items, _ := fetch(n.ctx, n.cl)
@@ -216,8 +227,8 @@ func findName[T any](n *NameResolver, names *map[string]string, id string, fetch
 	return cmp.Or((*names)[id], id)
 }
 
-// HolderName returns the name of the instance that a run belongs to. The daemon hides the id of a run in a workspace that
-// the caller can't see.
+// HolderName returns the name of the instance that a run belongs to. run is empty if the daemon has hidden it, because
+// it's in a workspace that the caller can't see.
 func (n *NameResolver) HolderName(run string) string {
 	if run == "" {
 		return "another workspace"
@@ -226,8 +237,9 @@ func (n *NameResolver) HolderName(run string) string {
 		return name
 	}
 
+	// The cache only knows each instance's latest run, so this may be an earlier one.
 	name := run
-	if r, err := n.cl.Runs.Get(n.ctx, run); err == nil && r.Instance != "" { // run isn't the latest of its instance
+	if r, err := n.cl.Runs.Get(n.ctx, run); err == nil && r.Instance != "" {
 		name = n.Instance(r.Instance)
 		n.owners[run] = r.User
 	}
@@ -241,11 +253,11 @@ func (n *NameResolver) HolderOwner(run string) string {
 	if run == "" {
 		return ""
 	}
-	n.HolderName(run) // requests the instances
+	n.HolderName(run) // called only to fill the caches
 	return n.owners[run]
 }
 
-// DeviceIndex returns the index of a GPU. The result for a MIG slice also has the index of the GPU, such as "1:0".
+// DeviceIndex returns a GPU's index. For a MIG slice, it returns the GPU's index and the slice's, such as "1:0".
 func (n *NameResolver) DeviceIndex(d *gpu.Device) string {
 	text := strconv.Itoa(d.Index)
 	for _, whole := range n.NodeDevices(d.Node) {
@@ -268,10 +280,10 @@ func (n *NameResolver) NodeDevices(node string) []gpu.Device {
 	return n.devices[node]
 }
 
-// Run returns a run by id.
+// Run fetches a run by ID. The result isn't cached.
 func (n *NameResolver) Run(id string) (*model.Run, error) { return n.cl.Runs.Get(n.ctx, id) }
 
-// Volume returns a volume by id.
+// Volume fetches a volume by ID. The result isn't cached.
 func (n *NameResolver) Volume(id string) (*model.Volume, error) { return n.cl.Volumes.Get(n.ctx, id) }
 
 // DeviceType returns the type of a device, or "" if the request fails.
@@ -283,7 +295,7 @@ func (n *NameResolver) DeviceType(uuid string) string {
 	return device.Type
 }
 
-// Samples returns the current measurements of a device, or nil if its node doesn't answer.
+// Samples returns a device's current measurements, or nil if its node doesn't respond.
 func (n *NameResolver) Samples(d *gpu.Device) map[gpu.Quantity]float64 {
 	samples, _ := ListAll(n.ctx, n.cl.DeviceMetrics, client.ListOptions{Node: d.Node})
 	i := slices.IndexFunc(samples, func(r gpu.Sample) bool { return r.UUID == d.UUID })

@@ -16,20 +16,22 @@ import (
 	"berth/internal/platform"
 )
 
-// localContext is the name of the context for this host's control socket. Every other context is a named savedLogin.
+// localContext is the name of the built-in context for this machine's control socket. Every other context is a named
+// savedLogin.
 const localContext = "local"
 
-// savedLogins is the content of the configuration file, which has API keys: only its owner may read
-// the file.
+// savedLogins is the contents of the configuration file. The file holds API keys, so only its owner may read it.
 type savedLogins struct {
-	Current string                `toml:"current"` // name of a login; empty: the control socket of this host
+	// Current is the name of the login in use, or empty to use this machine's control socket.
+	Current string                `toml:"current"`
 	Logins  map[string]savedLogin `toml:"context"`
 
+	// path is the location of the file, or empty if the user has no home directory.
 	path string
 }
 
-// savedLogin is the address of a cluster with the API key and the certificate authority to trust. A login to the
-// cluster of this host has a socket instead of the address.
+// savedLogin is a cluster's address, with the API key to use and the certificate authority to trust. A login to the
+// berthd on this machine has a socket instead of an address.
 type savedLogin struct {
 	Address   string `toml:"address,omitempty"`
 	Socket    string `toml:"socket,omitempty"`
@@ -39,12 +41,13 @@ type savedLogin struct {
 	Workspace string `toml:"workspace,omitempty"`
 }
 
-// ConfigDir returns the directory with the logins and the SSH files of the user. Unlike os.UserConfigDir, it is the same
-// on all systems.
+// ConfigDir returns the directory that holds the user's logins and SSH files. Unlike os.UserConfigDir, it's the same on
+// all operating systems.
 func ConfigDir(env local.Env) (string, error) {
 	if dir := env.Get("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "berth"), nil
 	}
+
 	home, err := env.HomeDir()
 	return filepath.Join(home, ".config", "berth"), err
 }
@@ -84,6 +87,7 @@ func (c *savedLogins) save() error {
 	if c.path == "" {
 		return errors.New("can't save login: neither HOME nor XDG_CONFIG_HOME is set")
 	}
+
 	text, err := toml.Marshal(c)
 	if err == nil {
 		err = output.WritePrivate(c.path, text)
@@ -94,8 +98,7 @@ func (c *savedLogins) save() error {
 	return nil
 }
 
-// clientOptions returns the client's options for a context; an empty name stands for the current
-// context.
+// clientOptions returns the client options for the named context, or for the current one if name is empty.
 func (c *savedLogins) clientOptions(named string) (client.Options, error) {
 	name := cmp.Or(named, c.Current)
 	if name == "" || name == localContext {
@@ -120,5 +123,5 @@ func (k *savedLogin) options() client.Options {
 	}
 }
 
-// endpoint returns the address or the socket of a login, for messages.
+// endpoint returns the login's address or socket, whichever is set.
 func (k *savedLogin) endpoint() string { return cmp.Or(k.Address, k.Socket) }

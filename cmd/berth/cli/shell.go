@@ -10,7 +10,7 @@ import (
 // plainArgument matches the arguments that need no quotes in a shell.
 var plainArgument = regexp.MustCompile(`^[\w./:=,+@%-]+$`)
 
-// ShellQuote quotes an argument for a shell of Unix. Unlike model.ShellWord, ShellQuote leaves options and paths as they are.
+// ShellQuote quotes an argument for a Unix shell. Unlike model.ShellWord, it leaves options and paths unquoted.
 func ShellQuote(argument string) string {
 	if plainArgument.MatchString(argument) {
 		return argument
@@ -19,13 +19,16 @@ func ShellQuote(argument string) string {
 }
 
 var (
+	// plainOnWindows matches the arguments that need no quotes in any Windows shell.
 	plainOnWindows = regexp.MustCompile(`^[\w./:=+-]+$`)
-	// powerShellQuote matches the characters that end a text in single quotes.
+
+	// powerShellQuote matches the characters that end a single-quoted string in PowerShell.
 	powerShellQuote = regexp.MustCompile(`['‘’‚‛]`)
 )
 
-// LocalQuote quotes an argument of a command that the user may paste on this machine. On Windows, PowerShell, cmd.exe and
-// Git Bash all understand double quotes. An argument that they would expand gets the single quotes of PowerShell.
+// LocalQuote quotes an argument in a command that the user may paste on this machine. On Windows, it prefers double
+// quotes, which PowerShell, cmd.exe and Git Bash all understand. If a shell would expand something inside them, it uses
+// PowerShell's single quotes instead.
 func LocalQuote(argument string) string {
 	switch {
 	case !platform.IsWindows:

@@ -7,10 +7,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The tables of this file have the hints for people who type Slurm's commands and options. docs/getting-started/slurm.md has the same
-// hints with explanations; TestSlurmPage compares both.
+// The tables in this file hold hints for people who type Slurm's commands and options. The same hints appear with
+// explanations in docs/getting-started/slurm.md, and TestSlurmPage checks that the two agree.
 
-// SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
+// SlurmCommands maps Slurm's commands to their berth equivalents.
 var SlurmCommands = map[string]string{
 	"sacct":    "berth ps -a",
 	"salloc":   "berth up NAME --image IMAGE",
@@ -28,13 +28,13 @@ var SlurmCommands = map[string]string{
 	"sstat":    "berth top --instances",
 }
 
-// SlurmOption says what to use in place of options of sbatch, salloc and srun.
+// SlurmOption says what to use instead of one or more sbatch, salloc or srun options.
 type SlurmOption struct {
-	Names string // with hyphens, separated by blanks
+	Names string // with hyphens, separated by spaces
 	Hint  string
 }
 
-// SlurmOptions has the most frequent options.
+// SlurmOptions holds hints for the most common options.
 var SlurmOptions = []SlurmOption{
 	{"--time -t", "use --max-duration 90m instead of 90 or 1:30:00, and --max-duration 36h instead of 1-12:00:00"},
 	{"--gres --gpus -G --gpus-per-node --gpus-per-task", "use --gpus 2 --gpu-type a100 instead of gpu:a100:2"},
@@ -66,7 +66,7 @@ var SlurmOptions = []SlurmOption{
 	{"--container-image", "use --image IMAGE"},
 }
 
-// SlurmHint returns the hint for an option of Slurm, such as --time or -N; empty: the option is unknown.
+// SlurmHint returns the hint for a Slurm option, such as --time or -N, or "" if there is none.
 func SlurmHint(option string) string {
 	at := slices.IndexFunc(SlurmOptions, func(o SlurmOption) bool { return slices.Contains(strings.Fields(o.Names), option) })
 	if at < 0 {
@@ -75,7 +75,7 @@ func SlurmHint(option string) string {
 	return SlurmOptions[at].Hint
 }
 
-// slurmHintFor is SlurmHint for the commands that configure a job or an instance, and empty for all others.
+// slurmHintFor is like SlurmHint, but returns "" unless c is a command that configures a job or an instance.
 func slurmHintFor(c *cobra.Command, option string) string {
 	if c.Flags().Lookup("max-duration") == nil {
 		return ""
@@ -83,7 +83,7 @@ func slurmHintFor(c *cobra.Command, option string) string {
 	return SlurmHint(option)
 }
 
-// slurmValueHint returns the hint for an invalid value of one of berth's flags, if the value has a format of Slurm.
+// slurmValueHint returns the hint for an invalid flag value that looks like Slurm's syntax, or "" if it doesn't.
 func slurmValueHint(c *cobra.Command, flag, value string) string {
 	isSlurmTime := value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-' // such as 90 or 1-12:00:00
 	switch {

@@ -10,19 +10,20 @@ import (
 	"berth/cmd/berth/quantity"
 )
 
-// An empty argument usually comes from an unset shell variable. It must not select a default, such as the current login.
+// emptyHint is the advice for an empty argument or flag value. These usually come from an unset shell variable, so
+// berth rejects them rather than falling back on a default, such as the current login.
 const emptyHint = "If you used a shell variable, check that it's set"
 
 const allowEmptyAnnotation = "allow-empty"
 
-// AllowEmpty marks flags for which an empty string is a value. All other flags reject it.
+// AllowEmpty marks flags for which the empty string is a valid value. All other flags reject it.
 func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		Must(flags.SetAnnotation(name, allowEmptyAnnotation, []string{"true"}))
 	}
 }
 
-// checkEmptyArguments rejects empty arguments, except in the command for a container.
+// checkEmptyArguments rejects empty arguments, except within a command that will run in a container.
 func checkEmptyArguments(c *cobra.Command, args []string) error {
 	if strings.Contains(c.Use, "COMMAND") {
 		if strings.Contains(c.Use, "[NAME]") && c.ArgsLenAtDash() == 0 {
@@ -30,14 +31,15 @@ func checkEmptyArguments(c *cobra.Command, args []string) error {
 		}
 		args = args[:min(1, len(args))]
 	}
+
 	if slices.Contains(args, "") {
 		return Usagef("%s got an empty argument", c.CommandPath()).Advise(emptyHint)
 	}
 	return nil
 }
 
-// checkFlagValues rejects empty values, and durations with a plus sign, which pflag accepts. It parses the command line
-// again, because a flag doesn't remember what was typed.
+// checkFlagValues returns the first error that checkFlagValue finds among the flags on the command line. It parses the
+// command line again, because a flag doesn't remember what was typed.
 func (a *App) checkFlagValues(c *cobra.Command) (err error) {
 	_, args, _ := c.Root().Find(a.args)
 	_ = c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error { // cobra has parsed the same arguments already

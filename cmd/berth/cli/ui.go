@@ -21,9 +21,10 @@ import (
 	"berth/model"
 )
 
-// openTimeout limits how long a desktop may take to start a browser.
+// openTimeout limits how long to wait for the desktop to start a browser.
 const openTimeout = 10 * time.Second
 
+// UICommand returns the "berth ui" command.
 func UICommand(a *App) *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
@@ -44,15 +45,18 @@ forwards it to your own computer.`,
 					return err
 				}
 			}
+
 			code, err := cl.CreateLoginCode(c.Context())
 			if err != nil {
 				return err
 			}
+
 			base := cmp.Or(cl.Address(), code.URL)
 			if base == "" {
 				return model.Errorf(model.CodeConflict, "berthd isn't listening for HTTP connections").
 					Advise("Set http_listen = \"127.0.0.1:7180\" in berthd.toml, or log in to a server: `berth login ADDRESS`")
 			}
+
 			page := strings.TrimRight(base, "/") + path + "#code=" + code.Code
 			a.PrintLine("%s", page)
 			if !noOpen && hasDesktop(a.Env) && openBrowser(c.Context(), a.Env, page) == nil {
@@ -68,7 +72,7 @@ forwards it to your own computer.`,
 	return c
 }
 
-// openingPath returns the path at berthd that sends a logged-in browser on to the first web page of an instance.
+// openingPath returns the path on berthd that redirects a signed-in browser to an instance's first web app.
 func openingPath(ctx context.Context, cl *client.Client, instance string) (string, error) {
 	access, err := cl.InstanceAccess(ctx, instance)
 	if err != nil {
@@ -92,13 +96,14 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 		Advise("To see how to reach its ports: `berth get %s`", access.Name)
 }
 
+// hasDesktop reports whether a browser started on this machine would appear in front of the user.
 func hasDesktop(env local.Env) bool {
 	hasDisplay := goruntime.GOOS != "linux" || env.Get("DISPLAY")+env.Get("WAYLAND_DISPLAY") != ""
 	return hasDisplay && env.Get("SSH_CONNECTION") == ""
 }
 
-// openBrowser opens an address. Other users of this host can see command lines, so the browser gets the
-// address in a file that only its owner can read.
+// openBrowser opens a URL in the default browser. The URL contains a login code, and other users on this machine can
+// see command lines, so the browser is given a private HTML file that redirects to it.
 func openBrowser(ctx context.Context, env local.Env, address string) error {
 	dir, err := env.CacheDir()
 	if err != nil {
@@ -123,11 +128,11 @@ func openBrowser(ctx context.Context, env local.Env, address string) error {
 	return env.Command(ctx, "xdg-open", file).Run()
 }
 
-// IsLoopback reports whether a host name or an IP address leads to the host that uses it.
+// IsLoopback reports whether host is "localhost" or a loopback IP address.
 func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
-// tunnelCommand returns the ssh command that forwards a loopback address of this host to another
-// computer, or "" for any other address.
+// tunnelCommand returns the ssh command that makes a loopback address on this machine reachable from another one. It
+// returns "" for any other address.
 func tunnelCommand(env local.Env, address string) string {
 	u, err := url.Parse(address)
 	if err != nil || !IsLoopback(u.Hostname()) {

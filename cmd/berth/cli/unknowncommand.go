@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// CommandHints says what to use instead of a command that berth doesn't have. A key is the words after "berth", and the
-// longest match wins. A key with a flag is for a flag that people try in place of another command. SlurmCommands has the
-// commands of Slurm.
+// CommandHints says what to use instead of a command that berth doesn't have. Each key is the words after "berth", and
+// the longest match wins. A key that ends in a flag covers a flag that people try when they need a different command.
+// Slurm's commands are in SlurmCommands.
 var CommandHints = map[string]string{
 	// Guesses from docker, kubectl, SkyPilot, gh and others.
 	"rerun":        againHint,
@@ -116,7 +116,8 @@ const (
 	urlHint      = "berth get NAME, with --show-secrets for tokens"
 )
 
-// showHelp runs for a group without a subcommand. Someone who types a plural, such as berth images, expects a list.
+// showHelp runs when a group is called without a subcommand. Someone who types a plural, such as "berth images",
+// expects a list, so it points them to the list command instead of printing the help.
 func showHelp(c *cobra.Command, _ []string) error {
 	if list := listCommandOf(c); c.HasParent() && strings.HasSuffix(c.CalledAs(), "s") && list != "" {
 		return Usagef("%s requires a subcommand", c.CommandPath()).Advise("To list %s: `%s`", c.CalledAs(), list)
@@ -124,14 +125,15 @@ func showHelp(c *cobra.Command, _ []string) error {
 	return c.Help()
 }
 
-// checkCommandExists returns an error with a hint if a command line names an unknown command. It runs before cobra, which
-// would report an unknown flag instead, and succeed with --help.
+// checkCommandExists returns an error with a hint if the command line names an unknown command. It runs before cobra,
+// which would complain about an unknown flag instead, or even succeed if --help is given.
 func checkCommandExists(root *cobra.Command, args []string) error {
 	typed := withoutFlags(args)
 	for len(typed) > 0 && typed[0] == "help" {
 		typed = typed[1:]
 	}
-	c, rest, _ := root.Find(typed) // no error, because the root accepts any arguments
+
+	c, rest, _ := root.Find(typed) // can't fail, because the root accepts any arguments
 	if len(rest) == 0 || !c.HasSubCommands() || strings.HasPrefix(rest[0], cobra.ShellCompRequestCmd) {
 		return nil
 	}
@@ -154,20 +156,21 @@ func withoutFlags(args []string) (words []string) {
 
 // suggestCommand returns the advice for words that name no subcommand of a group.
 func suggestCommand(group *cobra.Command, words []string) string {
+	// Look for a hint, starting with the most specific key: the group's path and up to two unknown words.
 	path := strings.Fields(group.CommandPath())[1:]
 	typed := slices.Concat(path, words[:min(2, len(words))])
 	hint := CommandHints[strings.Join(typed, " ")]
-	if typed[0] == "job" && len(typed) > 1 { // e.g. berth job stop
+	if typed[0] == "job" && len(typed) > 1 { // e.g. "berth job stop" for "berth stop"
 		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
 	}
 	if hint = cmp.Or(hint, CommandHints[strings.Join(typed[:len(path)+1], " ")]); !group.HasParent() {
 		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
 	}
-
 	if hint != "" {
 		return "Use " + hint
 	}
 
+	// It may be a typo.
 	group.SuggestionsMinimumDistance = 2
 	if near := group.SuggestionsFor(words[0]); len(near) > 0 {
 		return "Did you mean " + strings.Join(near, " or ") + "?"
@@ -182,7 +185,8 @@ func suggestCommand(group *cobra.Command, words []string) string {
 	return "Available commands: " + strings.Join(names, ", ")
 }
 
-// findElsewhere returns the path of the command with a name in berth or berth admin, or "".
+// findElsewhere looks for a command called name directly under "berth" or "berth admin". It returns the command's
+// path, or "" if there is none.
 func findElsewhere(root *cobra.Command, name string) string {
 	for _, path := range [][]string{{name}, {"admin", name}} {
 		if other, rest, _ := root.Find(path); len(rest) == 0 && other.IsAvailableCommand() {

@@ -12,13 +12,13 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// WatchFlags are --watch and --timeout.
+// WatchFlags holds the values of --watch and --timeout.
 type WatchFlags struct {
 	Enabled bool
 	timeout time.Duration
 }
 
-// AddWatchFlags adds the flags for ShowList and ShowObject.
+// AddWatchFlags adds --watch and --timeout to c. Pass the result to ShowList or ShowObject.
 func AddWatchFlags(c *cobra.Command) *WatchFlags {
 	w := &WatchFlags{}
 	c.Flags().BoolVar(&w.Enabled, "watch", false, "watch for changes")
@@ -26,7 +26,7 @@ func AddWatchFlags(c *cobra.Command) *WatchFlags {
 	return w
 }
 
-// WithTimeout is context.WithTimeout for a flag whose value 0 means no timeout.
+// WithTimeout is like context.WithTimeout, except that a timeout of 0 or less means no timeout.
 func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout <= 0 {
 		return context.WithCancel(ctx)
@@ -34,12 +34,12 @@ func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, c
 	return context.WithTimeout(ctx, timeout)
 }
 
-// watchInterval is the longest time between two requests for the objects. Events alone aren't
-// enough, because progress within a phase causes no event.
+// watchInterval is the longest that watch waits before it fetches the objects again. Events alone aren't enough,
+// because progress within a phase doesn't generate any.
 const watchInterval = 2 * time.Second
 
-// watch shows all objects, then each object that has changed. The objects are requested again after each event, and at
-// least every watchInterval. watch returns nil when ctx or the timeout ends.
+// watch prints all objects, and then each object again whenever it changes. It fetches the objects after each event,
+// and at least every watchInterval. It returns nil when ctx is canceled or the timeout expires.
 func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T]) error {
 	ctx, cancel := WithTimeout(ctx, timeout)
 	defer cancel()
@@ -79,7 +79,8 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 	}
 }
 
-// changedItems returns the items that differ from what is in shown, and updates shown.
+// changedItems returns the items that have changed since they were last shown. shown holds the JSON encoding of each
+// item by ID, and changedItems updates it.
 func changedItems[T any](shown map[string][]byte, view output.View[T], items []T) ([]T, error) {
 	var changed []T
 	for i := range items {
@@ -95,13 +96,13 @@ func changedItems[T any](shown map[string][]byte, view output.View[T], items []T
 	return changed, nil
 }
 
-// notifyOnEvents returns a channel that is ready after new events, and a function that ends the
-// stream of events. A failure of the stream isn't reported: the next request to the daemon fails
-// for the same reason.
+// notifyOnEvents returns a channel that receives a value after new events, and a function that stops the event stream.
+// It doesn't report a failed stream, because the next request to the daemon will fail for the same reason.
 func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{}, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	events := make(chan struct{}, 1)
 	ended := make(chan struct{})
+
 	go func() {
 		defer close(ended)
 		for _, err := range cl.FollowEvents(ctx, client.EventFilter{After: "now"}) {
@@ -110,15 +111,15 @@ func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{
 			}
 			select {
 			case events <- struct{}{}:
-			default:
+			default: // a wakeup is already pending
 			}
 		}
 	}()
 	return events, func() { cancel(); <-ended }
 }
 
-// ShowLive shows a list on a terminal and redraws the list at each interval. It returns nil when ctx ends. If once is
-// set, or if the output isn't a table on a terminal, ShowLive prints the list once.
+// ShowLive shows a list on a terminal and redraws it every interval, until ctx is canceled, when it returns nil. It
+// prints the list just once if once is set, or if the output isn't a table on a terminal.
 func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
 	fetch Fetcher[T], newView ViewFunc[T]) error {
 	show := func(screen *output.Screen) error {
@@ -148,6 +149,7 @@ func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, 
 		if err := show(screen); err != nil && ctx.Err() == nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
