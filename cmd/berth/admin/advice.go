@@ -9,13 +9,16 @@ import (
 
 // printOutcome is like App.PrintResult, but in human-readable output it also prints the message's advice below it.
 func printOutcome(a *cli.App, object any, name string, text message.Text) error {
-	err := a.PrintResult(object, name, "%s", text.Brief())
-	if err == nil && a.IsForPeople() {
+	if err := a.PrintResult(object, name, "%s", text.Brief()); err != nil {
+		return err
+	}
+
+	if a.IsForPeople() {
 		for _, line := range text.AdviceLines() {
 			a.PrintLine("%s", line)
 		}
 	}
-	return err
+	return nil
 }
 
 // messageSection returns a section that shows a message next to the label, with its advice below.

@@ -90,7 +90,11 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
 			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return n.Object(r.Target) }},
 			{Title: "RESULT", Cell: auditResult},
-			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.AuditRecord) string { return n.Workspace(r.Workspace) }},
+			{
+				Title: "WORKSPACE",
+				Wide:  true,
+				Cell:  func(r *model.AuditRecord) string { return n.Workspace(r.Workspace) },
+			},
 			{Title: "TARGET ID", Wide: true, Cell: func(r *model.AuditRecord) string { return r.Target }},
 			{Title: "REQUEST", Wide: true, Cell: func(r *model.AuditRecord) string { return r.RequestID }},
 		},

@@ -3,7 +3,6 @@ package admin
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,8 +45,9 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 
 	// The cluster never deletes its latest record, so the file can't legitimately be ahead of it.
 	count, latest := chain.Verified()
-	if latest > latestInCluster { // the cluster never deletes its latest record
-		return message.Errorf("%s ends at audit record %d, but the cluster's log ends at %d", file, latest, latestInCluster).
+	if latest > latestInCluster {
+		const format = "%s ends at audit record %d, but the cluster's log ends at %d"
+		return message.Errorf(format, file, latest, latestInCluster).
 			Advise("Records were either added to the file or removed from the cluster's log")
 	}
 
@@ -67,19 +67,20 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 	for number := 1; ; number++ {
 		// The last line may lack a newline, so handle what was read before looking at readErr.
 		line, readErr := lines.ReadBytes('\n')
-		r, err := parseAuditLine(line)
-		if r != nil {
-			err = next(r)
-		}
+		record, err := parseAuditLine(line)
 		if err != nil {
 			return fmt.Errorf("%s:%d: %w", file, number, err)
 		}
+		if record != nil {
+			if err := next(record); err != nil {
+				return fmt.Errorf("%s:%d: %w", file, number, err)
+			}
+		}
 
-		switch readErr {
-		case nil:
-		case io.EOF:
+		if readErr == io.EOF {
 			return nil
-		default:
+		}
+		if readErr != nil {
 			return fmt.Errorf("read audit export: %w", readErr)
 		}
 	}
@@ -89,27 +90,34 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 // incomplete. Such a line is safe to skip, because the export writes that record again.
 func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
-	var fields, known map[string]any
-	if err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+
+	// Only a truncated line matters here. Unmarshal reports any other syntax error below.
+	var fields map[string]any
+	err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, nil
 	}
 
-	r := &model.AuditRecord{}
-	if err := json.Unmarshal(line, r); err != nil {
+	record := &model.AuditRecord{}
+	if err := json.Unmarshal(line, record); err != nil {
 		return nil, fmt.Errorf("invalid audit record: %w", err)
 	}
 
 	// Unmarshal ignores unknown fields and the case of names, so the line could show other programs values that the
 	// hash doesn't cover. Check that every field survives a round trip through the record.
-	text, err := json.Marshal(r)
-	if err := cmp.Or(err, json.Unmarshal(text, &known)); err != nil {
-		return nil, fmt.Errorf("audit record %d: %w", r.Number, err)
+	text, err := json.Marshal(record)
+	if err != nil {
+		return nil, fmt.Errorf("audit record %d: %w", record.Number, err)
+	}
+	var known map[string]any
+	if err := json.Unmarshal(text, &known); err != nil {
+		return nil, fmt.Errorf("audit record %d: %w", record.Number, err)
 	}
 
 	for name, value := range fields {
 		if !reflect.DeepEqual(value, known[name]) {
-			return nil, fmt.Errorf("audit record %d was modified: unexpected field or value %.40q", r.Number, name)
+			return nil, fmt.Errorf("audit record %d was modified: unexpected field or value %.40q", record.Number, name)
 		}
 	}
-	return r, nil
+	return record, nil
 }

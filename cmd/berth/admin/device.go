@@ -20,6 +20,10 @@ func DeviceCommand(a *cli.App) *cobra.Command {
 
 func deviceListCommand(a *cli.App) *cobra.Command {
 	var o client.ListOptions
+	fetch := func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) {
+		return cli.AllDevices(ctx, cl, o)
+	}
+
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List GPUs with their state and health",
 		Long: `List GPUs with their state, their health and what's using them. Add -o wide to see UUIDs
@@ -37,9 +41,11 @@ You can refer to a GPU by name (gpu-1/3, or gpu-1/3:0 for a MIG slice), by PCI a
 (gpu-1/0000:3b:00.0) or by UUID. The index in the name can change when the node reboots.`,
 		Example: `  berth admin device ls
   berth admin device ls --node gpu-1 --state free`,
-	}, func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) }, deviceView)
+	}, fetch, deviceView)
+
 	c.Flags().StringVar(&o.Node, "node", "", "filter by node")
-	c.Flags().Var(quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable"), "state",
+	state := quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable")
+	c.Flags().Var(state, "state",
 		"filter by state: free, reserved, held, releasing, stuck or unavailable")
 	return c
 }
@@ -77,7 +83,8 @@ checks are on, the node checks the GPU again before its next run.`,
 				if err != nil {
 					return err
 				}
-				a.PrintLine("clearing faults on %s", d.NameOn(cli.NewNameResolver(c.Context(), cl).Node(d.Node)))
+				nodeName := cli.NewNameResolver(c.Context(), cl).Node(d.Node)
+				a.PrintLine("clearing faults on %s", d.NameOn(nodeName))
 			}
 			return nil
 		}),

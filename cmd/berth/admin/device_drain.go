@@ -46,29 +46,43 @@ Repeating the same --deadline doesn't extend it.`,
   berth admin device drain gpu-1/3 --for 2h --now --wait
   berth admin device drain gpu-1/3 --until "Mon 9:00" --deadline 8h`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := cmp.Or(cli.RejectBoth(c, "now", "deadline"), cli.RejectBoth(c, "for", "until"), f.completeRequest(time.Now())); err != nil {
+			if err := cli.RejectBoth(c, "now", "deadline"); err != nil {
 				return err
 			}
+			if err := cli.RejectBoth(c, "for", "until"); err != nil {
+				return err
+			}
+			if err := f.completeRequest(time.Now()); err != nil {
+				return err
+			}
+
 			return drainDevices(c.Context(), a, cl, args, f)
 		}),
 	}
 
 	c.Flags().StringVar(&f.request.Reason, "reason", "", "reason for the drain (visible to all users)")
 	c.Flags().StringVar(&f.request.Source, "source", "", "`name` of the tool or check that requested the drain")
-	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "end the drain after this long, e.g. 2h or 3d (default: never)")
+	c.Flags().Var(quantity.DurationFlag(&f.length), "for",
+		"end the drain after this long, e.g. 2h or 3d (default: never)")
 	c.Flags().StringVar(&f.until, "until", "", "end the drain at this `time`, e.g. 18:00 or \"Mon 9:00\"")
 	f.addTo(c, "GPU")
 	return c
 }
 
-func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
-	f.request.DeadlineSeconds = new(int64(f.timeForRuns().Seconds()))
+// completeRequest fills in the request's deadline, and its end or duration, from the flags.
+func (f *deviceDrainFlags) completeRequest(now time.Time) error {
+	deadlineSeconds := int64(f.timeForRuns().Seconds())
+	f.request.DeadlineSeconds = &deadlineSeconds
+
 	switch {
 	case f.until != "":
-		if f.request.Until, err = quantity.ParseMoment(f.until, now, now); err != nil {
+		until, err := quantity.ParseMoment(f.until, now, now)
+		if err != nil {
 			return cli.Usagef("--until: %v", err)
 		}
-	case f.length == nil: // the drain has no end
+		f.request.Until = until
+	case f.length == nil:
+		// The drain lasts indefinitely.
 	case *f.length < time.Second || *f.length > model.MaxDrainDuration:
 		return cli.Usagef("--for must be between 1s and %s", words.Duration(model.MaxDrainDuration)).
 			Advise("Omit it to drain the GPU indefinitely")
@@ -82,21 +96,22 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
 // so that a stopped run doesn't move to a GPU that is about to be drained too.
 func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []string, f *deviceDrainFlags) error {
 	var drained []*gpu.Device
-	refused := cli.ForEach(ctx, refs, func(ref string) error {
+	drainErr := cli.ForEach(ctx, refs, func(ref string) error {
 		d, err := cl.Devices.DoWith(ctx, ref, "drain", f.request)
-		if err == nil {
-			drained = append(drained, d)
+		if err != nil {
+			return err
 		}
-		return err
+		drained = append(drained, d)
+		return nil
 	})
 
 	waitCtx, cancel := context.WithTimeout(ctx, f.waitTimeout())
 	defer cancel()
 
-	return errors.Join(refused, cli.ForEach(ctx, drained, func(d *gpu.Device) error {
-		now, runs, err := countRunsOn(ctx, cl, d)
+	reportErr := cli.ForEach(ctx, drained, func(d *gpu.Device) error {
+		current, runs, err := countRunsOn(ctx, cl, d)
 		if err == nil && f.wait {
-			now, runs, err = awaitEmptyGPU(waitCtx, a, cl, now, runs)
+			current, runs, err = awaitEmptyGPU(waitCtx, a, cl, current, runs)
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("interrupted: %s is still draining in the background", d.Name)
@@ -104,31 +119,44 @@ func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []str
 		if err != nil {
 			return err
 		}
-		return a.PrintResult(now, now.UUID, "%s %s (%s)", now.Name, cmp.Or(drainSummary(now), "is no longer drained"), describeRunsLeft(now, runs))
-	}))
+
+		summary := cmp.Or(drainSummary(current), "is no longer drained")
+		runsLeft := describeRunsLeft(current, runs)
+		return a.PrintResult(current, current.UUID, "%s %s (%s)", current.Name, summary, runsLeft)
+	})
+	return errors.Join(drainErr, reportErr)
 }
 
 // countRunsOn returns a GPU's current state and the number of runs that hold it or its MIG slices. If the GPU is no
 // longer listed, it returns d itself.
-func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (now *gpu.Device, runs int, err error) {
-	all, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{Node: d.Node})
-	for i := range all {
-		if all[i].UUID == d.UUID {
-			now = &all[i]
+func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (current *gpu.Device, runs int, err error) {
+	devices, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{Node: d.Node})
+	if err != nil {
+		return nil, 0, err
+	}
+
+	current = d
+	for i := range devices {
+		device := &devices[i]
+		if device.UUID == d.UUID {
+			current = device
 		}
-		if all[i].UUID == d.UUID || all[i].Parent == d.UUID {
-			runs += len(all[i].Holders)
+		if device.UUID == d.UUID || device.Parent == d.UUID {
+			runs += len(device.Holders)
 		}
 	}
-	return cmp.Or(now, d), runs, err
+	return current, runs, nil
 }
 
 // awaitEmptyGPU waits until no run holds a drained GPU or its slices. It takes and returns the same values that
 // countRunsOn returns.
-func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int) (*gpu.Device, int, error) {
-	p := a.NewProgress()
+func awaitEmptyGPU(
+	ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int,
+) (*gpu.Device, int, error) {
+	progress := a.NewProgress()
+	defer progress.Clear()
+
 	tick := time.NewTicker(time.Second / 2)
-	defer p.Clear()
 	defer tick.Stop()
 
 	for runs > 0 {
@@ -136,20 +164,23 @@ func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.De
 			return nil, 0, model.Errorf(model.CodeConflict, "drain of %s ended before its runs stopped", d.Name)
 		}
 
-		p.Show(d.Name + ": " + describeRunsLeft(d, runs))
+		progress.Show(d.Name + ": " + describeRunsLeft(d, runs))
 		select {
 		case <-ctx.Done():
-			return nil, 0, model.Errorf(model.CodeUnavailable, "timed out waiting for %s to drain: %s", d.Name, describeRunsLeft(d, runs))
+			return nil, 0, model.Errorf(model.CodeUnavailable,
+				"timed out waiting for %s to drain: %s", d.Name, describeRunsLeft(d, runs))
 		case <-tick.C:
 		}
 
-		now, count, err := countRunsOn(ctx, cl, d)
-		if err == nil {
-			d = now
-			runs = count
-		} else if ctx.Err() == nil {
+		current, count, err := countRunsOn(ctx, cl, d)
+		if err != nil {
+			if ctx.Err() != nil {
+				continue // the select above reports the timeout
+			}
 			return nil, 0, err
 		}
+		d = current
+		runs = count
 	}
 	return d, 0, nil
 }
@@ -182,9 +213,11 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				d, err := cl.Devices.DoWith(c.Context(), ref, "enable", request)
-				switch {
-				case err != nil:
+				if err != nil {
 					return err
+				}
+
+				switch {
 				case d.IsDrained():
 					return stillDrainedError(d)
 				case d.Reason != "" && d.Reason != gpu.ReasonUnusable:
@@ -206,7 +239,9 @@ func stillDrainedError(d *gpu.Device) error {
 	if repaired := d.RepairDrain(); repaired != "" {
 		return err.Advise("To check on the repair: `berth admin device get %s`", repaired)
 	}
-	if i := slices.IndexFunc(d.Drains, func(drain gpu.Drain) bool { return drain.Source != "" }); i >= 0 {
+
+	i := slices.IndexFunc(d.Drains, func(drain gpu.Drain) bool { return drain.Source != "" })
+	if i >= 0 {
 		err = err.Advise("User %s can remove their drain with --source %q", d.Drains[i].By, d.Drains[i].Source)
 	}
 	return err.Advise("To remove all drains (cluster admins): `berth admin device enable %s --all`", d.Name)
@@ -214,7 +249,7 @@ func stillDrainedError(d *gpu.Device) error {
 
 // drainSummary describes who drained a device, until when and why. It returns "" if the device isn't drained.
 func drainSummary(d *gpu.Device) string {
-	return strings.Join(output.Map(d.Drains, func(drain gpu.Drain) string {
+	summaries := output.Map(d.Drains, func(drain gpu.Drain) string {
 		text := "drained by " + drain.Owner()
 		if !drain.Until.IsZero() {
 			text += " until " + words.Time(drain.Until)
@@ -223,17 +258,20 @@ func drainSummary(d *gpu.Device) string {
 			text += ": " + drain.Reason
 		}
 		return text
-	}), "; ")
+	})
+	return strings.Join(summaries, "; ")
 }
 
 func drainRows(d *gpu.Device) [][]string {
 	return output.Map(d.Drains, func(drain gpu.Drain) []string {
 		end := "indefinitely"
-		runs := ""
 		if !drain.Until.IsZero() {
 			end = "until " + words.Time(drain.Until)
 		}
-		if !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline) {
+
+		runs := ""
+		willStopRuns := !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline)
+		if willStopRuns {
 			runs = "stops runs at " + words.Time(drain.Deadline)
 		}
 

@@ -66,8 +66,10 @@ another repair succeeds or you use --cancel.`,
 	}
 
 	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the node if a reset doesn't help")
-	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that can be stopped for the reset, or \"all\"")
-	c.Flags().DurationVar(&f.deadline, "deadline", 0, "how long to wait before stopping runs that block the repair (default: let them finish)")
+	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil,
+		"systemd `services` that can be stopped for the reset, or \"all\"")
+	c.Flags().DurationVar(&f.deadline, "deadline", 0,
+		"how long to wait before stopping runs that block the repair (default: let them finish)")
 	c.Flags().BoolVar(&f.now, "now", false, "immediately stop runs that block the repair")
 	c.Flags().BoolVar(&f.detach, "detach", false, "start the repair and return without waiting")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the repair, or return the GPU to service after a failed one")
@@ -76,7 +78,14 @@ another repair succeeds or you use --cancel.`,
 
 // completeRequest rejects conflicting flags, sets the request's deadline, and expands service names to unit names.
 func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
-	for _, pair := range [][2]string{{"now", "deadline"}, {"cancel", "now"}, {"cancel", "deadline"}, {"cancel", "reboot"}, {"cancel", "stop"}} {
+	conflicts := [][2]string{
+		{"now", "deadline"},
+		{"cancel", "now"},
+		{"cancel", "deadline"},
+		{"cancel", "reboot"},
+		{"cancel", "stop"},
+	}
+	for _, pair := range conflicts {
 		if err := cli.RejectBoth(c, pair[0], pair[1]); err != nil {
 			return err
 		}
@@ -114,22 +123,28 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return a.PrintResult(d, d.UUID, "repairing %s: %s", d.Name, d.RepairOrder.Message)
 	}
 
-	if d, err = followRepair(ctx, a, cl, d); err != nil {
+	d, err = followRepair(ctx, a, cl, d)
+	if err != nil {
 		return err
 	}
 
-	switch o := d.RepairOrder; {
-	case o.Step == gpu.RepairSucceeded:
-		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+o.Message))
-	case o.Step == gpu.RepairCanceled:
-		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, o.Message)
-	case len(o.NeededServices) > 0 && a.IsInteractive():
-		if a.Confirm("Temporarily stop %s to reset the GPU?", strings.Join(o.NeededServices, ", ")) == nil {
-			f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
+	order := d.RepairOrder
+	switch order.Step {
+	case gpu.RepairSucceeded:
+		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+order.Message))
+	case gpu.RepairCanceled:
+		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, order.Message)
+	}
+
+	if len(order.NeededServices) > 0 && a.IsInteractive() {
+		// If the user declines, report the failed repair rather than the refusal.
+		err := a.Confirm("Temporarily stop %s to reset the GPU?", strings.Join(order.NeededServices, ", "))
+		if err == nil {
+			f.request.StopServices = slices.Concat(order.StopServices, order.NeededServices)
 			return repairDevice(ctx, a, cl, d.UUID, f)
 		}
 	}
-	return message.Errorf("failed to repair %s: %s", d.Name, d.RepairOrder.Message).Advise("The GPU remains out of service")
+	return message.Errorf("failed to repair %s: %s", d.Name, order.Message).Advise("The GPU remains out of service")
 }
 
 // warnOfOnlyServer warns that a reboot will take the cluster down if the GPU's node is the only server.
@@ -138,12 +153,17 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 	if err != nil {
 		return err
 	}
-	all, err := cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-	servers := slices.DeleteFunc(all, func(n model.Node) bool { return n.Role != model.NodeServer })
-	if len(servers) == 1 && servers[0].ID == d.Node {
-		a.PrintNote("WARNING: %s is the only server, so the cluster will be unavailable while it reboots", servers[0].Name)
+	nodes, err := cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
+	if err != nil {
+		return err
 	}
-	return err
+
+	servers := slices.DeleteFunc(nodes, func(n model.Node) bool { return n.Role != model.NodeServer })
+	if len(servers) == 1 && servers[0].ID == d.Node {
+		a.PrintNote("WARNING: %s is the only server, so the cluster will be unavailable while it reboots",
+			servers[0].Name)
+	}
+	return nil
 }
 
 // followRepair prints the steps of a repair until it finishes. It keeps waiting through connection errors, because
@@ -167,16 +187,22 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 		case <-tick.C:
 		}
 
-		now, err := cl.Devices.Get(ctx, d.UUID)
-		switch {
-		case err != nil && slices.Contains([]model.Code{model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied}, model.ErrorOf(err).Code):
-			return nil, err
-		case err != nil:
+		current, err := cl.Devices.Get(ctx, d.UUID)
+		if err != nil {
+			switch model.ErrorOf(err).Code {
+			case model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied:
+				return nil, err
+			}
 			status = "cluster isn't responding (repair continues)"
-		case now.RepairOrder != nil && !now.RepairOrder.Since.Before(d.RepairOrder.Since): // another server may lag behind
-			d = now
-			status = now.RepairOrder.Message
+			continue
 		}
+
+		// The response may come from a server that lags behind. Ignore it if it's older than what we have.
+		if current.RepairOrder == nil || current.RepairOrder.Since.Before(d.RepairOrder.Since) {
+			continue
+		}
+		d = current
+		status = current.RepairOrder.Message
 	}
 	return d, nil
 }

@@ -14,10 +14,16 @@ import (
 	"berth/internal/words"
 )
 
-// A device is a GPU or a MIG slice. Its holders are the runs to which it is allocated, each with a share in thousandths. A
-// drain keeps new runs off the device.
-
+// deviceView describes how to print a device, which is a GPU or a MIG slice. A device's holders are the runs that it's
+// allocated to, each with a share in thousandths.
 func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
+	usedBy := func(d *gpu.Device) string {
+		users := cmp.Or(holderText(n, d), reservationText(d))
+		return withTolerated(users, d)
+	}
+	reason := func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }
+	messages := func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }
+
 	return output.View[gpu.Device]{
 		Columns: []output.Column[gpu.Device]{
 			{Title: "UUID", Wide: true, Cell: func(d *gpu.Device) string { return d.UUID }},
@@ -26,12 +32,12 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return words.Size(d.MemoryMiB) }},
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
-			{Title: "USED BY", Cell: func(d *gpu.Device) string { return withTolerated(cmp.Or(holderText(n, d), reservationText(d)), d) }},
+			{Title: "USED BY", Cell: usedBy},
 			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
-			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }},
+			{Title: "REASON", Wide: true, Cell: reason},
 			{Title: "PROBLEM", Cell: problemCause},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: messages},
 		},
 		Detail: func(d *gpu.Device) []output.Section { return deviceDetail(n, d) },
 	}
@@ -74,7 +80,8 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 // metricRows returns the current measurements of a device.
 func metricRows(n *cli.NameResolver, d *gpu.Device) [][]string {
 	values := n.Samples(d)
-	return output.Map(slices.Sorted(maps.Keys(values)), func(q gpu.Quantity) []string {
+	quantities := slices.Sorted(maps.Keys(values))
+	return output.Map(quantities, func(q gpu.Quantity) []string {
 		return []string{words.Reason(string(q)), metricText(q, values[q])}
 	})
 }
@@ -105,21 +112,29 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 	if d.IsDrained() && d.Reason != gpu.ReasonDrained {
 		messages = append(messages, d.DescribeDrains())
 	}
-	return append(messages, output.Map(d.Notices, func(notice gpu.Notice) string { return notice.Message })...)
+	for _, notice := range d.Notices {
+		messages = append(messages, notice.Message)
+	}
+	return messages
 }
 
 // problemCause is like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
-	var causes []string
 	problem := d.ShownProblem()
 	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
-	if inRepair || problem.Message != "" && problem.Reason != gpu.ReasonDrained {
+	hasOtherProblem := problem.Reason != gpu.ReasonDrained && problem.Message != ""
+
+	var causes []string
+	if inRepair || hasOtherProblem {
 		causes = append(causes, problem.Brief())
 	}
 	if d.IsDrained() && !inRepair {
 		causes = append(causes, drainSummary(d))
 	}
-	return strings.Join(append(causes, output.Map(d.Notices, gpu.Notice.Brief)...), "; ")
+	for _, notice := range d.Notices {
+		causes = append(causes, notice.Brief())
+	}
+	return strings.Join(causes, "; ")
 }
 
 func deviceSource(d *gpu.Device) string {
@@ -135,12 +150,14 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	if len(d.Holders) == 0 && d.Blocked != "" {
 		return "container " + d.Blocked
 	}
-	return strings.Join(output.Map(d.Holders, func(h gpu.Holder) string {
+
+	holders := output.Map(d.Holders, func(h gpu.Holder) string {
 		if h.Milli < gpu.MilliPerDevice {
 			return fmt.Sprintf("%s (%s)", n.HolderName(h.Run), words.Percent(int64(h.Milli)))
 		}
 		return n.HolderName(h.Run)
-	}), ", ")
+	})
+	return strings.Join(holders, ", ")
 }
 
 // withTolerated appends the host processes that are using a device to the description of its holders.
@@ -179,7 +196,8 @@ func holderNames(n *cli.NameResolver, devices []gpu.Device) []string {
 	var found []string
 	for i := range devices {
 		for _, h := range devices[i].Holders {
-			if name := n.HolderName(h.Run); !slices.Contains(found, name) {
+			name := n.HolderName(h.Run)
+			if !slices.Contains(found, name) {
 				found = append(found, name)
 			}
 		}

@@ -54,14 +54,18 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 		if a.Addr != "" {
 			return cli.Usagef("doctor can only check this machine").Advise("Run it on the node itself, without --addr")
 		}
-		var err error
-		o.Subnet, err = netip.ParsePrefix(subnet)
-		if subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
-			return cli.Usagef("invalid --subnet %q: must be an IPv4 CIDR, e.g. 10.89.0.0/16", subnet)
+
+		if subnet != "" {
+			prefix, err := netip.ParsePrefix(subnet)
+			if err != nil || !prefix.Addr().Is4() {
+				return cli.Usagef("invalid --subnet %q: must be an IPv4 CIDR, e.g. 10.89.0.0/16", subnet)
+			}
+			o.Subnet = prefix
 		}
 
 		o.Socket = cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET"), client.DefaultSocket)
-		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf(a.Env)
+		o.Programs = runtime.ProgramDir()
+		o.Berthd = berthdBesideSelf(a.Env)
 		o.Daemon = askDaemon(a.Env, o.Socket)
 		// The guard is a separate process that stops runs at their deadlines, even while berthd is down.
 		o.Guard = doctor.AskGuard(runDir)
@@ -121,10 +125,10 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	}
 
 	node, err := cl.Nodes.Get(ctx, s.Server)
-	switch {
-	case model.CodeOf(err) == model.CodeNotFound:
+	if model.CodeOf(err) == model.CodeNotFound {
 		return d, nil
-	case err != nil:
+	}
+	if err != nil {
 		return d, err
 	}
 
@@ -138,15 +142,22 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	}
 
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
+	if err != nil {
+		return d, err
+	}
 	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })
-	return d, err
+	return d, nil
 }
 
 // berthdBesideSelf returns the path of the berthd binary in the same directory as this one, or "" if there is none.
 func berthdBesideSelf(env local.Env) string {
 	self, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+
 	path := filepath.Join(filepath.Dir(self), "berthd")
-	if _, statErr := os.Stat(env.Path(path)); err != nil || statErr != nil {
+	if _, err := os.Stat(env.Path(path)); err != nil {
 		return ""
 	}
 	return path

@@ -89,14 +89,18 @@ prints one event per line.`,
 				}
 				object = i.ID
 			}
-			if !follow {
-				events, err := latestEvents(c.Context(), cl, object, last)
-				if err != nil {
-					return err
-				}
-				return output.PrintList(a.Printer, eventView(cli.NewNameResolver(c.Context(), cl)), events)
+
+			if follow {
+				filter := client.EventFilter{After: after, Object: object}
+				return followEvents(c.Context(), a, cl, filter, last, timeout)
 			}
-			return followEvents(c.Context(), a, cl, client.EventFilter{After: after, Object: object}, last, timeout)
+
+			events, err := latestEvents(c.Context(), cl, object, last)
+			if err != nil {
+				return err
+			}
+			names := cli.NewNameResolver(c.Context(), cl)
+			return output.PrintList(a.Printer, eventView(names), events)
 		}),
 	}
 
@@ -112,31 +116,42 @@ prints one event per line.`,
 // latestEvents returns the newest events, oldest first. It returns at most last events, or all if last is 0.
 func latestEvents(ctx context.Context, cl *client.Client, object string, last int) ([]model.Event, error) {
 	events, err := cli.ListAll(ctx, cl.Events, client.ListOptions{Object: object})
+	if err != nil {
+		return nil, err
+	}
 	if last > 0 && len(events) > last {
 		events = events[len(events)-last:]
 	}
-	return events, err
+	return events, nil
 }
 
 // followEvents streams new events. Unless the filter says where to resume, it prints the latest past events first.
 // It returns nil when ctx is canceled or the timeout expires.
-func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter client.EventFilter, last int, timeout time.Duration) (err error) {
+func followEvents(
+	ctx context.Context, a *cli.App, cl *client.Client, filter client.EventFilter, last int, timeout time.Duration,
+) error {
 	ctx, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	var events []model.Event
+	var past []model.Event
 	if filter.After == "" {
-		events, err = latestEvents(ctx, cl, filter.Object, last)
+		var err error
+		past, err = latestEvents(ctx, cl, filter.Object, last)
+		if err != nil {
+			return err
+		}
 	}
-	if len(events) > 0 {
-		filter.After = events[len(events)-1].ID
+	if len(past) > 0 {
+		filter.After = past[len(past)-1].ID
 	}
 
-	t := a.NewTable()
-	if err == nil {
-		err = output.PrintChanges(a.Printer, t, eventView(cli.NewNameResolver(ctx, cl)), events)
+	table := a.NewTable()
+	printEvents := func(events []model.Event) error {
+		// A resolver caches names, so use a new one each time to see objects that were just created.
+		names := cli.NewNameResolver(ctx, cl)
+		return output.PrintChanges(a.Printer, table, eventView(names), events)
 	}
-	if err != nil {
+	if err := printEvents(past); err != nil {
 		return err
 	}
 
@@ -144,10 +159,10 @@ func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter cli
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err == nil {
-			err = output.PrintChanges(a.Printer, t, eventView(cli.NewNameResolver(ctx, cl)), []model.Event{event})
-		}
 		if err != nil {
+			return err
+		}
+		if err := printEvents([]model.Event{event}); err != nil {
 			return err
 		}
 	}

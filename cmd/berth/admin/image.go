@@ -22,7 +22,10 @@ func ImageCommand(a *cli.App) *cobra.Command {
 }
 
 // shortDigest abbreviates a digest to 12 hex digits, which is enough to tell images apart.
-func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+func shortDigest(digest string) string {
+	const length = len("sha256:") + 12
+	return digest[:min(len(digest), length)]
+}
 
 // imageOwner returns who can use an image, as WORKSPACE or WORKSPACE/USER. It returns "" if everyone can.
 func imageOwner(n *cli.NameResolver, i *model.ImageOnNode) string {
@@ -71,7 +74,8 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 		}),
 	}
 
-	c.Flags().StringVar(&node, "node", "", "node to remove from (default: all nodes; for cluster-wide images, the node you're connected to)")
+	c.Flags().StringVar(&node, "node", "",
+		"node to remove from (default: all nodes; for cluster-wide images, the node you're connected to)")
 	c.Flags().StringVar(&owner, "owner", "", "image owner (default: try your images, then the workspace's)")
 	return c
 }

@@ -40,7 +40,8 @@ Who can use an image depends on who imports it:
   skopeo copy docker://debian:12 oci-archive:/dev/stdout | berth image import - --name debian:12`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if args[0] == "-" && len(nodes) > 0 {
-				return cli.Usagef("can't use --nodes when reading from stdin").Advise("Save the archive to a file first, or use --node")
+				return cli.Usagef("can't use --nodes when reading from stdin").
+					Advise("Save the archive to a file first, or use --node")
 			}
 			if len(nodes) == 0 {
 				nodes = []string{o.Node}
@@ -65,10 +66,13 @@ type importedImage struct {
 }
 
 // importToNodes imports an archive to each node in turn. If one node fails, it continues with the rest.
-func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file string, nodes []string, o client.ImportOptions) error {
+func importToNodes(
+	ctx context.Context, a *cli.App, cl *client.Client, file string, nodes []string, o client.ImportOptions,
+) error {
 	if slices.Equal(nodes, []string{"all"}) {
 		var err error
-		if nodes, err = cli.NodeNames(ctx, cl); err != nil {
+		nodes, err = cli.NodeNames(ctx, cl)
+		if err != nil {
 			return err
 		}
 	}
@@ -82,8 +86,9 @@ func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file stri
 			err = fmt.Errorf("node %s: %w", o.Node, err)
 		}
 		errs = append(errs, err)
-		for _, i := range images {
-			done = append(done, importedImage{i, o.Node})
+
+		for _, image := range images {
+			done = append(done, importedImage{NodeImage: image, Node: node})
 		}
 	}
 
@@ -105,47 +110,52 @@ func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	}
 
 	info, err := f.Stat()
-	if err == nil && info.IsDir() {
-		err = message.Errorf("%s is a directory", file).Advise("Use an archive created by docker save or podman save")
-	}
-
 	if err != nil {
 		f.Close()
 		return nil, 0, err
 	}
+	if info.IsDir() {
+		f.Close()
+		return nil, 0, message.Errorf("%s is a directory", file).
+			Advise("Use an archive created by docker save or podman save")
+	}
 	return f, info.Size(), nil
 }
 
-func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string, o client.ImportOptions) ([]model.NodeImage, error) {
+// sendArchive uploads an archive to one node, showing progress on a terminal, and returns the images it contained.
+func sendArchive(
+	ctx context.Context, a *cli.App, cl *client.Client, file string, o client.ImportOptions,
+) ([]model.NodeImage, error) {
 	archive, size, err := openArchive(a, file)
 	if err != nil {
 		return nil, err
 	}
 	defer archive.Close()
 
-	p := a.NewProgress()
-	defer p.Clear()
+	progress := a.NewProgress()
+	defer progress.Clear()
 
-	if !p.IsLive {
+	if !progress.IsLive {
 		return cl.ImportImage(ctx, archive, o, nil)
 	}
 
-	next := int64(0) // number of sent bytes at which the display is updated again
+	var nextUpdate int64 // in bytes sent
 	return cl.ImportImage(ctx, archive, o, func(sent int64) {
-		switch {
-		case sent < next && sent != size:
+		if sent < nextUpdate && sent != size {
 			return
-		case size > 0:
-			p.Show(fmt.Sprintf("sent %s of %s (%d%%)", words.Bytes(sent), words.Bytes(size), 100*sent/size))
-		default:
-			p.Show("sent " + words.Bytes(sent))
 		}
-		next = sent + output.ProgressStep
+
+		if size > 0 {
+			progress.Show(fmt.Sprintf("sent %s of %s (%d%%)", words.Bytes(sent), words.Bytes(size), 100*sent/size))
+		} else {
+			progress.Show("sent " + words.Bytes(sent))
+		}
+		nextUpdate = sent + output.ProgressStep
 	})
 }
 
 // printStored prints a line for each image, such as "image demo:1 imported on gpu-1", where verb is "imported".
-func printStored(a *cli.App, images []importedImage, how string) error {
+func printStored(a *cli.App, images []importedImage, verb string) error {
 	switch {
 	case a.IsMachineReadable():
 		return a.WriteDocument(images)
@@ -159,7 +169,7 @@ func printStored(a *cli.App, images []importedImage, how string) error {
 			if i.Node != "" {
 				where = " on " + i.Node
 			}
-			a.PrintLine("image %s %s%s (%s, %s)", i.Reference, how, where, i.Digest, words.Bytes(i.Size))
+			a.PrintLine("image %s %s%s (%s, %s)", i.Reference, verb, where, i.Digest, words.Bytes(i.Size))
 		}
 	}
 	return nil

@@ -40,38 +40,46 @@ to 7 days.`,
 
 // pullImage pulls an image and prints which nodes got it. Meanwhile, it shows a progress bar on a terminal, or else a
 // line for every ten percent.
-func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) error {
-	p := a.NewProgress()
+func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model.PullImageRequest) error {
+	display := a.NewProgress()
 	progress := pullProgress{}
-	tenth := int64(-1)
+	shownTenth := int64(-1)
 	var done []importedImage
-	_, err := cl.PullImage(ctx, r, func(e model.NodePullEvent) {
-		if progress[e.Node] = e; e.Image != nil {
-			done = append(done, importedImage{*e.Image, e.Node})
+	_, pullErr := cl.PullImage(ctx, request, func(e model.NodePullEvent) {
+		progress[e.Node] = e
+		if e.Image != nil {
+			done = append(done, importedImage{NodeImage: *e.Image, Node: e.Node})
+		}
+		if e.Progress == nil {
+			return
 		}
 
-		switch percent, detail := progress.describe(); {
-		case e.Progress == nil:
-		case p.IsLive:
-			p.Show(fmt.Sprintf("%s %d%% %s, %s", output.Bar(int(percent)), percent, r.Reference, detail))
-		case percent/10 != tenth:
-			p.Show(fmt.Sprintf("%s %d%%, %s", r.Reference, percent, detail))
-			tenth = percent / 10
+		percent, detail := progress.describe()
+		switch {
+		case display.IsLive:
+			bar := output.Bar(int(percent))
+			display.Show(fmt.Sprintf("%s %d%% %s, %s", bar, percent, request.Reference, detail))
+		case percent/10 != shownTenth:
+			display.Show(fmt.Sprintf("%s %d%%, %s", request.Reference, percent, detail))
+			shownTenth = percent / 10
 		}
 	})
+	display.Clear()
 
-	p.Clear()
+	// Even if the pull failed on some nodes, report the ones where it succeeded.
 	if len(done) == 0 {
-		return err
+		return pullErr
 	}
-
 	slices.SortFunc(done, func(x, y importedImage) int { return strings.Compare(x.Node, y.Node) })
-	if !a.IsMachineReadable() { // the image is the same on all nodes
-		names := output.Map(done, func(i importedImage) string { return i.Node })
+
+	// The image is the same on all nodes, so people get a single line that lists them.
+	if !a.IsMachineReadable() {
+		nodes := output.Map(done, func(i importedImage) string { return i.Node })
 		done = done[:1]
-		done[0].Reference, done[0].Node = r.Reference, strings.Join(names, ", ")
+		done[0].Reference = request.Reference
+		done[0].Node = strings.Join(nodes, ", ")
 	}
-	return errors.Join(err, printStored(a, done, "pulled"))
+	return errors.Join(pullErr, printStored(a, done, "pulled"))
 }
 
 // pullProgress holds the latest event from each node, keyed by node name.
@@ -80,23 +88,28 @@ type pullProgress map[string]model.NodePullEvent
 // describe returns the average progress over all nodes. The detail shows bytes and layers if there is only one node,
 // and otherwise how many nodes have finished.
 func (p pullProgress) describe() (percent int64, detail string) {
+	var percentSum int64
 	finished := 0
-	for _, e := range p {
-		switch now := e.Progress; {
-		case now == nil:
-			percent = percent + 100
-			finished = finished + 1
-		case now.Unpacking:
-			percent = percent + 100
+	for _, event := range p {
+		pull := event.Progress
+		switch {
+		case pull == nil:
+			percentSum += 100
+			finished++
+		case pull.Unpacking:
+			percentSum += 100
 			detail = "unpacking"
 		default:
-			percent += 100 * min(now.DoneBytes, now.TotalBytes) / max(now.TotalBytes, 1)
-			detail = fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)
+			if pull.TotalBytes > 0 {
+				percentSum += 100 * min(pull.DoneBytes, pull.TotalBytes) / pull.TotalBytes
+			}
+			detail = fmt.Sprintf("%s of %s, %d of %d layers",
+				words.Bytes(pull.DoneBytes), words.Bytes(pull.TotalBytes), pull.LayersDone, pull.Layers)
 		}
 	}
 
 	if len(p) > 1 {
 		detail = fmt.Sprintf("%d of %d nodes done", finished, len(p))
 	}
-	return percent / int64(len(p)), detail
+	return percentSum / int64(len(p)), detail
 }

@@ -21,21 +21,24 @@ credential files such as ~/.ssh. If you already have an image with this name, it
 		Example: `  berth image save dev env
   berth image save dev env:2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			p := a.NewProgress()
-			if notify := cl.OnNotice; p.IsLive {
-				p.Show("saving " + args[0] + " (large images can take a few minutes)")
+			progress := a.NewProgress()
+			if progress.IsLive {
+				progress.Show("saving " + args[0] + " (large images can take a few minutes)")
+
+				// Erase the progress line before a notice from the server is printed.
+				notify := cl.OnNotice
 				cl.OnNotice = func(text string) {
-					p.Clear()
+					progress.Clear()
 					notify(text)
 				}
 			}
 
 			image, err := cl.SaveImage(c.Context(), args[0], model.SaveImageRequest{Reference: args[1]})
-			p.Clear()
+			progress.Clear()
 			if err != nil {
 				return err
 			}
-			return printStored(a, []importedImage{{image.NodeImage, image.NodeName}}, "saved")
+			return printStored(a, []importedImage{{NodeImage: image.NodeImage, Node: image.NodeName}}, "saved")
 		}),
 	}
 }
@@ -53,7 +56,8 @@ You keep your own image. If you save it again, publish again to update the publi
 Publishing fails if the image contains one of your secrets.`,
 		Example: `  berth image publish env`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			image, err := cl.PublishImage(c.Context(), model.PublishImageRequest{Reference: args[0], AllowSecrets: allowSecrets})
+			request := model.PublishImageRequest{Reference: args[0], AllowSecrets: allowSecrets}
+			image, err := cl.PublishImage(c.Context(), request)
 			if err != nil {
 				return err
 			}

@@ -28,7 +28,9 @@ Affected users are notified and keep their files. To resume, they run: berth sta
 			if request.Message == "" {
 				return cli.Usagef("--reason is required")
 			}
-			if err := a.ConfirmOnTerminal("Withdraw %s? If this image was saved or imported, it will be permanently deleted.", shortDigest(args[0])); err != nil {
+
+			const question = "Withdraw %s? If this image was saved or imported, it will be permanently deleted."
+			if err := a.ConfirmOnTerminal(question, shortDigest(args[0])); err != nil {
 				return err
 			}
 

@@ -8,8 +8,13 @@ import (
 	"berth/model"
 )
 
-// metricText returns a measured value of a GPU with its unit, such as "93 %" or "26 GiB". Counters and codes of the
-// driver have no unit.
+const (
+	joulesPerKWh = 3.6e6
+	hertzPerMHz  = 1e6
+)
+
+// metricText formats a GPU measurement with its unit, such as "93%" or "26 GiB". The driver's counters and codes have
+// no unit.
 func metricText(q gpu.Quantity, value float64) string {
 	switch q {
 	case gpu.Utilization, gpu.MemoryUtilization, gpu.FanSpeed, model.RunGPUUtilization:
@@ -23,9 +28,9 @@ func metricText(q gpu.Quantity, value float64) string {
 	case gpu.Power, gpu.PowerLimit, gpu.RequestedPowerLimit:
 		return fmt.Sprintf("%.0f W", value)
 	case gpu.Energy:
-		return fmt.Sprintf("%.1f kWh", value/3.6e6)
+		return fmt.Sprintf("%.1f kWh", value/joulesPerKWh)
 	case gpu.SMClock, gpu.MemoryClock:
-		return fmt.Sprintf("%.0f MHz", value/1e6)
+		return fmt.Sprintf("%.0f MHz", value/hertzPerMHz)
 	}
 	return fmt.Sprintf("%.0f", value)
 }

@@ -20,27 +20,31 @@ func NodeCommand(a *cli.App) *cobra.Command {
 }
 
 func nodeListCommand(a *cli.App) *cobra.Command {
-	var text string
 	var selector label.Selector
+	selected := func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }
+
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List nodes with their status and capacity",
 		Example: `  berth admin node ls
   berth admin node ls -o wide
   berth admin node ls --label pool=teaching -o name`,
-	}, cli.Nodes.All().Only(func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }), nodeView)
+	}, cli.Nodes.All().Only(selected), nodeView)
 
-	c.Flags().FuncP("label", "l",
-		"filter by label `selector`, e.g. pool=teaching (repeatable)", func(more string) (err error) {
-			switch more {
-			case "": // an unset variable in a script must not select all nodes
-				return errors.New(`selector can't be empty (use "any" to match all nodes)`)
-			case "any":
-				return nil
-			}
-			text = label.Join(text, more)
-			selector, err = label.Parse(text)
-			return err
-		})
+	// Each use of --label narrows the selector further.
+	var selectorText string
+	addSelector := func(value string) (err error) {
+		switch value {
+		case "": // an unset variable in a script must not select all nodes
+			return errors.New(`selector can't be empty (use "any" to match all nodes)`)
+		case "any":
+			return nil
+		}
+
+		selectorText = label.Join(selectorText, value)
+		selector, err = label.Parse(selectorText)
+		return err
+	}
+	c.Flags().FuncP("label", "l", "filter by label `selector`, e.g. pool=teaching (repeatable)", addSelector)
 	return c
 }
 

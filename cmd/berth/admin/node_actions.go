@@ -23,7 +23,9 @@ func plainAction(name string) nodeAction {
 }
 
 // nodeActionCommand returns a command that calls do for each node in its arguments and prints the outcome.
-func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text) *cobra.Command {
+func nodeActionCommand(
+	a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text,
+) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		return cli.ForEach(c.Context(), args, func(ref string) error {
@@ -46,8 +48,7 @@ func nodeMessage(n *model.Node, text string) message.Text {
 }
 
 func nodeAcceptCommand(a *cli.App) *cobra.Command {
-	var waiting *model.WaitingHardware // set by the action for each node, and read by its message
-	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
+	spec := cobra.Command{
 		Use:   "accept",
 		Short: "Accept new or changed hardware on workers",
 		Long: `Review a worker's new or changed hardware and make it schedulable. Until you do, the
@@ -60,7 +61,11 @@ runs and steal their secrets.
 
 To accept all changes automatically: berth admin cluster set --auto-accept always`,
 		Example: `  berth admin node accept gpu-2`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+	}
+
+	// accept sets waiting for each node, and outcome reads it right afterward.
+	var waiting *model.WaitingHardware
+	accept := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
 		if err != nil {
 			return nil, err
@@ -81,17 +86,20 @@ To accept all changes automatically: berth admin cluster set --auto-accept alway
 			}
 		}
 		return cl.Nodes.DoWith(ctx, n.ID, "accept", model.AcceptNodeRequest{Index: waiting.Index})
-	}, func(n *model.Node) message.Text {
+	}
+
+	outcome := func(n *model.Node) message.Text {
 		if waiting == nil {
 			return message.New("node %s has no new hardware to accept", n.Name)
 		}
 		return message.New("accepted hardware on node %s", n.Name)
-	}))
+	}
+
+	return a.WithYesFlag(nodeActionCommand(a, spec, accept, outcome))
 }
 
 func nodeFenceCommand(a *cli.App) *cobra.Command {
-	var lost int // number of runs; set by the action for each node, and read by its message
-	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
+	spec := cobra.Command{
 		Use:   "fence",
 		Short: "Mark unreachable nodes as powered off so their runs can restart",
 		Long: `Mark an unreachable node as powered off, so its runs can restart elsewhere. Make sure it
@@ -103,23 +111,33 @@ owner restores a backup (berth volume restore).
 
 You can't fence a reachable node.`,
 		Example: `  berth admin node fence gpu-2`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+	}
+
+	// fence sets lostRuns for each node, and outcome reads it right afterward.
+	var lostRuns int
+	fence := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
 		if err != nil {
 			return nil, err
 		}
-		lost = len(n.Runs)
-		if !n.Reachable { // a reachable node needs no question: the server refuses the request below
+		lostRuns = len(n.Runs)
+
+		// There's no point in asking about a reachable node: the server will refuse the request.
+		if !n.Reachable {
 			const question = "Is node %s really powered off? %s will be marked lost and may restart elsewhere."
-			if err := a.ConfirmOnTerminal(question, n.Name, words.Count(lost, "run")); err != nil {
+			if err := a.ConfirmOnTerminal(question, n.Name, words.Count(lostRuns, "run")); err != nil {
 				return nil, err
 			}
 		}
 		return cl.Nodes.Do(ctx, n.ID, "fence")
-	}, func(n *model.Node) message.Text {
-		return message.New("node %s fenced (%s lost)", n.Name, words.Count(lost, "run")).
+	}
+
+	outcome := func(n *model.Node) message.Text {
+		return message.New("node %s fenced (%s lost)", n.Name, words.Count(lostRuns, "run")).
 			Advise("It stays unschedulable until it reboots or you run `berth admin node uncordon %s`", n.Name)
-	}))
+	}
+
+	return a.WithYesFlag(nodeActionCommand(a, spec, fence, outcome))
 }
 
 func nodeRestoreCommand(a *cli.App) *cobra.Command {
@@ -152,7 +170,9 @@ a server's kernel. If the node simply died and no other worker has room, add --t
 			})
 		}),
 	}
-	c.Flags().BoolVar(&request.TrustBackups, "trust-backups", false, "allow servers to mount this worker's existing volume backups")
+
+	c.Flags().BoolVar(&request.TrustBackups, "trust-backups", false,
+		"allow servers to mount this worker's existing volume backups")
 	return a.WithYesFlag(c)
 }
 
@@ -168,6 +188,7 @@ join token and the node's ID could take its place.`,
 		Example: `  berth admin node reset-key gpu-2
   berth admin cluster token create`,
 	}, plainAction("reset-key"), func(n *model.Node) message.Text {
-		return message.New("key reset for node %s", n.Name).Advise("To rejoin, run berthd join on the node with a new join token")
+		return message.New("key reset for node %s", n.Name).
+			Advise("To rejoin, run berthd join on the node with a new join token")
 	})
 }

@@ -37,11 +37,13 @@ unschedulable until it passes.`,
   berth admin node check --load 60s`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
 			if load < 0 || load > model.MaxHealthCheckLoad*time.Second {
-				return cli.Usagef("--load must be between 0s and %s (got %s)", words.Seconds(model.MaxHealthCheckLoad), load)
+				return cli.Usagef("--load must be between 0s and %s (got %s)",
+					words.Seconds(model.MaxHealthCheckLoad), load)
 			}
 
 			if len(nodes) == 0 {
-				if nodes, err = reachableNodes(c.Context(), cl); err != nil {
+				nodes, err = reachableNodes(c.Context(), cl)
+				if err != nil {
 					return err
 				}
 			}
@@ -53,7 +55,9 @@ unschedulable until it passes.`,
 }
 
 // reachableNodes lists the names of the nodes that are sending heartbeats.
-var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Reachable }).Names(func(n *model.Node) string { return n.Name })
+var reachableNodes = cli.Nodes.All().
+	Only(func(n *model.Node) bool { return n.Reachable }).
+	Names(func(n *model.Node) string { return n.Name })
 
 // checkNodes runs the health check on all nodes concurrently, and prints the results for all GPUs in one table.
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
@@ -62,17 +66,19 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 
 	results := make([]*model.NodeHealthCheck, len(nodes))
 	errs := make([]error, len(nodes))
-	var tests sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, node := range nodes {
-		tests.Go(func() {
-			if results[i], errs[i] = cl.CheckNodeHealth(ctx, node, load); errs[i] != nil {
-				errs[i] = fmt.Errorf("node %s: %w", node, errs[i])
+		wg.Go(func() {
+			result, err := cl.CheckNodeHealth(ctx, node, load)
+			if err != nil {
+				errs[i] = fmt.Errorf("node %s: %w", node, err)
 			}
+			results[i] = result
 		})
 	}
-
-	tests.Wait()
+	wg.Wait()
 	progress.Clear()
+
 	var gpus []model.DeviceHealthCheck
 	for _, r := range results {
 		if r != nil {
@@ -83,7 +89,9 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 	if err := output.PrintList(a.Printer, healthCheckView(), gpus); err != nil {
 		return err
 	}
-	return errors.Join(append(errs, healthCheckErrors(gpus)...)...)
+
+	errs = append(errs, healthCheckErrors(gpus)...)
+	return errors.Join(errs...)
 }
 
 // healthCheckErrors summarizes the GPUs that failed or couldn't be checked. The totals leave out skipped GPUs.

@@ -65,6 +65,10 @@ func (f *drainFlags) waitTimeout() time.Duration {
 
 func nodeDrainCommand(a *cli.App) *cobra.Command {
 	f := &drainFlags{}
+	drain := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+		return drainNode(ctx, a, cl, ref, f)
+	}
+
 	c := nodeActionCommand(a, cobra.Command{
 		Use:   "drain",
 		Short: "Drain nodes for maintenance or removal",
@@ -80,9 +84,8 @@ for the moves (with no default timeout) and fails if a volume can't be moved.`,
 		Example: `  berth admin node drain gpu-1
   berth admin node drain gpu-1 --deadline 8h
   berth admin node drain gpu-1 --now --volumes --wait`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
-		return drainNode(ctx, a, cl, ref, f)
-	}, drainOutcome)
+	}, drain, drainOutcome)
+
 	c.Flags().BoolVar(&f.volumes, "volumes", false, "also move all volumes to other nodes")
 	f.addTo(c, "node")
 	c.PreRunE = func(c *cobra.Command, _ []string) error { return cli.RejectBoth(c, "now", "deadline") }
@@ -99,15 +102,18 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 		return n, err
 	}
 
-	p := a.NewProgress()
-	defer p.Clear()
+	progress := a.NewProgress()
+	defer progress.Clear()
 
-	limited, cancel := cli.WithTimeout(ctx, f.timeout)
+	// Moving volumes has no default timeout. If --timeout is given, it covers both waits together.
+	volumesCtx, cancel := cli.WithTimeout(ctx, f.timeout)
 	defer cancel()
 
-	n, err = cl.WaitDrained(ctx, n.ID, f.waitTimeout(), func(n *model.Node) { p.Show(n.Name + ": " + n.RunsMessage) })
+	n, err = cl.WaitDrained(ctx, n.ID, f.waitTimeout(), func(n *model.Node) {
+		progress.Show(n.Name + ": " + n.RunsMessage)
+	})
 	if err == nil && n.DrainsVolumes {
-		n, err = waitForVolumes(limited, cl, n, p)
+		n, err = waitForVolumes(volumesCtx, cl, n, progress)
 	}
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: node %s is still draining in the background", ref)

@@ -53,29 +53,42 @@ To reattach one to its instance: berth admin node adopt`,
 		Example: `  berth admin node orphans
   berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, orphansOf(&node), orphanView)
-	c.PreRun = func(_ *cobra.Command, args []string) { node = strings.Join(args, "") }
+
+	c.PreRun = func(_ *cobra.Command, args []string) {
+		if len(args) > 0 {
+			node = args[0]
+		}
+	}
 	return c
 }
 
 // orphansOf returns a fetcher for the quarantined containers on *node, or on all nodes if *node is empty. It takes a
 // pointer because the fetcher is created before the arguments are parsed.
 func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
-	return func(ctx context.Context, cl *client.Client) (found []nodeOrphan, err error) {
-		var nodes []model.Node
+	fetchNodes := func(ctx context.Context, cl *client.Client) ([]model.Node, error) {
 		if *node == "" {
-			nodes, err = cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
-		} else if n, getErr := cl.Nodes.Get(ctx, *node); getErr == nil {
-			nodes = append(nodes, *n)
-		} else {
-			err = getErr
+			return cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
+		}
+		n, err := cl.Nodes.Get(ctx, *node)
+		if err != nil {
+			return nil, err
+		}
+		return []model.Node{*n}, nil
+	}
+
+	return func(ctx context.Context, cl *client.Client) ([]nodeOrphan, error) {
+		nodes, err := fetchNodes(ctx, cl)
+		if err != nil {
+			return nil, err
 		}
 
+		var orphans []nodeOrphan
 		for _, n := range nodes {
-			for _, o := range n.Orphans {
-				found = append(found, nodeOrphan{Node: n.ID, NodeName: n.Name, Orphan: o})
+			for _, orphan := range n.Orphans {
+				orphans = append(orphans, nodeOrphan{Node: n.ID, NodeName: n.Name, Orphan: orphan})
 			}
 		}
-		return found, err
+		return orphans, nil
 	}
 }
 
@@ -107,17 +120,21 @@ budgets. The instance keeps its settings from the snapshot.`,
 // orphanActionCommand returns a command that applies an API action to quarantined containers on a node. done finishes
 // the sentence that reports success, as in "is being removed".
 func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {
+	// The first argument is a node, and the rest are containers on that node.
+	complete := func(c *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			return a.Complete(cli.NodeNames)(c, args, prefix)
+		}
+		containers := orphansOf(&args[0]).Names(func(s *nodeOrphan) string { return s.Container })
+		return a.Complete(containers)(c, args[1:], prefix)
+	}
+
 	return &cobra.Command{
-		Use:     c.Use,
-		Short:   c.Short,
-		Long:    c.Long,
-		Example: c.Example,
-		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			if len(args) == 0 {
-				return a.Complete(cli.NodeNames)(c, args, start)
-			}
-			return a.Complete(orphansOf(&args[0]).Names(func(s *nodeOrphan) string { return s.Container }))(c, args[1:], start)
-		},
+		Use:               c.Use,
+		Short:             c.Short,
+		Long:              c.Long,
+		Example:           c.Example,
+		ValidArgsFunction: complete,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for _, container := range args[1:] {
 				n, err := cl.Orphans(args[0]).Do(c.Context(), container, action)

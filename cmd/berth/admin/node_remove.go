@@ -34,7 +34,8 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 			lost := ""
 			if loseVolumes {
 				var err error
-				if lost, err = describeVolumesOn(c.Context(), cl, args[0]); err != nil {
+				lost, err = describeVolumesOn(c.Context(), cl, args[0])
+				if err != nil {
 					return err
 				}
 			}
@@ -49,7 +50,9 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node even if it has volumes (their data is lost)")
+
+	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false,
+		"remove the node even if it has volumes (their data is lost)")
 	return a.WithYesFlag(c)
 }
 

@@ -40,26 +40,36 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		case <-tick:
 		}
 
-		present, err := cl.Nodes.Get(ctx, n.ID)
-		switch {
-		case err != nil: // the leader changes, the node was removed, or the server of this client is the node itself
-			s, statusErr := cl.Status(ctx)
-			hasOwnServerBecomeWorker := statusErr == nil && s.Server == n.ID && s.Role == model.NodeWorker
-			if hasOwnServerBecomeWorker {
+		current, err := cl.Nodes.Get(ctx, n.ID)
+		if err != nil {
+			// The leader may be changing, the node may have been removed, or we may be connected to the very node
+			// that was just demoted. The server's status tells these apart.
+			status, statusErr := cl.Status(ctx)
+			if statusErr != nil {
+				continue
+			}
+			if status.Server == n.ID && status.Role == model.NodeWorker {
 				n.Role = model.NodeWorker
 				n.NextRole = ""
 				n.Address = ""
 				return n, nil
 			}
-			if statusErr == nil && model.CodeOf(err) == model.CodeNotFound {
+			if model.CodeOf(err) == model.CodeNotFound {
 				return nil, err
 			}
-		case present.RoleProblem != "":
-			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, present.RoleProblem)
-		case present.Role != role && present.NextRole == "":
-			return nil, fmt.Errorf("role change was canceled: node %s is still a %s", n.Name, present.Role)
-		case present.Role == role && (role == model.NodeWorker || isAnsweringServer(ctx, cl, n.ID)):
-			return present, nil
+			continue
+		}
+
+		switch {
+		case current.RoleProblem != "":
+			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, current.RoleProblem)
+		case current.Role == role:
+			// A promotion isn't complete until the leader has heard from the new server.
+			if role == model.NodeWorker || isAnsweringServer(ctx, cl, n.ID) {
+				return current, nil
+			}
+		case current.NextRole == "":
+			return nil, fmt.Errorf("role change was canceled: node %s is still a %s", n.Name, current.Role)
 		}
 	}
 
@@ -70,6 +80,9 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 
 // isAnsweringServer reports whether the leader considers a node a healthy server.
 func isAnsweringServer(ctx context.Context, cl *client.Client, node string) bool {
-	servers, _ := cl.Servers(ctx) // after an error, the caller asks again
+	servers, err := cl.Servers(ctx)
+	if err != nil {
+		return false // the caller will ask again
+	}
 	return slices.ContainsFunc(servers, func(s model.Server) bool { return s.Node == node && s.Healthy })
 }

@@ -19,7 +19,7 @@ import (
 func nodeSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateNodeRequest
 	var runs, role string
-	c := nodeActionCommand(a, cobra.Command{
+	spec := cobra.Command{
 		Use:   "set",
 		Short: "Change a node's labels, pool or role",
 		Long: `Change a node's labels, pool or role, or turn scheduling off. Active runs aren't affected.
@@ -37,7 +37,9 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
   berth admin node set gpu-3 --remove-label pool
   berth admin node set server-1 --runs off
   berth admin node set gpu-4 --role server`,
-	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+	}
+
+	update := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		if role == "" {
 			return cl.Nodes.DoWith(ctx, ref, "update", change)
 		}
@@ -49,9 +51,13 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 			}
 		}
 		return changeRole(ctx, a, cl, ref, role)
-	}, func(n *model.Node) message.Text {
+	}
+
+	outcome := func(n *model.Node) message.Text {
 		return message.Plain(describeNodeSettings(n, change, role != ""))
-	})
+	}
+
+	c := nodeActionCommand(a, spec, update, outcome)
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		if runs != "" {
 			change.NoRuns = new(runs == "off")
@@ -89,13 +95,15 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 		}
 		return label.Validate(*labels)
 	})
-	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs", "schedule runs on the node: on, or off for a dedicated server")
+
+	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs",
+		"schedule runs on the node: on, or off for a dedicated server")
 }
 
 // describeNodeSettings returns the line that confirms an update, with the new values of the settings that changed.
-func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showsRole bool) string {
+func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showRole bool) string {
 	var parts []string
-	if showsRole {
+	if showRole {
 		parts = append(parts, "role "+n.Role)
 	}
 

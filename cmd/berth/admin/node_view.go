@@ -18,80 +18,88 @@ import (
 	"berth/model/label"
 )
 
-func nodeView(n *cli.NameResolver) output.View[model.Node] {
+func nodeView(names *cli.NameResolver) output.View[model.Node] {
 	return output.View[model.Node]{
-		ID: func(w *model.Node) string { return w.ID },
+		ID: func(n *model.Node) string { return n.ID },
 		Columns: []output.Column[model.Node]{
-			{Title: "NAME", Cell: func(w *model.Node) string { return w.Name }},
+			{Title: "NAME", Cell: func(n *model.Node) string { return n.Name }},
 			{Title: "STATUS", Cell: nodeStatus},
-			{Title: "ROLE", Wide: true, Cell: func(w *model.Node) string { return w.Role }},
-			{Title: "GPUS", Cell: func(w *model.Node) string { return inventoryText(n.NodeDevices(w.ID)) }},
-			{Title: "FREE GPUS", Cell: func(w *model.Node) string { return strconv.Itoa(freeDevices(n.NodeDevices(w.ID))) }},
-			{Title: "USED BY", Wide: true, Cell: func(w *model.Node) string { return strings.Join(holderNames(n, n.NodeDevices(w.ID)), ", ") }},
-			{Title: "FREE CPUS", Cell: func(w *model.Node) string {
-				return words.Milli(w.Free.CPUMilli) + "/" + words.Milli(w.Facts.CPUMilli)
+			{Title: "ROLE", Wide: true, Cell: func(n *model.Node) string { return n.Role }},
+			{Title: "GPUS", Cell: func(n *model.Node) string { return inventoryText(names.NodeDevices(n.ID)) }},
+			{Title: "FREE GPUS", Cell: func(n *model.Node) string {
+				devices := names.NodeDevices(n.ID)
+				return strconv.Itoa(freeDevices(devices))
 			}},
-			{Title: "FREE MEMORY", Cell: func(w *model.Node) string {
-				return words.PartOfSize(w.Free.MemoryMiB, w.Facts.MemoryMiB)
+			{Title: "USED BY", Wide: true, Cell: func(n *model.Node) string {
+				devices := names.NodeDevices(n.ID)
+				return strings.Join(holderNames(names, devices), ", ")
 			}},
-			{Title: "FREE STORAGE", Wide: true, Cell: func(w *model.Node) string {
-				return words.PartOfSize(w.Free.StorageMiB, w.Facts.StorageMiB)
+			{Title: "FREE CPUS", Cell: func(n *model.Node) string {
+				return words.Milli(n.Free.CPUMilli) + "/" + words.Milli(n.Facts.CPUMilli)
 			}},
-			{Title: "AGE", Cell: func(w *model.Node) string { return output.Age(w.CreatedAt) }},
-			{Title: "LABELS", Cell: func(w *model.Node) string { return label.Format(w.Labels) }},
-			{Title: "VERSION", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Version }},
-			{Title: "RUNTIME", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Runtime }},
-			{Title: "KERNEL", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Kernel }},
-			{Title: "ID", Wide: true, Cell: func(w *model.Node) string { return w.ID }},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(w *model.Node) string { return w.Message }},
+			{Title: "FREE MEMORY", Cell: func(n *model.Node) string {
+				return words.PartOfSize(n.Free.MemoryMiB, n.Facts.MemoryMiB)
+			}},
+			{Title: "FREE STORAGE", Wide: true, Cell: func(n *model.Node) string {
+				return words.PartOfSize(n.Free.StorageMiB, n.Facts.StorageMiB)
+			}},
+			{Title: "AGE", Cell: func(n *model.Node) string { return output.Age(n.CreatedAt) }},
+			{Title: "LABELS", Cell: func(n *model.Node) string { return label.Format(n.Labels) }},
+			{Title: "VERSION", Wide: true, Cell: func(n *model.Node) string { return n.Facts.Version }},
+			{Title: "RUNTIME", Wide: true, Cell: func(n *model.Node) string { return n.Facts.Runtime }},
+			{Title: "KERNEL", Wide: true, Cell: func(n *model.Node) string { return n.Facts.Kernel }},
+			{Title: "ID", Wide: true, Cell: func(n *model.Node) string { return n.ID }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(n *model.Node) string { return n.Message }},
 		},
-		Detail: func(w *model.Node) []output.Section { return nodeDetail(n, w) },
+		Detail: func(n *model.Node) []output.Section { return nodeDetail(names, n) },
 	}
 }
 
-func nodeStatus(w *model.Node) string {
+// nodeStatus returns the text of the STATUS column, such as "ready, cordoned".
+func nodeStatus(n *model.Node) string {
 	status := "ready"
 	switch {
-	case !w.Reachable:
-		status = "unreachable for " + output.Age(w.Since)
-	case !w.Ready:
+	case !n.Reachable:
+		status = "unreachable for " + output.Age(n.Since)
+	case !n.Ready:
 		status = "not ready"
 	}
 
+	runs := words.Count(len(n.Runs), "run")
 	switch {
-	case w.IsLost:
+	case n.IsLost:
 		status += ", lost"
-	// Fenced means that an operator has confirmed that no run is left on the host.
-	case !w.FencedAt.IsZero():
+	case !n.FencedAt.IsZero(): // an operator has confirmed that nothing is still running on the node
 		status += ", fenced"
-	case w.Draining && len(w.Runs) == 0:
+	case n.Draining && len(n.Runs) == 0:
 		status += ", drained"
-	case w.Draining && w.DrainDeadline.IsZero():
-		status += fmt.Sprintf(", draining for repair (%s)", words.Count(len(w.Runs), "run"))
-	case w.Draining && !w.DrainDeadlinePassed:
-		status += fmt.Sprintf(", draining (%s, %s left)", words.Count(len(w.Runs), "run"), words.RoughDuration(time.Until(w.DrainDeadline)))
-	case w.Draining:
-		status += fmt.Sprintf(", draining (stopping %s)", words.Count(len(w.Runs), "run"))
-	case w.Cordoned:
+	case n.Draining && n.DrainDeadline.IsZero():
+		status += fmt.Sprintf(", draining for repair (%s)", runs)
+	case n.Draining && !n.DrainDeadlinePassed:
+		timeLeft := words.RoughDuration(time.Until(n.DrainDeadline))
+		status += fmt.Sprintf(", draining (%s, %s left)", runs, timeLeft)
+	case n.Draining:
+		status += fmt.Sprintf(", draining (stopping %s)", runs)
+	case n.Cordoned:
 		status += ", cordoned"
 	}
 
-	if w.NoRuns {
+	if n.NoRuns {
 		status += ", runs off"
 	}
-	if w.Waiting != nil {
+	if n.Waiting != nil {
 		status += ", hardware not accepted"
 	}
 	return status
 }
 
 // waitingHardwareSection lists a node's new or changed hardware that a cluster admin hasn't accepted yet.
-func waitingHardwareSection(w *model.Node) output.Section {
+func waitingHardwareSection(n *model.Node) output.Section {
 	s := output.Section{Label: "New hardware"}
-	if w.Waiting != nil {
+	if n.Waiting != nil {
 		s.Text = "unschedulable until a cluster admin accepts it"
-		s.Rows = output.Map(w.Waiting.Items, func(item string) []string { return []string{item} })
-		s.Rows = append(s.Rows, []string{"To accept it: berth admin node accept " + w.Name})
+		s.Rows = output.Map(n.Waiting.Items, func(item string) []string { return []string{item} })
+		s.Rows = append(s.Rows, []string{"To accept it: berth admin node accept " + n.Name})
 	}
 	return s
 }
@@ -111,62 +119,70 @@ var afterDrainTexts = map[model.AfterStop]string{
 	model.AfterStopNone:  "if drained: won't restart",
 }
 
-func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
-	f := &w.Facts
-	devices := n.NodeDevices(w.ID)
+func nodeDetail(names *cli.NameResolver, n *model.Node) []output.Section {
+	facts := &n.Facts
+	devices := names.NodeDevices(n.ID)
 	whyNoGPUs := ""
 	if len(devices) == 0 {
-		whyNoGPUs = cmp.Or(f.GPUMessage, "none")
+		whyNoGPUs = cmp.Or(facts.GPUMessage, "none")
+	}
+
+	gangInterface := cmp.Or(facts.GangInterface.String(), facts.GangAddress)
+	gangNetwork := cmp.Or(facts.GangNetworkProblem(), message.Plain(gangInterface))
+
+	deviceCells := func(d gpu.Device) []string {
+		row := []string{
+			names.DeviceIndex(&d), d.UUID, d.Type, string(d.State),
+			deviceHealth(&d), holderText(names, &d), problemCause(&d),
+		}
+		if checked := checkedText(&d); checked != "" {
+			row = append(row, "health check: "+checked)
+		}
+		return row
 	}
 
 	return []output.Section{
-		{Label: "Name", Text: w.Name},
-		{Label: "ID", Text: w.ID},
-		{Label: "Role", Text: w.Role},
-		{Label: "Pending role", Text: w.NextRole},
-		{Label: "Role problem", Text: w.RoleProblem},
-		{Label: "Demoted", Text: output.Time(w.DemotedAt)},
-		{Label: "Labels", Text: label.Format(w.Labels)},
-		{Label: "Status", Text: nodeStatus(w)},
-		{Label: "Reason", Text: words.Reason(w.Reason)},
-		messageSection("Message", w.Text),
-		{Label: "Cordoned", Text: w.CordonReason},
-		waitingHardwareSection(w),
-		{Label: "Since", Text: output.Time(w.Since)},
-		{Label: "Run status", Text: w.RunsMessage},
-		{Label: "Remaining volumes", Rows: output.Map(w.Volumes, nodeVolumeCells)},
-		{Label: "Address", Text: w.Address},
-		{Label: "Joined from", Text: w.JoinedFrom},
-		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
-		{Label: "Free", Text: freeText(w)},
-		{Label: "Per GPU", Text: oneGPUText(w.OneGPU)},
-		{Label: "Capacity note", Text: f.CapacityNote},
-		{Label: "Runtime", Text: f.Runtime},
-		{Label: "Weak isolation", Text: f.Weakness},
-		{Label: "RDMA", Text: rdmaText(f.RDMA)},
-		messageSection("DNS", f.DNSProblem),
-		{Label: "Disk", Text: f.DiskProblem},
-		messageSection("Gang network", cmp.Or(f.GangNetworkProblem(), message.Plain(cmp.Or(f.GangInterface.String(), f.GangAddress)))),
-		{Label: "GPU source", Text: gpuSourceText(f)},
-		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
-			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}
-			if checked := checkedText(&d); checked != "" {
-				row = append(row, "health check: "+checked)
-			}
-			return row
-		})},
-		{Label: "Runs", Rows: output.Map(w.Runs, nodeRunCells)},
-		{Label: "Images", Rows: output.Map(w.Images, func(i model.NodeImage) []string {
+		{Label: "Name", Text: n.Name},
+		{Label: "ID", Text: n.ID},
+		{Label: "Role", Text: n.Role},
+		{Label: "Pending role", Text: n.NextRole},
+		{Label: "Role problem", Text: n.RoleProblem},
+		{Label: "Demoted", Text: output.Time(n.DemotedAt)},
+		{Label: "Labels", Text: label.Format(n.Labels)},
+		{Label: "Status", Text: nodeStatus(n)},
+		{Label: "Reason", Text: words.Reason(n.Reason)},
+		messageSection("Message", n.Text),
+		{Label: "Cordoned", Text: n.CordonReason},
+		waitingHardwareSection(n),
+		{Label: "Since", Text: output.Time(n.Since)},
+		{Label: "Run status", Text: n.RunsMessage},
+		{Label: "Remaining volumes", Rows: output.Map(n.Volumes, nodeVolumeCells)},
+		{Label: "Address", Text: n.Address},
+		{Label: "Joined from", Text: n.JoinedFrom},
+		{Label: "Capacity", Text: capacityText(facts.CPUMilli, facts.MemoryMiB, facts.StorageMiB)},
+		{Label: "Free", Text: freeText(n)},
+		{Label: "Per GPU", Text: oneGPUText(n.OneGPU)},
+		{Label: "Capacity note", Text: facts.CapacityNote},
+		{Label: "Runtime", Text: facts.Runtime},
+		{Label: "Weak isolation", Text: facts.Weakness},
+		{Label: "RDMA", Text: rdmaText(facts.RDMA)},
+		messageSection("DNS", facts.DNSProblem),
+		{Label: "Disk", Text: facts.DiskProblem},
+		messageSection("Gang network", gangNetwork),
+		{Label: "GPU source", Text: gpuSourceText(facts)},
+		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, deviceCells)},
+		{Label: "Runs", Rows: output.Map(n.Runs, nodeRunCells)},
+		{Label: "Images", Rows: output.Map(n.Images, func(i model.NodeImage) []string {
 			return []string{i.Reference, i.Digest, words.Bytes(i.Size)}
 		})},
-		{Label: "Quarantined containers", Rows: output.Map(w.Orphans, func(o model.Orphan) []string {
+		{Label: "Quarantined containers", Rows: output.Map(n.Orphans, func(o model.Orphan) []string {
 			return []string{o.Container, o.Reason, strings.Join(o.Devices, ", ")}
 		})},
-		{Label: "Publish address", Text: f.PublishAddress},
-		{Label: "berthd", Text: f.Version},
-		{Label: "Kernel", Text: strings.TrimSpace(f.Kernel + " " + f.Arch)},
-		{Label: "Boot ID", Text: f.BootID},
-		{Label: "Joined", Text: output.Time(w.CreatedAt)},
+		{Label: "Publish address", Text: facts.PublishAddress},
+		{Label: "berthd", Text: facts.Version},
+		{Label: "Kernel", Text: strings.TrimSpace(facts.Kernel + " " + facts.Arch)},
+		{Label: "Boot ID", Text: facts.BootID},
+		{Label: "Joined", Text: output.Time(n.CreatedAt)},
 	}
 }
 
@@ -195,9 +211,11 @@ func inventoryText(devices []gpu.Device) string {
 		return "0"
 	}
 
-	return strings.Join(output.Map(slices.Sorted(maps.Keys(counts)), func(t string) string {
-		return fmt.Sprintf("%d×%s", counts[t], t)
-	}), ", ")
+	var parts []string
+	for _, gpuType := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%d×%s", counts[gpuType], gpuType))
+	}
+	return strings.Join(parts, ", ")
 }
 
 // freeDevices counts the devices that can be allocated.
@@ -219,14 +237,20 @@ func rdmaText(f model.RDMAFacts) string {
 	return fmt.Sprintf("%s (%s), available to gangs in trusted workspaces", f.Link, f.Devices)
 }
 
+func capacityText(cpuMilli, memoryMiB, storageMiB int64) string {
+	return fmt.Sprintf("%s, %s memory, %s storage",
+		words.Cores(cpuMilli), words.Size(memoryMiB), words.Size(storageMiB))
+}
+
+// freeText describes a node's free capacity. For a node with GPUs, it adds how much of that CPU-only runs can use.
 func freeText(n *model.Node) string {
-	text := func(c model.FreeCapacity) string {
-		return fmt.Sprintf("%s, %s memory, %s storage", words.Cores(c.CPUMilli), words.Size(c.MemoryMiB), words.Size(c.StorageMiB))
-	}
+	text := capacityText(n.Free.CPUMilli, n.Free.MemoryMiB, n.Free.StorageMiB)
 	if n.OneGPU == nil {
-		return text(n.Free)
+		return text
 	}
-	return text(n.Free) + " (for CPU-only runs: " + text(n.FreeWithoutGPUs) + ")"
+
+	cpuOnly := n.FreeWithoutGPUs
+	return text + " (for CPU-only runs: " + capacityText(cpuOnly.CPUMilli, cpuOnly.MemoryMiB, cpuOnly.StorageMiB) + ")"
 }
 
 func oneGPUText(r *model.Resources) string {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,9 @@ func drainOutcome(n *model.Node) message.Text {
 	if len(n.Runs) == 0 {
 		text = nodeMessage(n, "drained")
 	}
+	if len(n.Volumes) == 0 {
+		return text
+	}
 
 	names := output.Map(n.Volumes, func(v model.NodeVolume) string {
 		return fmt.Sprintf("%s (%s, %s)", v.Name, v.Owner, words.Size(v.DataMiB))
@@ -30,14 +32,12 @@ func drainOutcome(n *model.Node) message.Text {
 	if more := len(names) - maxNamedVolumes; more > 0 {
 		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", more))
 	}
+	volumes := strings.Join(names, ", ")
 
-	switch {
-	case len(names) == 0:
-		return text
-	case n.DrainsVolumes:
-		return text.Advise("Moving volumes: %s. To check progress: `berth admin node get %s`", strings.Join(names, ", "), n.Name)
+	if n.DrainsVolumes {
+		return text.Advise("Moving volumes: %s. To check progress: `berth admin node get %s`", volumes, n.Name)
 	}
-	return text.Advise("Remaining volumes: %s. To move them: `berth admin node drain %s --volumes`", strings.Join(names, ", "), n.Name)
+	return text.Advise("Remaining volumes: %s. To move them: `berth admin node drain %s --volumes`", volumes, n.Name)
 }
 
 func nodeVolumeCells(v model.NodeVolume) []string {
@@ -48,28 +48,37 @@ func nodeVolumeCells(v model.NodeVolume) []string {
 // on the node.
 func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p *output.Progress) (*model.Node, error) {
 	n, err := cl.WaitVolumesMoved(ctx, node.ID, func(n *model.Node) {
-		example := ""
+		line := n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left"
+
+		// There's only space for the status of one moving volume.
 		for _, v := range n.Volumes {
 			if !v.IsStuck && v.Message != "" {
-				example = cmp.Or(example, " ("+v.Name+": "+v.Message+")")
+				line += " (" + v.Name + ": " + v.Message + ")"
+				break
 			}
 		}
 
 		if n.BackupsLeft > 0 {
-			example += ", " + words.Count(n.BackupsLeft, "backup") + " pending"
+			line += ", " + words.Count(n.BackupsLeft, "backup") + " pending"
 		}
-		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
+		p.Show(line)
 	})
 	if ctx.Err() != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "node %s is still moving volumes or backups in the background", node.Name).
+		const format = "node %s is still moving volumes or backups in the background"
+		return nil, model.Errorf(model.CodeUnavailable, format, node.Name).
 			Advise("To check progress: `berth admin node get %s`", node.Name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 
-	return n, errors.Join(append(output.Map(n.Volumes, func(v model.NodeVolume) error {
-		return model.Errorf(model.CodeConflict, "can't move volume %s (owner %s) off node %s: %s", v.Name, v.Owner, n.Name, v.Message)
-	}), output.Map(n.Stuck, func(what string) error {
-		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, what)
-	})...)...)
+	var errs []error
+	for _, v := range n.Volumes {
+		errs = append(errs, model.Errorf(model.CodeConflict,
+			"can't move volume %s (owner %s) off node %s: %s", v.Name, v.Owner, n.Name, v.Message))
+	}
+	for _, what := range n.Stuck {
+		errs = append(errs, model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, what))
+	}
+	return n, errors.Join(errs...)
 }

@@ -56,7 +56,9 @@ users can see command lines.`,
 			if err != nil {
 				return err
 			}
-			r, err := cl.Registries.Put(c.Context(), args[0], model.SetRegistryLoginRequest{Username: user, Password: password})
+
+			request := model.SetRegistryLoginRequest{Username: user, Password: password}
+			r, err := cl.Registries.Put(c.Context(), args[0], request)
 			if err != nil {
 				return err
 			}
@@ -80,10 +82,13 @@ func readPassword(a *cli.App, host, user string, fromStdin bool) (string, error)
 	}
 
 	password, err := a.ReadSecret(fmt.Sprintf("Password for %s at %s: ", user, host), file)
-	if err == nil && password == "" {
-		err = cli.Usagef("password can't be empty")
+	if err != nil {
+		return "", err
 	}
-	return password, err
+	if password == "" {
+		return "", cli.Usagef("password can't be empty")
+	}
+	return password, nil
 }
 
 func registryLogoutCommand(a *cli.App) *cobra.Command {

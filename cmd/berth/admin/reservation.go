@@ -18,31 +18,37 @@ import (
 
 // ReservationCommand returns the "berth admin reservation" command group.
 func ReservationCommand(a *cli.App) *cobra.Command {
-	byStart := func(ctx context.Context, cl *client.Client) ([]model.Reservation, error) {
+	fetchByStart := func(ctx context.Context, cl *client.Client) ([]model.Reservation, error) {
 		all, err := cli.Reservations.All()(ctx, cl)
+		if err != nil {
+			return nil, err
+		}
 		slices.SortStableFunc(all, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
-		return all, err
+		return all, nil
 	}
-	return a.Group("reservation", "Manage GPU reservations", []string{"reservations"},
-		cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name }),
-		cli.ListCommand(a, cobra.Command{
-			Short:   "List active and upcoming reservations",
-			Example: `  berth admin reservation ls`,
-		}, byStart, reservationView),
-		cli.GetCommand(a, cobra.Command{
-			Use:     "get NAME",
-			Short:   "Show a reservation's GPUs and the runs blocking it",
-			Example: `  berth admin reservation get lab-1`,
-		}, cli.Reservations.Get, reservationView),
-		reservationCreateCommand(a), reservationSetCommand(a),
-		cli.DeleteCommand(a, cobra.Command{
-			Use:   "rm NAME...",
-			Short: "Cancel reservations",
-			Long: `Cancel reservations and release their GPUs. The holder's active runs continue.
+	list := cli.ListCommand(a, cobra.Command{
+		Short:   "List active and upcoming reservations",
+		Example: `  berth admin reservation ls`,
+	}, fetchByStart, reservationView)
+
+	get := cli.GetCommand(a, cobra.Command{
+		Use:     "get NAME",
+		Short:   "Show a reservation's GPUs and the runs blocking it",
+		Example: `  berth admin reservation get lab-1`,
+	}, cli.Reservations.Get, reservationView)
+
+	remove := cli.DeleteCommand(a, cobra.Command{
+		Use:   "rm NAME...",
+		Short: "Cancel reservations",
+		Long: `Cancel reservations and release their GPUs. The holder's active runs continue.
 
 You must be the holder, an owner or admin of the holder's workspace, or a cluster admin.`,
-			Example: `  berth admin reservation rm lab-1`,
-		}, cli.Reservations, "reservation %s deleted"))
+		Example: `  berth admin reservation rm lab-1`,
+	}, cli.Reservations, "reservation %s deleted")
+
+	names := cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name })
+	return a.Group("reservation", "Manage GPU reservations", []string{"reservations"}, names,
+		list, get, reservationCreateCommand(a), reservationSetCommand(a), remove)
 }
 
 // reservedForText names the holder of a reservation, which is a user or a whole workspace.
@@ -58,12 +64,17 @@ func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 
 // reservedText describes the reserved GPUs, as in "8 H100 on gpu-1 and 4 H100 on gpu-2".
 func reservedText(n *cli.NameResolver, r *model.Reservation) string {
-	return cmp.Or(strings.Join(output.Map(r.Hosts, func(h model.ReservedHost) string {
+	if len(r.Hosts) == 0 {
+		return "none"
+	}
+
+	perNode := output.Map(r.Hosts, func(h model.ReservedHost) string {
 		if r.GPUType == "" {
 			return words.Count(len(h.GPUs), "GPU") + " on " + n.Node(h.Node)
 		}
 		return fmt.Sprintf("%d %s on %s", len(h.GPUs), r.GPUType, n.Node(h.Node))
-	}), " and "), "none")
+	})
+	return strings.Join(perNode, " and ")
 }
 
 func reservationStatus(r *model.Reservation) string {
@@ -89,7 +100,11 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 			{Title: "ENDS", Cell: func(r *model.Reservation) string { return output.Relative(r.Until) }},
 			{Title: "STARTS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
 			{Title: "ENDS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.Until) }},
-			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Reservation) string { return n.Workspace(r.Workspace) }},
+			{
+				Title: "WORKSPACE",
+				Wide:  true,
+				Cell:  func(r *model.Reservation) string { return n.Workspace(r.Workspace) },
+			},
 			{Title: "ID", Wide: true, Cell: func(r *model.Reservation) string { return r.ID }},
 		},
 		Detail: func(r *model.Reservation) []output.Section { return reservationDetail(n, r) },
@@ -113,7 +128,8 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 					indexes = append(indexes, n.DeviceIndex(&d))
 				}
 			}
-			return []string{n.Node(h.Node), "GPU " + strings.Join(indexes, ", "), words.Cores(h.CPUMilli), words.Size(h.MemoryMiB) + " memory"}
+			gpus := "GPU " + strings.Join(indexes, ", ")
+			return []string{n.Node(h.Node), gpus, words.Cores(h.CPUMilli), words.Size(h.MemoryMiB) + " memory"}
 		})},
 		{Label: "Blocking runs", Rows: output.Map(r.InTheWay, func(run model.RunInTheWay) []string {
 			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stops " + output.Remaining(run.EndsAt)}

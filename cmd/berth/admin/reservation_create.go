@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 
@@ -38,25 +36,34 @@ func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
 
 // parse returns the reservation's start, and either its end or its length in seconds. Both of those are zero if
 // neither flag was given. Without --from, the start is defaultStart.
-func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, seconds int64, err error) {
-	if from = start; f.from != "" {
-		if from, err = quantity.ParseMoment(f.from, now, now); err != nil {
+func (f *periodFlags) parse(now, defaultStart time.Time) (from, until time.Time, seconds int64, err error) {
+	from = defaultStart
+	if f.from != "" {
+		from, err = quantity.ParseMoment(f.from, now, now)
+		if err != nil {
 			return from, until, 0, cli.Usagef("--from: %v", err)
 		}
 	}
 
 	switch {
 	case f.until != "":
-		if until, err = quantity.ParseMoment(f.until, now, slices.MaxFunc([]time.Time{from, now}, time.Time.Compare)); err != nil {
-			err = cli.Usagef("--until: %v", err)
+		// A time such as 18:00 means its next occurrence after the start, or after now if the start has passed.
+		after := from
+		if now.After(from) {
+			after = now
 		}
-	case f.length == nil:
-	case *f.length < time.Second || *f.length > model.MaxReservationPeriod:
-		err = cli.Usagef("--for must be between 1s and %s", words.Duration(model.MaxReservationPeriod))
-	default:
+		until, err = quantity.ParseMoment(f.until, now, after)
+		if err != nil {
+			return from, until, 0, cli.Usagef("--until: %v", err)
+		}
+	case f.length != nil:
+		if *f.length < time.Second || *f.length > model.MaxReservationPeriod {
+			longest := words.Duration(model.MaxReservationPeriod)
+			return from, until, 0, cli.Usagef("--for must be between 1s and %s", longest)
+		}
 		seconds = int64(f.length.Seconds())
 	}
-	return from, until, seconds, err
+	return from, until, seconds, nil
 }
 
 func reservationCreateCommand(a *cli.App) *cobra.Command {
@@ -83,13 +90,21 @@ occurrence. For --until, that's the next one after the start.`,
   berth admin reservation create 2 --from now --for 30m --for-user anna --dry-run`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := cmp.Or(flags.setGPUs(args[0]), cli.RejectBoth(c, "for", "until"), flags.setPeriod(time.Now())); err != nil {
+			if err := flags.setGPUs(args[0]); err != nil {
 				return err
 			}
-			return reserve(a, cli.NewNameResolver(c.Context(), cl), flags.request.DryRun, func(dryRun bool) (*model.Reservation, error) {
+			if err := cli.RejectBoth(c, "for", "until"); err != nil {
+				return err
+			}
+			if err := flags.setPeriod(time.Now()); err != nil {
+				return err
+			}
+
+			create := func(dryRun bool) (*model.Reservation, error) {
 				flags.request.DryRun = dryRun
 				return cl.Reservations.Create(c.Context(), flags.request)
-			})
+			}
+			return reserve(a, cli.NewNameResolver(c.Context(), cl), flags.request.DryRun, create)
 		}),
 	}
 
@@ -123,27 +138,36 @@ func (f *reserveFlags) setGPUs(text string) (err error) {
 // clock, which may differ from ours.
 func (f *reserveFlags) setPeriod(now time.Time) error {
 	from, until, seconds, err := f.parse(now, now)
-	if err == nil && until.IsZero() && seconds == 0 {
-		return cli.Usagef("reservation needs an end time").Advise("Add --for or --until, e.g. --for 4h or --until 18:00")
+	if err != nil {
+		return err
 	}
+	if until.IsZero() && seconds == 0 {
+		return cli.Usagef("reservation needs an end time").
+			Advise("Add --for or --until, e.g. --for 4h or --until 18:00")
+	}
+
 	if !from.Equal(now) {
 		f.request.From = from.Truncate(time.Second)
 	}
 	f.request.Until = until
 	f.request.DurationSeconds = seconds
-	return err
+	return nil
 }
 
 // reserve calls send to create or change a reservation, and prints the result. On a terminal, it first does a dry run
 // and asks for confirmation if any runs would be stopped.
 func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool) (*model.Reservation, error)) error {
 	if !dryRun && !a.Yes && a.IsInteractive() {
-		r, err := send(true)
-		if err == nil && len(r.InTheWay) > 0 {
-			err = a.ConfirmEffects(describeRunsInTheWay(n, r), "Reserve %s from %s?", reservedText(n, r), localMoment(r.From))
-		}
+		preview, err := send(true)
 		if err != nil {
 			return err
+		}
+		if len(preview.InTheWay) > 0 {
+			effects := describeRunsInTheWay(n, preview)
+			err := a.ConfirmEffects(effects, "Reserve %s from %s?", reservedText(n, preview), localMoment(preview.From))
+			if err != nil {
+				return err
+			}
 		}
 	}
 
@@ -156,8 +180,11 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 	if dryRun {
 		head = "dry run (nothing reserved)"
 	}
-	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {
+	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil {
 		return err
+	}
+	if !a.IsForPeople() {
+		return nil
 	}
 
 	a.PrintLine("Starts: %s (%s)", localMoment(r.From), output.Remaining(r.From))

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,11 @@ For time formats, see berth admin reservation create --help-all`,
 			if err != nil {
 				return err
 			}
-			if err := cmp.Or(cli.RejectBoth(c, "for", "until"), period.change(&change, old, time.Now())); err != nil {
+
+			if err := cli.RejectBoth(c, "for", "until"); err != nil {
+				return err
+			}
+			if err := period.change(&change, old, time.Now()); err != nil {
 				return err
 			}
 			if err := cli.RequireChange(c, change); err != nil {
@@ -43,10 +46,12 @@ For time formats, see berth admin reservation create --help-all`,
 			if change.Workspace != "" && change.User == nil {
 				change.User = new("")
 			}
-			return reserve(a, cli.NewNameResolver(c.Context(), cl), change.DryRun, func(dryRun bool) (*model.Reservation, error) {
+
+			update := func(dryRun bool) (*model.Reservation, error) {
 				change.DryRun = dryRun
 				return cl.Reservations.Update(c.Context(), old.ID, change, 0)
-			})
+			}
+			return reserve(a, cli.NewNameResolver(c.Context(), cl), change.DryRun, update)
 		}),
 	}
 
@@ -61,12 +66,17 @@ For time formats, see berth admin reservation create --help-all`,
 
 // change writes a reservation's new period to request. A start of "now" is sent as StartsNow rather than as a time,
 // so that the cluster uses its own clock.
-func (f *periodFlags) change(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) (err error) {
-	var from time.Time
-	from, request.Until, request.DurationSeconds, err = f.parse(now, old.From)
+func (f *periodFlags) change(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) error {
+	from, until, seconds, err := f.parse(now, old.From)
+	if err != nil {
+		return err
+	}
+
+	request.Until = until
+	request.DurationSeconds = seconds
 	request.StartsNow = f.from != "" && from.Equal(now)
 	if f.from != "" && !request.StartsNow {
 		request.From = from.Truncate(time.Second)
 	}
-	return err
+	return nil
 }

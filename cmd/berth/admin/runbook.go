@@ -25,7 +25,8 @@ Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 		Example: `  berth admin runbook
   berth admin runbook node-unreachable`,
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			return output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name }), cobra.ShellCompDirectiveNoFileComp
+			names := output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name })
+			return names, cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -34,7 +35,8 @@ Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 
 			r, known := runbooks.Find(args[0])
 			if !known {
-				return model.Errorf(model.CodeNotFound, "runbook %.40q not found", args[0]).Advise("To list runbooks: `berth admin runbook`")
+				return model.Errorf(model.CodeNotFound, "runbook %.40q not found", args[0]).
+					Advise("To list runbooks: `berth admin runbook`")
 			}
 
 			if a.IsMachineReadable() {
@@ -60,7 +62,12 @@ func runbookCommands(warnings []model.StatusWarning) string {
 	var commands []string
 	for _, w := range warnings {
 		r, known := runbooks.Find(w.Code)
-		if command := "berth admin runbook " + r.Name; known && w.Severity != model.SeverityInfo && !slices.Contains(commands, command) {
+		if !known || w.Severity == model.SeverityInfo {
+			continue
+		}
+
+		command := "berth admin runbook " + r.Name
+		if !slices.Contains(commands, command) {
 			commands = append(commands, command)
 		}
 	}

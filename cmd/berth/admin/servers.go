@@ -24,14 +24,18 @@ An odd number of servers are voters, and a write commits once a majority of them
 The rest are candidates, which replicate the state but don't vote.`,
 		Example: "  berth admin cluster status\n  berth admin cluster status -o wide",
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			all, err := cl.Servers(c.Context())
+			servers, err := cl.Servers(c.Context())
 			if err != nil {
 				return err
 			}
-			if err = output.PrintList(a.Printer, serverView(), all); err == nil && a.IsForPeople() {
+
+			if err := output.PrintList(a.Printer, serverView(), servers); err != nil {
+				return err
+			}
+			if a.IsForPeople() {
 				printUpgrade(c.Context(), a, cl)
 			}
-			return err
+			return nil
 		}),
 	}
 }
@@ -52,7 +56,11 @@ func serverView() output.View[model.Server] {
 			{Title: "INDEX", Cell: func(s *model.Server) string { return fmt.Sprint(s.Index) }},
 			{Title: "LAG", Cell: func(s *model.Server) string { return fmt.Sprint(s.MissingEntries) }},
 			{Title: "CLOCK SKEW", Cell: func(s *model.Server) string { return fmt.Sprintf("%+dms", s.ClockOffsetMS) }},
-			{Title: "CERTIFICATE EXPIRES", Wide: true, Cell: func(s *model.Server) string { return output.Time(s.CertificateExpiresAt) }},
+			{
+				Title: "CERTIFICATE EXPIRES",
+				Wide:  true,
+				Cell:  func(s *model.Server) string { return output.Time(s.CertificateExpiresAt) },
+			},
 			{Title: "VERSION", Cell: func(s *model.Server) string { return s.Version }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: func(s *model.Server) string { return s.Message }},
 		},

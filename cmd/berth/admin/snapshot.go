@@ -43,10 +43,12 @@ existing file is replaced only after the new one is complete.`,
 		Example: `  berth admin cluster snapshot save
   berth admin cluster snapshot save /mnt/backup/berth.snapshot`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			save := func(w io.Writer) error { return cl.SaveSnapshot(c.Context(), w) }
-			file := strings.Join(args, "")
+			file := ""
+			if len(args) > 0 {
+				file = args[0]
+			}
 			if file == "-" {
-				return save(a.Stdout)
+				return cl.SaveSnapshot(c.Context(), a.Stdout)
 			}
 			if file == "" {
 				cluster, err := cl.Cluster(c.Context())
@@ -59,9 +61,10 @@ existing file is replaced only after the new one is complete.`,
 			// Verify the snapshot before WriteFrom puts it in place, so that a bad one never replaces a good one.
 			var head model.SnapshotHeader
 			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) (err error) {
-				if err = save(w); err == nil {
-					head, err = verifyWritten(w)
+				if err := cl.SaveSnapshot(c.Context(), w); err != nil {
+					return err
 				}
+				head, err = verifyWritten(w)
 				return err
 			})
 			if err != nil {
@@ -91,19 +94,35 @@ func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 }
 
 func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
-	err := a.PrintResult(head, file, "saved %s (cluster %s, index %d): %s", file, head.Name, head.Index, contentsText(&head.Contents))
-	if a.IsForPeople() && len(head.Keys) > 0 {
-		a.PrintLine("Back up secret.key too: decrypting the snapshot's secrets requires key %s", strings.Join(head.Keys, ", "))
+	err := a.PrintResult(head, file, "saved %s (cluster %s, index %d): %s",
+		file, head.Name, head.Index, contentsText(&head.Contents))
+	if err != nil {
+		return err
 	}
-	if a.IsForPeople() && head.Contents.Nodes > 1 {
+	if !a.IsForPeople() {
+		return nil
+	}
+
+	if len(head.Keys) > 0 {
+		a.PrintLine("Back up secret.key too: decrypting the snapshot's secrets requires key %s",
+			strings.Join(head.Keys, ", "))
+	}
+	if head.Contents.Nodes > 1 {
 		a.PrintLine("Keep the server's node-id and secret.key: other nodes won't reconnect to a server restored without them")
 	}
-	return err
+	return nil
 }
 
 func contentsText(c *model.StateCounts) string {
-	return strings.Join([]string{words.Count(c.Workspaces, "workspace"), words.Count(c.Instances, "instance"), words.Count(c.LiveRuns, "unfinished run"),
-		words.Count(c.Nodes, "node"), words.Count(c.Volumes, "volume"), words.Money(c.SpentMicroUSD) + " spent"}, ", ")
+	parts := []string{
+		words.Count(c.Workspaces, "workspace"),
+		words.Count(c.Instances, "instance"),
+		words.Count(c.LiveRuns, "unfinished run"),
+		words.Count(c.Nodes, "node"),
+		words.Count(c.Volumes, "volume"),
+		words.Money(c.SpentMicroUSD) + " spent",
+	}
+	return strings.Join(parts, ", ")
 }
 
 func snapshotInspectCommand(a *cli.App) *cobra.Command {

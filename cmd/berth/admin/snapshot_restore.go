@@ -40,7 +40,8 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 				if dryRun {
 					return printRestoration(a, plan)
 				}
-				if err := a.ConfirmEffects(restorationText(plan), "Restore cluster %s?", plan.Snapshot.Name); err != nil {
+				err = a.ConfirmEffects(restorationText(plan), "Restore cluster %s?", plan.Snapshot.Name)
+				if err != nil {
 					return err
 				}
 			}
@@ -56,7 +57,10 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 	return a.WithYesFlag(c)
 }
 
-func sendSnapshot(c *cobra.Command, env local.Env, cl *client.Client, file string, dryRun bool) (*model.RestoreResult, error) {
+// sendSnapshot uploads a snapshot file for the cluster to restore, or only to evaluate if dryRun is set.
+func sendSnapshot(
+	c *cobra.Command, env local.Env, cl *client.Client, file string, dryRun bool,
+) (*model.RestoreResult, error) {
 	f, err := openSnapshot(env, file)
 	if err != nil {
 		return nil, err
@@ -77,40 +81,50 @@ func printRestoration(a *cli.App, r *model.RestoreResult) error {
 
 // restorationText says what a restore would change, or has changed.
 func restorationText(r *model.RestoreResult) []string {
-	h := r.Snapshot
-	lines := []string{fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", h.Name, words.ExactTime(h.TakenAt), h.Index, contentsText(&h.Contents)),
-		fmt.Sprintf("current state (index %d): %s", r.Index, contentsText(&r.Replaced))}
+	head := r.Snapshot
+	takenAt := words.ExactTime(head.TakenAt)
+	contents := contentsText(&head.Contents)
 
+	var lines []string
 	if r.Applied {
-		lines = []string{fmt.Sprintf("cluster %s restored to %s (index %d, incarnation %d): %s",
-			h.Name, words.ExactTime(h.TakenAt), h.Index, r.Incarnation, contentsText(&h.Contents))}
-	}
-
-	add := func(label string, names []string, what, more string) {
-		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf("%s %s%s: %s", words.Count(len(names), what), label, more, joinLimited(names)))
+		lines = []string{
+			fmt.Sprintf("cluster %s restored to %s (index %d, incarnation %d): %s",
+				head.Name, takenAt, head.Index, r.Incarnation, contents),
+		}
+	} else {
+		lines = []string{
+			fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", head.Name, takenAt, head.Index, contents),
+			fmt.Sprintf("current state (index %d): %s", r.Index, contentsText(&r.Replaced)),
 		}
 	}
 
-	add("lost", r.LostWorkspaces, "workspace", "")
-	add("lost", r.LostInstances, "instance", "")
-	add("moved", r.LostVolumes, "volume", ` to new workspace "restored"`)
-	add("detached", r.DetachedVolumes, "volume", " (see berth volume ls)")
-	add("restored", r.RestoredInstances, "deleted instance", "")
-	var left []string
+	var quarantined []string
 	for _, q := range r.Quarantined {
-		left = append(left, cmp.Or(q.Name, q.Run)+" on "+cmp.Or(q.NodeName, q.Node))
+		quarantined = append(quarantined, cmp.Or(q.Name, q.Run)+" on "+cmp.Or(q.NodeName, q.Node))
 	}
 
-	add("quarantined", left, "container", " (still running, GPUs unavailable)")
+	// add appends a line such as "2 instances lost: a, b", unless there are no names.
+	add := func(names []string, noun, verb, detail string) {
+		if len(names) == 0 {
+			return
+		}
+		count := words.Count(len(names), noun)
+		lines = append(lines, fmt.Sprintf("%s %s%s: %s", count, verb, detail, joinLimited(names)))
+	}
+	add(r.LostWorkspaces, "workspace", "lost", "")
+	add(r.LostInstances, "instance", "lost", "")
+	add(r.LostVolumes, "volume", "moved", ` to new workspace "restored"`)
+	add(r.DetachedVolumes, "volume", "detached", " (see berth volume ls)")
+	add(r.RestoredInstances, "deleted instance", "restored", "")
+	add(quarantined, "container", "quarantined", " (still running, GPUs unavailable)")
 	return lines
 }
 
 // joinLimited joins names with commas. It cuts a long list short and says how many names it left out.
 func joinLimited(names []string) string {
-	const most = 20
-	if len(names) > most {
-		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", len(names)-most)
+	const limit = 20
+	if len(names) > limit {
+		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", len(names)-limit)
 	}
 	return strings.Join(names, ", ")
 }

@@ -23,7 +23,7 @@ import (
 
 // StatusCommand returns the "berth status" command.
 func StatusCommand(a *cli.App) *cobra.Command {
-	var isAll bool
+	var showAll bool
 	command := &cobra.Command{
 		Use:   "status",
 		Short: "Show cluster status and warnings",
@@ -39,7 +39,7 @@ with more than 10 nodes. Use --all to see everything.`,
   berth status -o json | jq .devices`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			getStatus := cl.Status
-			if isAll {
+			if showAll {
 				getStatus = cl.UngroupedStatus
 			}
 			s, err := getStatus(c.Context())
@@ -56,7 +56,7 @@ with more than 10 nodes. Use --all to see everything.`,
 			case s.Role == model.NodeWorker:
 				showWorker(a, s)
 			default:
-				if err := showStatus(c.Context(), a, cl, s, isAll); err != nil {
+				if err := showStatus(c.Context(), a, cl, s, showAll); err != nil {
 					return err
 				}
 			}
@@ -70,7 +70,8 @@ with more than 10 nodes. Use --all to see everything.`,
 			return nil
 		}),
 	}
-	command.Flags().BoolVar(&isAll, "all", false, "list every node and problem individually")
+
+	command.Flags().BoolVar(&showAll, "all", false, "list every node and problem individually")
 	return command
 }
 
@@ -82,7 +83,9 @@ func printWarning(a *cli.App, w *model.StatusWarning) {
 	for _, line := range w.AdviceLines() {
 		a.PrintLine("  %s", line)
 	}
-	if w.More != "" && w.Severity != model.SeverityInfo && (w.More != w.Command || !strings.Contains(w.Advice, w.More)) {
+
+	alreadyAdvised := w.More == w.Command && strings.Contains(w.Advice, w.More)
+	if w.More != "" && w.Severity != model.SeverityInfo && !alreadyAdvised {
 		a.PrintLine("  See also: %s", w.More)
 	}
 }
@@ -112,7 +115,8 @@ func showWorker(a *cli.App, s *model.Overview) {
 	})
 }
 
-func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Overview, isAll bool) error {
+// showStatus shows the status of the whole cluster, except for its warnings.
+func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Overview, showAll bool) error {
 	nodes, err := cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
 	if err != nil {
 		return err
@@ -124,9 +128,9 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	}
 
 	n := cli.NewNameResolver(ctx, cl)
-	listsNodes := isAll || len(nodes) <= maxListedNodes
+	listNodes := showAll || len(nodes) <= maxListedNodes
 	nodeCounts := ""
-	if !listsNodes {
+	if !listNodes {
 		nodeCounts = nodeCountsText(s.Nodes)
 	}
 
@@ -147,15 +151,19 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	})
 
 	a.PrintLine("")
-	if listsNodes {
+	if listNodes {
 		if err := output.PrintList(a.Printer, nodeView(n), nodes); err != nil {
 			return err
 		}
 	}
 
 	for _, e := range s.EndingSoon {
-		ending := n.WithID(e.Run, output.Ending(e.EndsAt, e.Message))
-		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, ending)))
+		// Make the commands that the message suggests refer to the right job, owner and workspace.
+		ending := output.Ending(e.EndsAt, e.Message)
+		ending = n.WithID(e.Run, ending)
+		ending = n.WithOwner(e.Owner, e.Name, ending)
+		ending = n.InWorkspace(e.Workspace, ending)
+		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), ending)
 	}
 	return nil
 }
@@ -230,7 +238,8 @@ func deviceCounts(devices []gpu.Device) string {
 		return "none"
 	}
 
-	text := fmt.Sprintf("%d (%s)", total, countsText(counts, []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}))
+	stateOrder := []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}
+	text := fmt.Sprintf("%d (%s)", total, countsText(counts, stateOrder))
 	if bad > 0 {
 		text += fmt.Sprintf(", %d unhealthy or missing", bad)
 	}
@@ -280,17 +289,25 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 // The order in which "berth status" lists instance statuses and run phases.
 var (
 	statusOrder = []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "DELETED"}
-	phaseOrder  = []string{"pending", "assigned", "pulling", "starting", "running", "stopping", "succeeded", "failed", "stopped", "lost"}
+	phaseOrder  = []string{
+		"pending", "assigned", "pulling", "starting", "running", "stopping", "succeeded", "failed", "stopped", "lost",
+	}
 )
 
 // countsText lists the nonzero counts, as in "2 free, 1 held". The names in order come first, and any others follow
 // alphabetically.
 func countsText(counts map[string]int, order []string) string {
+	names := slices.Clone(order)
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		if !slices.Contains(order, name) {
+			names = append(names, name)
+		}
+	}
+
 	var parts []string
-	for _, name := range append(slices.Clone(order), slices.Sorted(maps.Keys(counts))...) {
-		part := fmt.Sprintf("%d %s", counts[name], name)
-		if counts[name] > 0 && !slices.Contains(parts, part) {
-			parts = append(parts, part)
+	for _, name := range names {
+		if counts[name] > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", counts[name], name))
 		}
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")

@@ -34,7 +34,11 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 			{Title: "EXPIRES", Cell: func(j *model.JoinToken) string { return output.Relative(j.ExpiresAt) }},
 			{Title: "CREATED BY", Cell: func(j *model.JoinToken) string { return j.CreatedBy }},
 			{Title: "AGE", Cell: func(j *model.JoinToken) string { return output.Age(j.CreatedAt) }},
-			{Title: "EXPIRES AT", Wide: true, Cell: func(j *model.JoinToken) string { return words.ExactTime(j.ExpiresAt) }},
+			{
+				Title: "EXPIRES AT",
+				Wide:  true,
+				Cell:  func(j *model.JoinToken) string { return words.ExactTime(j.ExpiresAt) },
+			},
 			{Title: "LABELS", Wide: true, Cell: func(j *model.JoinToken) string { return label.Format(j.Labels) }},
 			{Title: "USED BY", Cell: func(j *model.JoinToken) string { return strings.Join(joinedHosts(n, j), ", ") }},
 		},
@@ -42,15 +46,16 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 }
 
 // joinedHosts lists the nodes that joined with a token, each with the address that it connected from.
-func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (hosts []string) {
+func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (nodes []string) {
 	for _, id := range j.Nodes {
 		text := n.Node(id)
-		if i := slices.IndexFunc(j.Hosts, func(h model.JoinedHost) bool { return h.Node == id }); i >= 0 {
+		i := slices.IndexFunc(j.Hosts, func(h model.JoinedHost) bool { return h.Node == id })
+		if i >= 0 {
 			text = j.Hosts[i].Name + " from " + j.Hosts[i].From
 		}
-		hosts = append(hosts, text)
+		nodes = append(nodes, text)
 	}
-	return hosts
+	return nodes
 }
 
 func tokenListCommand(a *cli.App) *cobra.Command {
@@ -72,19 +77,23 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 			for i, text := range args {
 				// The argument may be a whole token, berth-ROLE-ID-SECRET-…. Send only its ID, or the audit log would
 				// record the secret.
-				if parts := strings.Split(text, "-"); len(parts) > 3 && parts[0] == "berth" {
+				parts := strings.Split(text, "-")
+				if len(parts) > 3 && parts[0] == "berth" {
 					args[i] = parts[2]
 				}
 			}
-			return a.ForEach(c.Context(), args, "join token %s revoked", func(id string) error { return cl.Tokens.Delete(c.Context(), id) })
+
+			return a.ForEach(c.Context(), args, "join token %s revoked", func(id string) error {
+				return cl.Tokens.Delete(c.Context(), id)
+			})
 		}),
 	}
 }
 
 func tokenCreateCommand(a *cli.App) *cobra.Command {
-	var token model.CreateJoinTokenRequest
+	var request model.CreateJoinTokenRequest
 	var runs string
-	lasts := new(model.DefaultJoinTokenTTL)
+	ttl := new(model.DefaultJoinTokenTTL)
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the join command",
@@ -103,39 +112,44 @@ command lines.`,
   berth admin cluster token create --uses 20 --label pool=teaching
   berth admin cluster token create | ssh root@gpu-2 berthd join gpu-1:7181`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			token.TTLSeconds = int64(lasts.Seconds())
-			token.NoRuns = runs == "off"
-			made, err := cl.CreateJoinToken(c.Context(), token)
+			request.TTLSeconds = int64(ttl.Seconds())
+			request.NoRuns = runs == "off"
+			issued, err := cl.CreateJoinToken(c.Context(), request)
 			if err != nil {
 				return err
 			}
 
 			if !a.IsForPeople() || !prompt.IsTerminal(a.Stdout) {
-				return a.PrintResult(made, made.ID, "%s", made.Token)
+				return a.PrintResult(issued, issued.ID, "%s", issued.Token)
 			}
-			printJoinLines(a, made)
+			printJoinLines(a, issued)
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role for the new node: worker or server")
-	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with this token")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "token lifetime, e.g. 30m or 7d (default: "+words.Seconds(int64(lasts.Seconds()))+")")
-	addNodeSettingFlags(c, &token.Labels, &runs)
+
+	c.Flags().StringVar(&request.Role, "role", model.NodeWorker, "role for the new node: worker or server")
+	c.Flags().IntVar(&request.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with this token")
+	defaultTTL := words.Seconds(int64(ttl.Seconds()))
+	c.Flags().Var(quantity.DurationFlag(&ttl), "ttl", "token lifetime, e.g. 30m or 7d (default: "+defaultTTL+")")
+	addNodeSettingFlags(c, &request.Labels, &runs)
 	return c
 }
 
 // printJoinLines prints the lines to paste into a shell on the new node. They pass the token in a here-document,
 // because every user on a machine can read command lines. "sudo NAME=TOKEN berthd" would expose it too.
-func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
-	a.PrintLine("Run this as root on the new %s (valid until %s):", made.Role, words.Time(made.ExpiresAt))
-	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {
+func printJoinLines(a *cli.App, issued *model.IssuedJoinToken) {
+	a.PrintLine("Run this as root on the new %s (valid until %s):", issued.Role, words.Time(issued.ExpiresAt))
+	for _, line := range []string{"", "berthd join " + issued.Address + " <<END", issued.Token, "END", ""} {
 		a.PrintLine("%s", line)
 	}
-	if made.Role == model.NodeWorker {
+
+	if issued.Role == model.NodeWorker {
 		a.PrintLine("Then approve the new worker's hardware. To see how, run berth status on this machine.")
 	}
 	a.PrintLine("To see which nodes joined with this token: berth admin cluster token ls")
 }
 
-var tokenIDs = cli.Tokens.All().Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).
+// tokenIDs lists the IDs of valid join tokens for shell completion.
+var tokenIDs = cli.Tokens.All().
+	Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).
 	Names(func(j *model.JoinToken) string { return j.ID })

@@ -70,20 +70,23 @@ func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
 	}
 
 	samples := map[string]gpu.Sample{}
-	for _, r := range list {
-		samples[r.UUID] = r
+	for _, sample := range list {
+		samples[sample.UUID] = sample
 	}
 
 	n := cli.NewNameResolver(ctx, cl)
-	return output.Map(devices, func(d gpu.Device) gpuLoad {
-		l := gpuLoad{Device: d, Values: samples[d.UUID].Values, IdleSince: samples[d.UUID].IdleSince}
+	loads := output.Map(devices, func(d gpu.Device) gpuLoad {
+		sample := samples[d.UUID]
+		load := gpuLoad{Device: d, Values: sample.Values, IdleSince: sample.IdleSince}
 		for _, h := range d.Holders {
-			if owner := n.HolderOwner(h.Run); owner != "" && !slices.Contains(l.Owners, owner) {
-				l.Owners = append(l.Owners, owner)
+			owner := n.HolderOwner(h.Run)
+			if owner != "" && !slices.Contains(load.Owners, owner) {
+				load.Owners = append(load.Owners, owner)
 			}
 		}
-		return l
-	}), nil
+		return load
+	})
+	return loads, nil
 }
 
 func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
@@ -94,13 +97,16 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "GPU", Cell: func(l *gpuLoad) string { return strconv.Itoa(l.Index) }},
 			{Title: "TYPE", Cell: func(l *gpuLoad) string { return l.Type }},
 			{Title: "UTIL", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Utilization) }},
-			{Title: "MEMORY", Cell: func(l *gpuLoad) string { return l.Values.gpuMemory(gpu.MemoryUsed, float64(l.MemoryMiB<<20)) }},
+			{Title: "MEMORY", Cell: func(l *gpuLoad) string {
+				return l.Values.gpuMemory(gpu.MemoryUsed, float64(l.MemoryMiB*bytesPerMiB))
+			}},
 			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power) }},
 			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature) }},
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return output.Age(l.IdleSince) }},
 			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
 			{Title: "USED BY", Cell: func(l *gpuLoad) string {
-				return cmp.Or(holderText(n, &l.Device), string(l.State)) + pressureText(n, l.Holders) + findingsText(&l.Device)
+				usedBy := cmp.Or(holderText(n, &l.Device), string(l.State))
+				return usedBy + pressureText(n, l.Holders) + findingsText(&l.Device)
 			}},
 			{Title: "UUID", Wide: true, Cell: func(l *gpuLoad) string { return l.UUID }},
 		},
@@ -135,7 +141,8 @@ type instanceLoad struct {
 }
 
 func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, error) {
-	running, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Status: string(model.StatusRunning), Array: "*"})
+	filter := client.ListOptions{Status: string(model.StatusRunning), Array: "*"}
+	running, err := cli.ListAll(ctx, cl.Instances, filter)
 	if err != nil {
 		return nil, err
 	}
@@ -150,10 +157,12 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 		values[r.Instance] = r.Values
 	}
 
-	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.HasParts() }) // tasks and ranks have their own rows
-	return output.Map(running, func(i model.Instance) instanceLoad {
-		return instanceLoad{i, values[i.ID]}
-	}), nil
+	// Leave out arrays and gangs, since their tasks and ranks have their own rows.
+	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.HasParts() })
+	loads := output.Map(running, func(i model.Instance) instanceLoad {
+		return instanceLoad{Instance: i, Values: values[i.ID]}
+	})
+	return loads, nil
 }
 
 func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
@@ -174,12 +183,14 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 	}
 }
 
+const bytesPerMiB = 1 << 20
+
 // metrics maps each measured quantity, such as power or temperature, to its current value.
 type metrics map[gpu.Quantity]float64
 
 // format formats a measurement with the function text. It returns "" if the quantity wasn't measured.
-func (l metrics) format(q gpu.Quantity, text func(value float64) string) string {
-	value, known := l[q]
+func (m metrics) format(q gpu.Quantity, text func(value float64) string) string {
+	value, known := m[q]
 	if !known {
 		return ""
 	}
@@ -187,13 +198,15 @@ func (l metrics) format(q gpu.Quantity, text func(value float64) string) string 
 }
 
 // text returns a measurement with its unit.
-func (l metrics) text(q gpu.Quantity) string {
-	return l.format(q, func(value float64) string { return metricText(q, value) })
+func (m metrics) text(q gpu.Quantity) string {
+	return m.format(q, func(value float64) string { return metricText(q, value) })
 }
 
 // gpuMemory returns used and total GPU memory, such as "54/80 GiB". q is the quantity that measures used memory.
-func (l metrics) gpuMemory(q gpu.Quantity, size float64) string {
-	return l.format(q, func(used float64) string { return words.PartOfSize(int64(used)>>20, int64(size)>>20) })
+func (m metrics) gpuMemory(q gpu.Quantity, totalBytes float64) string {
+	return m.format(q, func(used float64) string {
+		return words.PartOfSize(int64(used)/bytesPerMiB, int64(totalBytes)/bytesPerMiB)
+	})
 }
 
 // cores returns the cores in use and the limit, such as 1.5/4.
@@ -205,5 +218,7 @@ func (l *instanceLoad) cores() string {
 // memory returns the memory in use and the limit, such as 15.5/16 GiB.
 func (l *instanceLoad) memory() string {
 	limit := l.ResourcesInUse().MemoryMiB
-	return l.Values.format(model.RunMemoryUsed, func(used float64) string { return words.PartOfSize(int64(used)>>20, limit) })
+	return l.Values.format(model.RunMemoryUsed, func(used float64) string {
+		return words.PartOfSize(int64(used)/bytesPerMiB, limit)
+	})
 }

@@ -53,22 +53,38 @@ func ParseAccess(text string) (Access, error) {
 	subject, who, hasWho := strings.Cut(text, "=")
 	what, port, hasPort := strings.Cut(subject, ":")
 	a := Access{What: what, Port: port, Who: who}
-	switch {
-	case !hasWho || accessForms[what] == "" || hasPort != (what == AccessPort) || hasPort && port == "":
-		return a, fmt.Errorf("invalid value %q (expected %s, %s or %s)", text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
-	case strings.Contains(who, "=") || strings.Contains(port, ","):
+
+	// "port" must be followed by ":PORT", and nothing else may be.
+	portOK := !hasPort
+	if what == AccessPort {
+		portOK = port != ""
+	}
+	if !hasWho || accessForms[what] == "" || !portOK {
+		return a, fmt.Errorf("invalid value %q (expected %s, %s or %s)",
+			text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
+	}
+	if strings.Contains(who, "=") || strings.Contains(port, ",") {
 		return a, fmt.Errorf("%q has more than one access rule (specify each one separately)", text)
-	case who == WhoOwner, who == WhoMembers && what != AccessPort, who == WhoPublic && what != AccessResults:
+	}
+
+	if groupAllowed(what, who) {
 		return a, nil
-	case what != AccessWeb || who == "":
+	}
+
+	// Anything else must be a list of users, which only the web app supports.
+	if what != AccessWeb || who == "" {
 		return a, fmt.Errorf("invalid value %q (expected %s)", text, accessForms[what])
 	}
 	a.Who = WhoOwner
 	for name := range strings.SplitSeq(who, ",") {
-		if name = strings.TrimSpace(name); slices.Contains(accessGroups, name) {
-			return a, fmt.Errorf("can't use %s in a list of users (for a user with that name, write %s%[1]s)", name, userPrefix)
+		name = strings.TrimSpace(name)
+		if slices.Contains(accessGroups, name) {
+			return a, fmt.Errorf("can't use %s in a list of users (for a user with that name, write %s%[1]s)",
+				name, userPrefix)
 		}
-		if name = strings.TrimPrefix(name, userPrefix); name == "" {
+
+		name = strings.TrimPrefix(name, userPrefix)
+		if name == "" {
 			return a, fmt.Errorf("empty username (expected %s)", accessForms[what])
 		}
 		a.Users = append(a.Users, name)
@@ -76,13 +92,28 @@ func ParseAccess(text string) (Access, error) {
 	return a, nil
 }
 
-// AccessGrants returns what is open to others as values of --access.
-func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, publicPorts []string) (grants []string) {
+// groupAllowed reports whether who is a group that can be given access to what.
+func groupAllowed(what, who string) bool {
+	switch who {
+	case WhoOwner:
+		return true
+	case WhoMembers:
+		return what != AccessPort
+	case WhoPublic:
+		return what != AccessResults
+	}
+	return false
+}
+
+// AccessGrants lists everything that is open to someone other than the owner, formatted as values of --access.
+func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, publicPorts []string) []string {
+	var grants []string
 	if web != model.WebOwner && web != WhoOwner {
 		grants = append(grants, AccessWeb+"="+string(web))
 	}
 
-	if names := slices.Clone(webUsers); len(names) > 0 {
+	if len(webUsers) > 0 {
+		names := slices.Clone(webUsers)
 		for i, name := range names {
 			if slices.Contains(accessGroups, name) || strings.HasPrefix(name, userPrefix) {
 				names[i] = userPrefix + name

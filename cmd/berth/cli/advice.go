@@ -69,8 +69,10 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 var (
 	// programOrQuote matches either "berth " or a quoted string. Matching quoted strings keeps them from being
 	// rewritten: they hold data, such as a path or a description, or a command meant for another machine or person.
-	programOrQuote = regexp.MustCompile("(?:^|[ (`\n])berth |" + `(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
-	// commandWords matches the words that may be names of commands.
+	programOrQuote = regexp.MustCompile("(?:^|[ (`\n])berth |" +
+		`(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
+
+	// commandWords matches the leading words that could be command names.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
 
 	// needsNoFlags matches what follows "berth " in a command that only prints help.
@@ -81,28 +83,31 @@ var (
 // receives the command's scope, and whether the command already has a -w flag.
 func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
 	var out strings.Builder
-	done := 0
+	copied := 0 // text[:copied] has been written to out
 	for _, match := range programOrQuote.FindAllStringIndex(text, -1) {
-		if !strings.HasSuffix(text[:match[1]], "berth ") {
-			continue
+		end := match[1]
+		if !strings.HasSuffix(text[:end], "berth ") {
+			continue // a quoted string
 		}
+		start := end - len("berth ")
 
-		start := match[1] - len("berth ")
-		rest := text[match[1]:]
-		after, hasWorkspace := strings.CutPrefix(rest, "-w ")
+		// Skip over "-w WORKSPACE" to get to the command's name.
+		rest, hasWorkspace := strings.CutPrefix(text[end:], "-w ")
 		if hasWorkspace {
-			_, rest, _ = strings.Cut(after, " ")
+			_, rest, _ = strings.Cut(rest, " ")
 		}
 
-		c, _ := FindCommand(root, strings.Fields(commandWords.FindString(rest)))
+		// If no command follows, "berth" is just a word in a sentence.
+		words := strings.Fields(commandWords.FindString(rest))
+		c, _ := FindCommand(root, words)
 		if c == root || needsNoFlags.MatchString(rest) {
 			continue
 		}
 
-		out.WriteString(text[done:start] + program(ScopeOf(c), hasWorkspace) + " ")
-		done = match[1]
+		out.WriteString(text[copied:start] + program(ScopeOf(c), hasWorkspace) + " ")
+		copied = end
 	}
-	return out.String() + text[done:]
+	return out.String() + text[copied:]
 }
 
 // completeCommands adds flags to the commands in text so that they use the same daemon and workspace as this
@@ -110,8 +115,11 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 // BERTH_WORKSPACE and BERTH_CONTEXT become flags too, because people often set them for just one command.
 func (a *App) completeCommands(text string) string {
 	text = withID(a.subject, text)
-	for _, ref := range a.arguments { // advice about anna/train must not lead to the user's own train
-		if owner, name := model.SplitOwnedRef(ref); owner != "" && name != "" && strings.Contains(text, "berth ") {
+
+	// Advice about anna/train must not point at the user's own instance named train.
+	for _, ref := range a.arguments {
+		owner, name := model.SplitOwnedRef(ref)
+		if owner != "" && name != "" && strings.Contains(text, "berth ") {
 			text = addOwner(owner, name, text)
 		}
 	}
@@ -122,7 +130,8 @@ func (a *App) completeCommands(text string) string {
 		}
 
 		words := []string{"berth"}
-		if program, _, _ := strings.Cut(a.Env.Get("SUDO_COMMAND"), " "); filepath.Base(program) == "berth" {
+		sudoProgram, _, _ := strings.Cut(a.Env.Get("SUDO_COMMAND"), " ")
+		if filepath.Base(sudoProgram) == "berth" {
 			words = []string{"sudo", "berth"}
 		}
 
@@ -135,10 +144,16 @@ func (a *App) completeCommands(text string) string {
 		add("--socket", a.Socket)
 		add("--addr", a.Addr)
 		add("--context", a.context)
-		if a.Socket+a.Addr+a.context+a.Env.Get("BERTH_SOCKET")+a.Env.Get("BERTH_ADDR") == "" {
+
+		// BERTH_CONTEXT only applies if nothing else selects the daemon.
+		daemon := cmp.Or(a.Socket, a.Addr, a.context, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
+		if daemon == "" {
 			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
-		if scope == ScopeWorkspace && !hasWorkspace && !model.IsRunToken(a.Env.Get("BERTH_TOKEN")) { // a run has only one workspace
+
+		// Inside a run, there is only one workspace.
+		insideRun := model.IsRunToken(a.Env.Get("BERTH_TOKEN"))
+		if scope == ScopeWorkspace && !hasWorkspace && !insideRun {
 			add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
 		}
 		return strings.Join(words, " ")
@@ -151,8 +166,13 @@ func (a *App) SetSubject(job *model.Instance) { a.subject = job }
 
 // findSubject looks up the subject (see SetSubject) if the command's only argument is an ID.
 func (a *App) findSubject(ctx context.Context, cl *client.Client) {
-	if job, _ := splitPartID(strings.Join(a.arguments, "")); len(a.arguments) == 1 && uuid.Validate(job) == nil {
-		a.subject, _ = cl.Instances.Get(ctx, job) // the command reports any error
+	if len(a.arguments) != 1 {
+		return
+	}
+
+	job, _ := splitPartID(a.arguments[0])
+	if uuid.Validate(job) == nil {
+		a.subject, _ = cl.Instances.Get(ctx, job) // the command itself will report any error
 	}
 }
 
@@ -208,13 +228,19 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 // About is like InWorkspace for a message about an instance. If the instance belongs to someone else, it also adds the
 // owner to the commands, because the name alone could refer to one of the user's own instances.
 func (n *NameResolver) About(inst *model.Instance, text string) string {
-	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), withID(inst, text)))
+	text = withID(inst, text)
+	text = n.WithOwner(inst.Owner, inst.JobName(), text)
+	return n.InWorkspace(inst.Workspace, text)
 }
 
 // EventMessage returns an event's message, with its commands rewritten as in About.
 func (n *NameResolver) EventMessage(e *model.Event) string {
 	text := n.WithOwner(e.Owner, e.InstanceName, e.Message)
-	text = n.WithOwner(e.Owner, numberSuffix.ReplaceAllString(e.InstanceName, ""), text) // a rank's gang, or a task's array
+
+	// A message about a rank or a task may also mention its gang or array.
+	parentName := numberSuffix.ReplaceAllString(e.InstanceName, "")
+	text = n.WithOwner(e.Owner, parentName, text)
+
 	return n.InWorkspace(e.Workspace, text)
 }
 
@@ -223,7 +249,10 @@ var numberSuffix = regexp.MustCompile(`(_\d+)?[-_]\d+$`)
 
 // WithOwner replaces name with OWNER/NAME in the commands in text, unless the user is the owner.
 func (n *NameResolver) WithOwner(owner, name, text string) string {
-	if owner == "" || name == "" || !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
+	if owner == "" || name == "" {
+		return text
+	}
+	if !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
 		return text
 	}
 
@@ -244,7 +273,9 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 // addOwner replaces name with OWNER/NAME in the commands in text. It does the same for the names of an array's tasks
 // and a gang's ranks.
 func addOwner(owner, name, text string) string {
-	return message.ReplaceName(text, name, func(suffix string) string { return LocalQuote(model.OwnedRef(owner, name+suffix)) })
+	return message.ReplaceName(text, name, func(suffix string) string {
+		return LocalQuote(model.OwnedRef(owner, name+suffix))
+	})
 }
 
 // rootKey is the context key for the root command.

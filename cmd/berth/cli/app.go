@@ -103,22 +103,28 @@ func (a *App) client() (*client.Client, error) {
 
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
 	if o.Socket == "" && o.Addr == "" && a.context == "" {
-		o.Socket, o.Addr = a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR")
+		o.Socket = a.Env.Get("BERTH_SOCKET")
+		o.Addr = a.Env.Get("BERTH_ADDR")
 	}
 	if o.Socket != "" && o.Addr != "" {
-		return nil, Usagef("both a socket (%s) and an address (%s) are set", o.Socket, o.Addr).Advise("Use either --socket or --addr")
+		return nil, Usagef("both a socket (%s) and an address (%s) are set", o.Socket, o.Addr).
+			Advise("Use either --socket or --addr")
 	}
 
-	if o.Socket == "" && o.Addr == "" {
-		known, err := loadLogins(a.Env)
+	hasEndpoint := o.Socket != "" || o.Addr != ""
+	if hasEndpoint && a.context != "" {
+		return nil, Usagef("--context can't be combined with --socket or --addr")
+	}
+	if !hasEndpoint {
+		logins, err := loadLogins(a.Env)
 		if err != nil {
 			return nil, err
 		}
-		if o, err = known.clientOptions(cmp.Or(a.context, a.Env.Get("BERTH_CONTEXT"))); err != nil {
+		contextName := cmp.Or(a.context, a.Env.Get("BERTH_CONTEXT"))
+		o, err = logins.clientOptions(contextName)
+		if err != nil {
 			return nil, err
 		}
-	} else if a.context != "" {
-		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
 
 	o.Token = cmp.Or(a.Env.Get("BERTH_TOKEN"), o.Token)
@@ -134,10 +140,11 @@ func (a *App) newClient(o client.Options) (*client.Client, error) {
 	}
 
 	cl, err := client.New(o)
-	if err == nil {
-		cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }
+	if err != nil {
+		return nil, err
 	}
-	return cl, err
+	cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }
+	return cl, nil
 }
 
 // UseWorkspace selects a workspace as if it had been given with --workspace.
@@ -146,13 +153,15 @@ func (a *App) UseWorkspace(ref string) { a.workspace = ref }
 // ConnectionArgs returns the flags that make another berth process connect to the same daemon. They don't include the
 // API key, which the process inherits in BERTH_TOKEN.
 func (a *App) ConnectionArgs() (args []string) {
-	for _, f := range []struct{ name, value string }{
-		{"--socket", a.Socket}, {"--addr", a.Addr}, {"--context", a.context}, {"--workspace", a.workspace},
-	} {
-		if f.value != "" {
-			args = append(args, f.name, f.value)
+	add := func(flag, value string) {
+		if value != "" {
+			args = append(args, flag, value)
 		}
 	}
+	add("--socket", a.Socket)
+	add("--addr", a.Addr)
+	add("--context", a.context)
+	add("--workspace", a.workspace)
 	return args
 }
 
@@ -175,7 +184,8 @@ func (a *App) WithClient(do func(*cobra.Command, *client.Client, []string) error
 func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVar(&a.Socket, "socket", "",
-		"berthd socket path (env: BERTH_SOCKET; default: "+client.DefaultSocket+", or "+client.DefaultAPISocket+" with an API key)")
+		"berthd socket path (env: BERTH_SOCKET; default: "+client.DefaultSocket+
+			", or "+client.DefaultAPISocket+" with an API key)")
 	f.StringVar(&a.Addr, "addr", "", "berthd address, e.g. http://127.0.0.1:7180 (env: BERTH_ADDR)")
 	f.StringVar(&a.context, "context", "", "saved login to use (env: BERTH_CONTEXT)")
 	f.StringVarP(&a.workspace, "workspace", "w", "", "workspace slug or ID (env: BERTH_WORKSPACE)")
@@ -193,12 +203,13 @@ func (a *App) addOutputFlags(root *cobra.Command) {
 
 // checkOutputFormat returns an error if c doesn't support the value of --output.
 func (a *App) checkOutputFormat(c *cobra.Command) error {
-	possible := outputFormats
-	if own, ok := c.Annotations[OutputsAnnotation]; ok && c.Flags().Changed("output") {
-		possible = strings.Fields(own)
+	supported := outputFormats
+	if custom, ok := c.Annotations[OutputsAnnotation]; ok && c.Flags().Changed("output") {
+		supported = strings.Fields(custom)
 	}
-	if !slices.Contains(possible, a.Format) {
-		err := Usagef("unsupported output format %q (expected one of: %s)", a.Format, strings.Join(possible, ", "))
+
+	if !slices.Contains(supported, a.Format) {
+		err := Usagef("unsupported output format %q (expected one of: %s)", a.Format, strings.Join(supported, ", "))
 		return withHint(err, slurmValueHint(c, "output", a.Format))
 	}
 	return nil
@@ -214,19 +225,24 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 		return named, nil
 	}
 
-	switch me, err := cl.Identity(ctx); {
-	case err != nil:
+	me, err := cl.Identity(ctx)
+	if err != nil {
 		return "", err
-	case me.ImplicitWorkspace != "":
+	}
+	if me.ImplicitWorkspace != "" {
 		return me.ImplicitWorkspace, nil
-	case len(me.Workspaces) == 1 && me.Workspaces[0].Archived:
+	}
+	if len(me.Workspaces) == 1 && me.Workspaces[0].Archived {
 		return me.Workspaces[0].Slug, nil
 	}
-	return "", model.Errorf(model.CodeNotFound, "no workspace selected").Advise("Choose one with -w. To list workspaces: `berth workspace ls`")
+	return "", model.Errorf(model.CodeNotFound, "no workspace selected").
+		Advise("Choose one with -w. To list workspaces: `berth workspace ls`")
 }
 
 // WithWorkspace is like WithClient, but also passes do the current workspace, as returned by WorkspaceRef.
-func (a *App) WithWorkspace(do func(c *cobra.Command, cl *client.Client, ref string, args []string) error) func(*cobra.Command, []string) error {
+func (a *App) WithWorkspace(
+	do func(c *cobra.Command, cl *client.Client, ref string, args []string) error,
+) func(*cobra.Command, []string) error {
 	return a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		ref, err := WorkspaceRef(c.Context(), cl, nil)
 		if err != nil {

@@ -27,14 +27,22 @@ func Args(names ...string) cobra.PositionalArgs {
 			}
 		}
 
-		switch {
-		case len(args) < minArgs && c.Name() == "get" && listCommandOf(c.Parent()) != "":
-			return Usagef("%s requires %s", c.CommandPath(), names[0]).Advise("To see what exists: `%s`", listCommandOf(c.Parent()))
-		case len(args) > maxArgs && maxArgs > 0 && c.Parent() == c.Root() && groupOfNoun(c.Root(), args[0]) != nil:
-			return nounError(c, args)
-		case len(args) < minArgs:
-			return withUsage(c, Usagef("%s requires %s", c.CommandPath(), strings.Join(names[len(args):minArgs], " and ")))
-		case len(args) > maxArgs:
+		if len(args) < minArgs {
+			if c.Name() == "get" {
+				if list := listCommandOf(c.Parent()); list != "" {
+					return Usagef("%s requires %s", c.CommandPath(), names[0]).Advise("To see what exists: `%s`", list)
+				}
+			}
+			missing := strings.Join(names[len(args):minArgs], " and ")
+			return withUsage(c, Usagef("%s requires %s", c.CommandPath(), missing))
+		}
+
+		if len(args) > maxArgs {
+			// The extra argument may be a kubectl-style resource type, as in "berth get volume NAME".
+			topLevel := c.Parent() == c.Root()
+			if topLevel && maxArgs > 0 && groupOfNoun(c.Root(), args[0]) != nil {
+				return nounError(c, args)
+			}
 			return withUsage(c, Usagef("unexpected argument %q", args[maxArgs]))
 		}
 		return nil
@@ -60,16 +68,21 @@ func RequireChange(c *cobra.Command, request any) error {
 // ReadRequest reads a YAML or JSON file into v, or standard input if file is "-". It remembers the document, so that
 // if the daemon rejects a field, the error can say where in the file that field is.
 func (a *App) ReadRequest(file string, v any) error {
-	name, read := file, func() ([]byte, error) { return os.ReadFile(a.Env.Path(file)) }
+	name := file
+	var text []byte
+	var err error
 	if file == "-" {
-		name, read = "standard input", func() ([]byte, error) { return io.ReadAll(a.Stdin) }
+		name = "standard input"
+		text, err = io.ReadAll(a.Stdin)
+	} else {
+		text, err = os.ReadFile(a.Env.Path(file))
 	}
-
-	text, err := read()
 	if err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
-	if a.request, err = input.Read(name, text, v); err != nil {
+
+	a.request, err = input.Read(name, text, v)
+	if err != nil {
 		return Usagef("%v", err)
 	}
 	return nil

@@ -20,7 +20,12 @@ func (a *App) Group(use, short string, aliases []string, names NameLister, verbs
 }
 
 // usualAliases holds the aliases for commands that don't declare their own.
-var usualAliases = map[string][]string{"get": {"show"}, "create": {"new"}, "set": {"update"}, "rm": {"delete", "remove"}}
+var usualAliases = map[string][]string{
+	"get":    {"show"},
+	"create": {"new"},
+	"set":    {"update"},
+	"rm":     {"delete", "remove"},
+}
 
 // AddDefaults gives c and its subcommands the usual aliases, an argument count check and shell completion. The last two
 // are derived from the usage line, except that a command with COMMAND in its usage line checks its own arguments.

@@ -44,11 +44,11 @@ func (a *App) Complete(names NameLister) cobra.CompletionFunc {
 // CompleteOne is like Complete, for a command that takes a single name.
 func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	many := a.Complete(names)
-	return func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return func(c *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return many(c, args, start)
+		return many(c, args, prefix)
 	}
 }
 
@@ -57,19 +57,25 @@ func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 // argument of a usage such as "rm NAME...". It leaves c alone if c already has a completion function, or if its first
 // argument is a file or directory.
 func (a *App) completeArguments(c *cobra.Command, names NameLister) {
-	arguments := argumentsOf(c)
-	if c.ValidArgsFunction != nil || len(arguments) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, arguments[0]) {
+	usage := argumentsOf(c)
+	takesPath := len(usage) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, usage[0])
+	if c.ValidArgsFunction != nil || takesPath {
 		return
 	}
 
-	isChoice := func(at int) bool { return at >= 0 && at < len(arguments) && strings.Contains(arguments[at], "|") }
-	c.ValidArgsFunction = func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		repeated := len(arguments) == 1 && strings.Contains(arguments[0], "...")
-		switch at := len(args); {
-		case isChoice(at):
-			return strings.Split(arguments[at], "|"), cobra.ShellCompDirectiveNoFileComp
-		case at < len(arguments) && (at == 0 || isChoice(at-1)), repeated:
-			return a.Complete(names)(c, args, start)
+	repeated := len(usage) == 1 && strings.Contains(usage[0], "...")
+	isChoice := func(i int) bool { return i < len(usage) && strings.Contains(usage[i], "|") }
+	isName := func(i int) bool { return i < len(usage) && (i == 0 || isChoice(i-1)) }
+
+	c.ValidArgsFunction = func(
+		c *cobra.Command, args []string, prefix string,
+	) ([]cobra.Completion, cobra.ShellCompDirective) {
+		position := len(args)
+		switch {
+		case isChoice(position):
+			return strings.Split(usage[position], "|"), cobra.ShellCompDirectiveNoFileComp
+		case repeated || isName(position):
+			return a.Complete(names)(c, args, prefix)
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -77,7 +83,8 @@ func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 
 // isCompleting reports whether a shell has called berth to complete a word.
 func (a *App) isCompleting() bool {
-	return slices.Contains(a.args, cobra.ShellCompRequestCmd) || slices.Contains(a.args, cobra.ShellCompNoDescRequestCmd)
+	return slices.Contains(a.args, cobra.ShellCompRequestCmd) ||
+		slices.Contains(a.args, cobra.ShellCompNoDescRequestCmd)
 }
 
 // CompleteFlag sets the function that completes a flag's values. It does nothing unless a shell is asking for
@@ -92,7 +99,7 @@ func (a *App) CompleteFlag(c *cobra.Command, flag string, complete cobra.Complet
 // completeFlags sets up completion for c's flags that have a fixed set of values or an entry in completions.
 func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if _, complete := c.GetFlagCompletionFunc(f.Name); complete {
+		if _, registered := c.GetFlagCompletionFunc(f.Name); registered {
 			return
 		}
 
@@ -106,20 +113,28 @@ func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.Compl
 
 // excludeNames removes the names that are in used or that contain shell metacharacters.
 func excludeNames(names, used []string) []string {
-	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(used, name) || !model.IsPlain(name) })
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.Contains(used, name) || !model.IsPlain(name)
+	})
 }
 
 // NamesWithRanks returns a NameLister for the instances that fetch returns, including the ranks of gangs.
 func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
-	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
-		all, err := fetch(ctx, cl)
-		for i := range all {
-			names = append(names, all[i].Name)
-			for _, rank := range all[i].GangRanks {
+	return func(ctx context.Context, cl *client.Client) ([]string, error) {
+		instances, err := fetch(ctx, cl)
+		if err != nil {
+			return nil, err
+		}
+
+		var names []string
+		for i := range instances {
+			names = append(names, instances[i].Name)
+			for _, rank := range instances[i].GangRanks {
 				names = append(names, rank.Name)
 			}
 		}
-		return slices.Compact(slices.Sorted(slices.Values(names))), err
+		slices.Sort(names)
+		return slices.Compact(names), nil
 	}
 }
 

@@ -29,7 +29,8 @@ func (a *App) ConfirmOnTerminal(format string, args ...any) error {
 // tells the user to add --yes.
 func (a *App) ConfirmEffects(effects []string, format string, args ...any) error {
 	if !a.IsInteractive() {
-		return Usagef("confirmation required: %s", strings.Join(effects, "; ")).Advise("Nothing was changed. To confirm, add --yes")
+		return Usagef("confirmation required: %s", strings.Join(effects, "; ")).
+			Advise("Nothing was changed. To confirm, add --yes")
 	}
 
 	for _, line := range effects {

@@ -11,7 +11,8 @@ import (
 
 // ContextCommand returns the "berth context" command group. As in kubectl, a context is a named login to a cluster.
 func ContextCommand(a *App) *cobra.Command {
-	return a.Group("context", "Manage saved cluster logins", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a))
+	return a.Group("context", "Manage saved cluster logins", []string{"contexts"}, nil,
+		contextListCommand(a), contextUseCommand(a))
 }
 
 // contextRow is what "berth context ls" shows about a context. It deliberately leaves out the API key.
@@ -27,7 +28,12 @@ func (c *savedLogins) rows() []contextRow {
 	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "berthd on this node"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Logins)) {
 		login := c.Logins[name]
-		rows = append(rows, contextRow{name, c.Current == name, login.endpoint(), login.Workspace})
+		rows = append(rows, contextRow{
+			Name:      name,
+			Current:   c.Current == name,
+			Address:   login.endpoint(),
+			Workspace: login.Workspace,
+		})
 	}
 	return rows
 }
@@ -50,11 +56,11 @@ func contextListCommand(a *App) *cobra.Command {
 		Short:   "List saved logins",
 		Example: `  berth context ls`,
 		RunE: func(*cobra.Command, []string) error {
-			c, err := loadLogins(a.Env)
+			logins, err := loadLogins(a.Env)
 			if err != nil {
 				return err
 			}
-			return output.PrintList(a.Printer, contextView(), c.rows())
+			return output.PrintList(a.Printer, contextView(), logins.rows())
 		},
 	}
 }
@@ -69,19 +75,21 @@ The built-in context "local" connects to berthd on this node.`,
   berth context use local`,
 		ValidArgsFunction: a.contextNames,
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := loadLogins(a.Env)
+			logins, err := loadLogins(a.Env)
 			if err != nil {
 				return err
 			}
-			if _, err := c.clientOptions(args[0]); err != nil {
+
+			// Make sure that the context exists.
+			if _, err := logins.clientOptions(args[0]); err != nil {
 				return err
 			}
 
-			c.Current = args[0]
-			if c.Current == localContext {
-				c.Current = ""
+			logins.Current = args[0]
+			if logins.Current == localContext {
+				logins.Current = ""
 			}
-			if err := c.save(); err != nil {
+			if err := logins.save(); err != nil {
 				return err
 			}
 
@@ -93,9 +101,10 @@ The built-in context "local" connects to berthd on this node.`,
 
 // contextNames is the shell completion function for context names.
 func (a *App) contextNames(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	c, err := loadLogins(a.Env)
+	logins, err := loadLogins(a.Env)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
-	return excludeNames(output.Map(c.rows(), func(r contextRow) string { return r.Name }), args), cobra.ShellCompDirectiveNoFileComp
+	names := output.Map(logins.rows(), func(r contextRow) string { return r.Name })
+	return excludeNames(names, args), cobra.ShellCompDirectiveNoFileComp
 }

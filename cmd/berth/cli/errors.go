@@ -69,7 +69,8 @@ func exitCode(err error) int {
 		return exitNotFound
 	case model.CodeDenied, model.CodeUnauthorized:
 		return exitDenied
-	case model.CodeExists, model.CodeConflict, model.CodeTooManyRequests, model.CodeIdempotencyKeyReused, model.CodeVersionMismatch:
+	case model.CodeExists, model.CodeConflict, model.CodeTooManyRequests,
+		model.CodeIdempotencyKeyReused, model.CodeVersionMismatch:
 		return exitConflict
 	case model.CodeUnavailable:
 		return exitUnavailable
@@ -80,8 +81,10 @@ func exitCode(err error) int {
 // printError writes an error's cause, then details about any invalid fields, then its advice. It writes nothing for a
 // ProcessExitError, because the process has already printed its own message. request can be nil.
 func printError(w io.Writer, err error, request *input.Document) {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok && isJoined(err, joined.Unwrap()) { //nolint:errorlint // only the outermost error
-		for _, one := range joined.Unwrap() {
+	// Print each error from errors.Join separately.
+	multi, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // only the outermost error
+	if ok && isJoined(err, multi.Unwrap()) {
+		for _, one := range multi.Unwrap() {
 			printError(w, one, request)
 		}
 		return

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -21,23 +20,29 @@ import (
 func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	ctx, stop := signal.NotifyContext(context.Background(), endSignals()...)
 	defer stop()
-	defer prompt.EnableANSI(stdout)()
-	defer prompt.EnableANSI(stderr)()
+
+	restoreStdout := prompt.EnableANSI(stdout)
+	defer restoreStdout()
+	restoreStderr := prompt.EnableANSI(stderr)
+	defer restoreStderr()
+
 	return ExecuteContext(ctx, local.ProcessEnv(), newRoot, args, stdin, stdout, stderr)
 }
 
 // ExecuteContext is like Execute, but runs the command in env and doesn't handle signals. Canceling ctx interrupts the
 // command.
-func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
+func ExecuteContext(
+	ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string,
+	stdin, stdout, stderr *os.File,
+) int {
 	out := &checkedFile{File: stdout}
 	a := &App{
-		Printer: &output.Printer{Stdout: out, Env: env},
-		Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()},
+		Printer:    &output.Printer{Stdout: out, Env: env},
+		Console:    prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()},
+		Env:        env,
+		StdoutFile: stdout,
+		args:       args,
 	}
-
-	a.Env = env
-	a.args = args
-	a.StdoutFile = stdout
 	if env.IsNotebookCell() && a.IsInteractive() {
 		a.Stdin = strings.NewReader("") // a prompt would wait forever
 	}
@@ -62,11 +67,8 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	root.SetIn(a.Stdin)
 	root.SetOut(out)
 	root.SetErr(stderr)
-	err := checkCommandExists(root, args)
-	if err == nil {
-		err = explainOlderDaemon(root.ExecuteContextC(context.WithValue(ctx, rootKey{}, root)))
-	}
 
+	err := a.runRoot(ctx)
 	if err == nil && out.writeErr != nil {
 		err = fmt.Errorf("write output: %w", out.writeErr)
 	}
@@ -80,15 +82,39 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	return exitCode(err)
 }
 
-// checkCommandLine runs before every command.
+// runRoot finds the command that the command line names, and runs it.
+func (a *App) runRoot(ctx context.Context) error {
+	if err := checkCommandExists(a.root, a.args); err != nil {
+		return err
+	}
+
+	ctx = context.WithValue(ctx, rootKey{}, a.root)
+	executed, err := a.root.ExecuteContextC(ctx)
+	return explainOlderDaemon(executed, err)
+}
+
+// checkCommandLine runs before every command. It validates the arguments and flags, and sets a.arguments.
 func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 	if c.Name() == cobra.ShellCompRequestCmd {
 		return nil
 	}
-	if names := argumentsOf(c); len(names) > 0 && (strings.HasPrefix(names[0], "NAME") || strings.HasPrefix(names[0], "INSTANCE")) {
-		a.arguments = args
+
+	if usage := argumentsOf(c); len(usage) > 0 {
+		if strings.HasPrefix(usage[0], "NAME") || strings.HasPrefix(usage[0], "INSTANCE") {
+			a.arguments = args
+		}
 	}
-	if err := cmp.Or(checkEmptyArguments(c, args), a.checkFlagValues(c), checkWorkspaceFlag(c), a.checkOutputFormat(c)); err != nil {
+
+	if err := checkEmptyArguments(c, args); err != nil {
+		return err
+	}
+	if err := a.checkFlagValues(c); err != nil {
+		return err
+	}
+	if err := checkWorkspaceFlag(c); err != nil {
+		return err
+	}
+	if err := a.checkOutputFormat(c); err != nil {
 		return err
 	}
 	return a.checkNoun(c, args)

@@ -25,16 +25,20 @@ func flagError(c *cobra.Command, err error) error {
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
-		hint = cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name),
-			commonFlagHint(c, name))
+		commandAndFlag := strings.TrimPrefix(c.CommandPath(), "berth ") + " --" + name
+		hint = cmp.Or(CommandHints[commandAndFlag], unknownFlagHint(c, hyphens, name), commonFlagHint(c, name))
+
 	case errors.As(err, &invalid):
+		flag := invalid.GetFlag()
+		value := invalid.GetValue()
 		cause := errors.Unwrap(invalid)
-		name := invalid.GetFlag().Name
-		text = message.Of(cause).Prefix("--%s: ", name)
-		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
-			text = message.New("--%s: invalid value %q (expected %s)", name, invalid.GetValue(), wanted)
+
+		text = message.Of(cause).Prefix("--%s: ", flag.Name)
+		expected := flagValues[flag.Value.Type()]
+		if expected != "" && isParseError(cause) {
+			text = message.New("--%s: invalid value %q (expected %s)", flag.Name, value, expected)
 		}
-		hint = cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue()))
+		hint = cmp.Or(dockerValueHint(flag.Name, value), slurmValueHint(c, flag.Name, value))
 	}
 
 	if hint == "" && text.Advice == "" {

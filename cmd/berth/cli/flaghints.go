@@ -95,35 +95,43 @@ var LaunchFlags = FlagHints{
 }
 
 // execFlags holds hints for the commands that run something inside an existing container.
-var execFlags = FlagHints{{"u user", "commands run as the image's user"}, {"privileged", "containers are never privileged"}}
+var execFlags = FlagHints{
+	{"u user", "commands run as the image's user"},
+	{"privileged", "containers are never privileged"},
+}
 
-// unknownFlagHint returns the hint for a flag that c doesn't have, or an empty string. hyphens is - or --.
+// hasFlag reports whether c has a flag with the given name.
+func hasFlag(c *cobra.Command, name string) bool { return c.Flags().Lookup(name) != nil }
+
+// unknownFlagHint returns the hint for a flag that c doesn't have, or "" if there is none. hyphens is "-" or "--".
 func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
-	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
-	hint := cmp.Or(credentialFlags.find(name), slurmHintFor(c, hyphens+name))
 	if name == "help-all" {
 		return "use --help, which lists all of this command's flags"
 	}
-	if has("wait") && (name == "d" || name == "detach") {
+	if hasFlag(c, "wait") && (name == "d" || name == "detach") {
 		return "not needed; the command returns right away unless you pass --wait"
 	}
 
-	if has("restart") {
+	// The flags that c does have tell what kind of command it is, and so which tables apply. The first match wins.
+	hint := cmp.Or(credentialFlags.find(name), slurmHintFor(c, hyphens+name))
+	if hasFlag(c, "restart") {
 		hint = cmp.Or(hint, ContainerFlags.find(name))
 	}
-	if has("workdir") {
+	if hasFlag(c, "workdir") {
 		hint = cmp.Or(hint, execFlags.find(name))
 	}
-	if !has("detach") {
+	if !hasFlag(c, "detach") {
 		return hint
 	}
+	hint = cmp.Or(hint, LaunchFlags.find(name))
 
-	const ofProgram = "to pass the flag to your own command, put -- before the command"
-	switch hint = cmp.Or(hint, LaunchFlags.find(name)); {
+	// If the flag follows positional arguments, it may be meant for the user's own command.
+	const dashHint = "to pass the flag to your own command, put -- before the command"
+	switch {
 	case hint == "" && c.Flags().NArg() > 0:
-		return ofProgram
-	case c.Flags().NArg() > 1: // a command without --
-		return hint + "; " + ofProgram
+		return dashHint
+	case c.Flags().NArg() > 1: // a name, and then a command without --
+		return hint + "; " + dashHint
 	}
 	return hint
 }
@@ -139,15 +147,20 @@ var globalFlags = FlagHints{
 
 // commonFlagHint returns the hint for a flag that people try on any command, or "" if there is none.
 func commonFlagHint(c *cobra.Command, name string) string {
-	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
-	switch isForce := name == "force" || name == "f" && (has("yes") || c.Name() == "rm" || c.Name() == "stop"); {
-	case name == "n" && has("tail"):
+	// -f means "force" only on commands that ask for confirmation, delete or stop something.
+	destructive := hasFlag(c, "yes") || c.Name() == "rm" || c.Name() == "stop"
+	meansForce := name == "force" || (name == "f" && destructive)
+	meansAll := name == "all" || name == "a"
+	takesManyNames := strings.Contains(c.Use, "...") && !strings.Contains(c.Use, "COMMAND")
+
+	switch {
+	case name == "n" && hasFlag(c, "tail"):
 		return "use --tail N for the last lines, or --workspace NAME to choose a workspace"
-	case isForce && has("yes"):
+	case meansForce && hasFlag(c, "yes"):
 		return "use --yes to skip the confirmation"
-	case isForce:
+	case meansForce:
 		return "omit the flag; this command can't be forced and doesn't ask for confirmation"
-	case (name == "all" || name == "a") && strings.Contains(c.Use, "...") && !strings.Contains(c.Use, "COMMAND"):
+	case meansAll && takesManyNames:
 		if c.Parent() == c.Root() {
 			return "pass each name as an argument; to list yours: berth ps --mine -o name"
 		}
@@ -213,15 +226,21 @@ func dockerValueHint(flag, value string) string {
 // checkWorkspaceFlag rejects Docker's -w DIR. A workspace's slug or ID never looks like a path.
 func checkWorkspaceFlag(c *cobra.Command) error {
 	f := c.Flags().Lookup("workspace")
-	if f == nil || !f.Changed || !strings.ContainsAny(f.Value.String(), `/\`) && f.Value.String() != "." {
+	if f == nil || !f.Changed {
+		return nil
+	}
+
+	value := f.Value.String()
+	looksLikePath := value == "." || strings.ContainsAny(value, `/\`)
+	if !looksLikePath {
 		return nil
 	}
 
 	const problem = "-w is short for --workspace, not a working directory"
 	switch {
-	case c.Flags().Lookup("workdir") != nil:
-		return Usagef(problem).Advise("Use --workdir %s", LocalQuote(f.Value.String()))
-	case c.Flags().Lookup("upload") != nil:
+	case hasFlag(c, "workdir"):
+		return Usagef(problem).Advise("Use --workdir %s", LocalQuote(value))
+	case hasFlag(c, "upload"):
 		return withHint(Usagef(problem), workdirHint)
 	}
 	return nil

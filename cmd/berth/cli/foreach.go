@@ -23,10 +23,10 @@ func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 // for the name.
 func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
-		err := do(name)
-		if err == nil {
-			a.PrintLine(done, name)
+		if err := do(name); err != nil {
+			return err
 		}
-		return err
+		a.PrintLine(done, name)
+		return nil
 	})
 }

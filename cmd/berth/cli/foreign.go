@@ -27,8 +27,13 @@ func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 
 // flagAliasGroups lists groups of flag names that different commands, or other tools, use for the same thing.
 var flagAliasGroups = [][]string{
-	{"stdin", "interactive"}, {"tail", "last"}, {"status", "state", "phase"}, {"file", "from-file"}, {"dir", "workdir"},
-	{"policy", "storage-policy"}, {"node", "nodes"},
+	{"stdin", "interactive"},
+	{"tail", "last"},
+	{"status", "state", "phase"},
+	{"file", "from-file"},
+	{"dir", "workdir"},
+	{"policy", "storage-policy"},
+	{"node", "nodes"},
 }
 
 // addFlagAliases makes a command that has one flag from a group in flagAliasGroups accept the other names too.
@@ -42,12 +47,14 @@ func addFlagAliases(c *cobra.Command) {
 
 		original := names[at]
 		for _, name := range names {
-			if f.Lookup(name) == nil {
-				f.Func(name, "", func(value string) error { return f.Set(original, value) })
-				alias := f.Lookup(name)
-				alias.Hidden = true
-				alias.NoOptDefVal = f.Lookup(original).NoOptDefVal // a boolean flag needs no value
+			if f.Lookup(name) != nil {
+				continue
 			}
+
+			f.Func(name, "", func(value string) error { return f.Set(original, value) })
+			alias := f.Lookup(name)
+			alias.Hidden = true
+			alias.NoOptDefVal = f.Lookup(original).NoOptDefVal // so that an alias of a boolean flag needs no value
 		}
 	}
 }

@@ -17,24 +17,27 @@ type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], er
 
 // The kinds that commands list, get and delete.
 var (
-	Devices         = kindOf(func(cl *client.Client) client.Collection[gpu.Device] { return cl.Devices })
-	Images          = kindOf(func(cl *client.Client) client.Collection[model.ImageOnNode] { return cl.Images })
-	Instances       = kindOf(func(cl *client.Client) client.Collection[model.Instance] { return cl.Instances })
-	Keys            = kindOf(func(cl *client.Client) client.Collection[model.Key] { return cl.Keys })
-	Nodes           = kindOf(func(cl *client.Client) client.Collection[model.Node] { return cl.Nodes })
-	Queue           = kindOf(func(cl *client.Client) client.Collection[model.QueueEntry] { return cl.Queue })
-	WithdrawnImages = kindOf(func(cl *client.Client) client.Collection[model.WithdrawnImage] { return cl.WithdrawnImages })
-	Registries      = kindOf(func(cl *client.Client) client.Collection[model.Registry] { return cl.Registries })
-	Runs            = kindOf(func(cl *client.Client) client.Collection[model.Run] { return cl.Runs })
-	Shares          = kindOf(func(cl *client.Client) client.Collection[model.ShareOnNode] { return cl.Shares })
-	Targets         = kindOf(func(cl *client.Client) client.Collection[model.NotificationTarget] { return cl.Targets })
-	Templates       = kindOf(func(cl *client.Client) client.Collection[model.Template] { return cl.Templates })
-	Tokens          = kindOf(func(cl *client.Client) client.Collection[model.JoinToken] { return cl.Tokens })
-	Users           = kindOf(func(cl *client.Client) client.Collection[model.User] { return cl.Users })
-	Volumes         = kindOf(func(cl *client.Client) client.Collection[model.Volume] { return cl.Volumes })
-	Workspaces      = kindOf(func(cl *client.Client) client.Collection[model.Workspace] { return cl.Workspaces })
+	Devices    = kindOf(func(cl *client.Client) client.Collection[gpu.Device] { return cl.Devices })
+	Images     = kindOf(func(cl *client.Client) client.Collection[model.ImageOnNode] { return cl.Images })
+	Instances  = kindOf(func(cl *client.Client) client.Collection[model.Instance] { return cl.Instances })
+	Keys       = kindOf(func(cl *client.Client) client.Collection[model.Key] { return cl.Keys })
+	Nodes      = kindOf(func(cl *client.Client) client.Collection[model.Node] { return cl.Nodes })
+	Queue      = kindOf(func(cl *client.Client) client.Collection[model.QueueEntry] { return cl.Queue })
+	Registries = kindOf(func(cl *client.Client) client.Collection[model.Registry] { return cl.Registries })
+	Runs       = kindOf(func(cl *client.Client) client.Collection[model.Run] { return cl.Runs })
+	Shares     = kindOf(func(cl *client.Client) client.Collection[model.ShareOnNode] { return cl.Shares })
+	Targets    = kindOf(func(cl *client.Client) client.Collection[model.NotificationTarget] { return cl.Targets })
+	Templates  = kindOf(func(cl *client.Client) client.Collection[model.Template] { return cl.Templates })
+	Tokens     = kindOf(func(cl *client.Client) client.Collection[model.JoinToken] { return cl.Tokens })
+	Users      = kindOf(func(cl *client.Client) client.Collection[model.User] { return cl.Users })
+	Volumes    = kindOf(func(cl *client.Client) client.Collection[model.Volume] { return cl.Volumes })
+	Workspaces = kindOf(func(cl *client.Client) client.Collection[model.Workspace] { return cl.Workspaces })
 
 	Reservations = kindOf(func(cl *client.Client) client.Collection[model.Reservation] { return cl.Reservations })
+
+	WithdrawnImages = kindOf(func(cl *client.Client) client.Collection[model.WithdrawnImage] {
+		return cl.WithdrawnImages
+	})
 
 	Members  = kindInWorkspace((*client.Client).Members)
 	Projects = kindInWorkspace((*client.Client).Projects)
@@ -42,19 +45,25 @@ var (
 	SSHKeys  = kindInWorkspace((*client.Client).SSHKeys)
 )
 
-func kindOf[T any](of func(*client.Client) client.Collection[T]) Kind[T] {
-	return func(_ context.Context, cl *client.Client) (client.Collection[T], error) { return of(cl), nil }
-}
-
-// kindInWorkspace returns a kind whose collection belongs to the workspace of WorkspaceRef.
-func kindInWorkspace[T any](of func(*client.Client, string) client.Collection[T]) Kind[T] {
-	return func(ctx context.Context, cl *client.Client) (client.Collection[T], error) {
-		ref, err := WorkspaceRef(ctx, cl, nil)
-		return of(cl, ref), err
+// kindOf returns a Kind for one of the client's fixed collections.
+func kindOf[T any](collection func(*client.Client) client.Collection[T]) Kind[T] {
+	return func(_ context.Context, cl *client.Client) (client.Collection[T], error) {
+		return collection(cl), nil
 	}
 }
 
-// Where returns a function that fetches the objects that match *o. Each fetch reads *o, so flags can set it later.
+// kindInWorkspace returns a Kind for a collection in the current workspace, as returned by WorkspaceRef.
+func kindInWorkspace[T any](collection func(*client.Client, string) client.Collection[T]) Kind[T] {
+	return func(ctx context.Context, cl *client.Client) (client.Collection[T], error) {
+		ref, err := WorkspaceRef(ctx, cl, nil)
+		if err != nil {
+			return client.Collection[T]{}, err
+		}
+		return collection(cl, ref), nil
+	}
+}
+
+// Where returns a Fetcher for the objects that match *o. It reads *o on each fetch, so flags can still set it later.
 func (k Kind[T]) Where(o *client.ListOptions) Fetcher[T] {
 	return func(ctx context.Context, cl *client.Client) ([]T, error) {
 		collection, err := k(ctx, cl)
@@ -81,24 +90,33 @@ func (k Kind[T]) Get(ctx context.Context, cl *client.Client, ref string) (*T, er
 type Fetcher[T any] func(context.Context, *client.Client) ([]T, error)
 
 // Only returns a Fetcher for just the objects that wanted returns true for.
-func (fetch Fetcher[T]) Only(isWanted func(*T) bool) Fetcher[T] {
+func (fetch Fetcher[T]) Only(wanted func(*T) bool) Fetcher[T] {
 	return func(ctx context.Context, cl *client.Client) ([]T, error) {
 		items, err := fetch(ctx, cl)
-		return slices.DeleteFunc(items, func(item T) bool { return !isWanted(&item) }), err
+		if err != nil {
+			return nil, err
+		}
+		return slices.DeleteFunc(items, func(item T) bool { return !wanted(&item) }), nil
 	}
 }
 
 // Names returns a NameLister for the fetched objects. It omits duplicate names.
 func (fetch Fetcher[T]) Names(nameOf func(*T) string) NameLister {
-	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
+	return func(ctx context.Context, cl *client.Client) ([]string, error) {
 		items, err := fetch(ctx, cl)
+		if err != nil {
+			return nil, err
+		}
+
+		var names []string
 		seen := map[string]bool{}
 		for i := range items {
-			if name := nameOf(&items[i]); !seen[name] {
+			name := nameOf(&items[i])
+			if !seen[name] {
 				seen[name] = true
 				names = append(names, name)
 			}
 		}
-		return names, err
+		return names, nil
 	}
 }

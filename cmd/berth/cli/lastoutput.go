@@ -27,12 +27,13 @@ func (n *NameResolver) LastOutput(r *model.Run) []string {
 
 	ctx, cancel := context.WithTimeout(n.ctx, lastOutputTimeout)
 	defer cancel()
-	end := &endBuffer{}
-	tail := 2 * lastOutputLines // half of the lines may be empty
-	if n.cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, end) != nil {
+
+	buf := &endBuffer{}
+	tail := 2 * lastOutputLines // allow for half of the lines being empty
+	if err := n.cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, buf); err != nil {
 		return nil
 	}
-	return lastLines(string(end.text))
+	return lastLines(string(buf.text))
 }
 
 // terminalSequence matches a terminal escape sequence, such as one that sets a color.
@@ -41,8 +42,14 @@ var terminalSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
 // lastLines returns the last nonempty lines of text as a terminal would show them.
 func lastLines(text string) (lines []string) {
 	for line := range strings.Lines(text) {
-		line = strings.TrimRight(terminalSequence.ReplaceAllString(line, ""), " \t\r\n")
-		line = line[strings.LastIndexByte(line, '\r')+1:]
+		line = terminalSequence.ReplaceAllString(line, "")
+		line = strings.TrimRight(line, " \t\r\n")
+
+		// Progress bars redraw their line after a carriage return. Keep only the final version.
+		if i := strings.LastIndexByte(line, '\r'); i >= 0 {
+			line = line[i+1:]
+		}
+
 		if runes := []rune(line); len(runes) > lastOutputWidth {
 			line = string(runes[:lastOutputWidth]) + "…"
 		}
@@ -50,7 +57,11 @@ func lastLines(text string) (lines []string) {
 			lines = append(lines, line)
 		}
 	}
-	return lines[max(0, len(lines)-lastOutputLines):]
+
+	if len(lines) > lastOutputLines {
+		lines = lines[len(lines)-lastOutputLines:]
+	}
+	return lines
 }
 
 // endBuffer is a writer that keeps at least the last lastOutputBytes written to it. It grows to twice that size before

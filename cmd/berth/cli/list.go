@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -32,7 +31,9 @@ func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc
 }
 
 // ShowList prints a list once or, with --watch, whenever it changes.
-func ShowList[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFlags, fetch Fetcher[T], view ViewFunc[T]) error {
+func ShowList[T any](
+	ctx context.Context, a *App, cl *client.Client, w *WatchFlags, fetch Fetcher[T], view ViewFunc[T],
+) error {
 	if w.Enabled {
 		return watch(ctx, a, cl, w.timeout, fetch, view)
 	}
@@ -43,11 +44,13 @@ func ShowList[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFla
 	}
 
 	v := view(NewNameResolver(ctx, cl))
-	err = output.PrintList(a.Printer, v, items)
+	if err := output.PrintList(a.Printer, v, items); err != nil {
+		return err
+	}
 	if v.Notes != nil && a.IsForPeople() {
 		printNotes(a, v, items)
 	}
-	return err
+	return nil
 }
 
 // printNotes writes the first few notes about the items to standard error.
@@ -67,25 +70,34 @@ func printNotes[T any](a *App, view output.View[T], items []T) {
 }
 
 // GetCommand returns a command that shows one object once or, with --watch, whenever it changes.
-func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) *cobra.Command {
+func GetCommand[T any](
+	a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T],
+) *cobra.Command {
 	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, args []string) error {
-		return ShowObject(cmd.Context(), a, cl, w, strings.Join(args, ""), get, view) // the argument may be optional
+		ref := "" // some commands make the argument optional
+		if len(args) > 0 {
+			ref = args[0]
+		}
+		return ShowObject(cmd.Context(), a, cl, w, ref, get, view)
 	})
 	return &c
 }
 
 // ShowObject prints an object's detail page. With --watch, it instead prints the object's row whenever it changes.
-func ShowObject[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFlags, ref string,
-	get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) error {
+func ShowObject[T any](
+	ctx context.Context, a *App, cl *client.Client, w *WatchFlags, ref string,
+	get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T],
+) error {
 	if w.Enabled {
-		return watch(ctx, a, cl, w.timeout, func(ctx context.Context, cl *client.Client) ([]T, error) {
+		fetch := func(ctx context.Context, cl *client.Client) ([]T, error) {
 			item, err := get(ctx, cl, ref)
 			if err != nil {
 				return nil, err
 			}
 			return []T{*item}, nil
-		}, view)
+		}
+		return watch(ctx, a, cl, w.timeout, fetch, view)
 	}
 
 	item, err := get(ctx, cl, ref)
@@ -129,15 +141,23 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 // AllDevices returns the devices that match o, sorted by node and index. MIG slices follow their GPU.
 func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
 	devices, err := ListAll(ctx, cl.Devices, o)
-	indexes := map[string]int{}
+	if err != nil {
+		return nil, err
+	}
+
+	indexes := map[string]int{} // keyed by UUID
 	for _, d := range devices {
 		indexes[d.UUID] = d.Index
 	}
 	indexOfGPU := func(d gpu.Device) int { return indexes[cmp.Or(d.Parent, d.UUID)] }
 
 	slices.SortStableFunc(devices, func(x, y gpu.Device) int {
-		return cmp.Or(cmp.Compare(x.Node, y.Node), cmp.Compare(indexOfGPU(x), indexOfGPU(y)),
-			cmp.Compare(x.Parent, y.Parent), cmp.Compare(x.Index, y.Index))
+		return cmp.Or(
+			cmp.Compare(x.Node, y.Node),
+			cmp.Compare(indexOfGPU(x), indexOfGPU(y)),
+			cmp.Compare(x.Parent, y.Parent), // a whole GPU has no parent, so it sorts before its slices
+			cmp.Compare(x.Index, y.Index),
+		)
 	})
-	return devices, err
+	return devices, nil
 }

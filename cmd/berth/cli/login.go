@@ -44,11 +44,13 @@ Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
   berth login 10.0.0.1:7181 --ca-hash 3f1c… --name lab <key.txt`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			switch socket := cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET")); {
+			socket := cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET"))
+			switch {
 			case len(args) > 0:
 				login.Address, err = parseClusterAddress(args[0])
 			case socket == "" && !client.CanRunDaemon:
-				err = Usagef("a cluster address is required because berthd runs only on Linux").Advise("To log in: `berth login ADDRESS`")
+				return Usagef("a cluster address is required because berthd runs only on Linux").
+					Advise("To log in: `berth login ADDRESS`")
 			default:
 				login.Socket, err = a.Env.Abs(cmp.Or(socket, client.DefaultAPISocket))
 			}
@@ -105,13 +107,14 @@ func parseClusterAddress(typed string) (string, error) {
 // logIn verifies the API key with the cluster, saves the login under name, and makes it the current context. If name
 // is empty, it uses the cluster's name.
 func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
-	known, err := loadLogins(a.Env)
+	saved, err := loadLogins(a.Env)
 	if err != nil {
 		return err
 	}
 
 	if login.CAFile != "" {
-		if login.CAFile, err = a.Env.Abs(login.CAFile); err != nil {
+		login.CAFile, err = a.Env.Abs(login.CAFile)
+		if err != nil {
 			return err
 		}
 	}
@@ -120,20 +123,20 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	if err != nil {
 		return err
 	}
-
 	login.Workspace = a.workspace
+
 	name = cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
-		return Usagef("context name %q is reserved for berthd on this node", localContext).Advise("Choose another with --name")
+		return Usagef("context name %q is reserved for berthd on this node", localContext).
+			Advise("Choose another with --name")
 	}
 
-	if known.Logins == nil {
-		known.Logins = map[string]savedLogin{}
+	if saved.Logins == nil {
+		saved.Logins = map[string]savedLogin{}
 	}
-
-	known.Logins[name] = login
-	known.Current = name
-	if err := known.save(); err != nil {
+	saved.Logins[name] = login
+	saved.Current = name
+	if err := saved.save(); err != nil {
 		return err
 	}
 
@@ -162,10 +165,12 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 		if err := confirmAuthority(a, login.Address, hash); err != nil {
 			return nil, err
 		}
-		login.CAHash, o.CAHash = hash, hash
+		login.CAHash = hash
+		o.CAHash = hash
 	}
 
-	if login.Token, err = readAPIKey(a, login.endpoint()); err != nil {
+	login.Token, err = readAPIKey(a, login.endpoint())
+	if err != nil {
 		return nil, err
 	}
 
@@ -198,10 +203,15 @@ func readAPIKey(a *App, address string) (string, error) {
 	}
 
 	key, err := a.ReadSecret("API key for "+address+": ", "")
-	key = strings.Trim(key, " \uFEFF") // in a pipe, cmd.exe adds a blank, and PowerShell may add a byte order mark
-	if err == nil && key == "" {
-		err = Usagef("an API key is required (set BERTH_TOKEN or pipe it to stdin)").
+	if err != nil {
+		return "", err
+	}
+
+	// When the key is piped in, cmd.exe adds a space and PowerShell may add a byte order mark.
+	key = strings.Trim(key, " \uFEFF")
+	if key == "" {
+		return "", Usagef("an API key is required (set BERTH_TOKEN or pipe it to stdin)").
 			Advise("To get one, ask an admin to run: `berth member add YOU --key`")
 	}
-	return key, err
+	return key, nil
 }

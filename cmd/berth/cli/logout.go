@@ -18,7 +18,7 @@ import (
 
 // LogoutCommand returns the "berth logout" command.
 func LogoutCommand(a *App) *cobra.Command {
-	var revokes bool
+	var revoke bool
 	c := &cobra.Command{
 		Use:   "logout [CONTEXT]",
 		Short: "Remove a saved login from this machine",
@@ -31,7 +31,13 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
   berth logout lab --revoke`,
 		ValidArgsFunction: a.contextNames,
 		RunE: func(c *cobra.Command, args []string) error {
-			err := logOut(c.Context(), a, cmp.Or(args...), revokes)
+			name := ""
+			if len(args) > 0 {
+				name = args[0]
+			}
+			err := logOut(c.Context(), a, name, revoke)
+
+			// This is worth knowing whether or not there was a login to remove.
 			if a.Env.Get("BERTH_TOKEN") != "" {
 				a.PrintNote("BERTH_TOKEN is set, so commands will still use that key")
 				a.PrintNote("To clear it: %s", unsetCommand("BERTH_TOKEN"))
@@ -39,13 +45,13 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 			return err
 		},
 	}
-	c.Flags().BoolVar(&revokes, "revoke", false, "also revoke the API key, on all machines that use it")
+	c.Flags().BoolVar(&revoke, "revoke", false, "also revoke the API key, on all machines that use it")
 	return c
 }
 
 // chooseLogin returns the name of the context selected by the argument, the flags or the environment, with the same
 // precedence as in App.client. An address or socket must match exactly one login, or the named one if there is a name.
-func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
+func (a *App) chooseLogin(saved *savedLogins, name string) (string, error) {
 	if name != "" && a.context != "" && name != a.context {
 		return "", Usagef("two contexts specified: %s and %s", name, a.context)
 	}
@@ -53,11 +59,12 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	name = cmp.Or(name, a.context)
 	addr := a.Addr
 	socket := a.Socket
-	if name+addr+socket == "" {
-		addr, socket = a.Env.Get("BERTH_ADDR"), a.Env.Get("BERTH_SOCKET")
+	if name == "" && addr == "" && socket == "" {
+		addr = a.Env.Get("BERTH_ADDR")
+		socket = a.Env.Get("BERTH_SOCKET")
 	}
-	if addr+socket == "" {
-		return cmp.Or(name, a.Env.Get("BERTH_CONTEXT"), known.Current, localContext), nil
+	if addr == "" && socket == "" {
+		return cmp.Or(name, a.Env.Get("BERTH_CONTEXT"), saved.Current, localContext), nil
 	}
 
 	// Errors don't matter here: an invalid address or path simply matches no login.
@@ -65,69 +72,80 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	fullSocket, _ := a.Env.Abs(socket)
 
 	var matches []string
-	for _, other := range slices.Sorted(maps.Keys(known.Logins)) {
-		login := known.Logins[other]
-		if (name == "" || name == other) && (addr == "" || login.endpoint() == fullAddr) && (socket == "" || login.endpoint() == fullSocket) {
-			matches = append(matches, other)
+	for _, candidate := range slices.Sorted(maps.Keys(saved.Logins)) {
+		login := saved.Logins[candidate]
+		nameMatches := name == "" || name == candidate
+		addrMatches := addr == "" || login.endpoint() == fullAddr
+		socketMatches := socket == "" || login.endpoint() == fullSocket
+		if nameMatches && addrMatches && socketMatches {
+			matches = append(matches, candidate)
 		}
 	}
 
-	switch endpoint := cmp.Or(addr, socket); len(matches) {
+	endpoint := cmp.Or(addr, socket)
+	switch len(matches) {
 	case 0:
-		return "", model.Errorf(model.CodeNotFound, "no matching login for %s", endpoint).Advise("To list your logins: `berth context ls`")
+		return "", model.Errorf(model.CodeNotFound, "no matching login for %s", endpoint).
+			Advise("To list your logins: `berth context ls`")
 	case 1:
 		return matches[0], nil
 	default:
-		return "", Usagef("multiple logins for %s: %s", endpoint, strings.Join(matches, ", ")).Advise("Choose one: `berth logout CONTEXT`")
+		return "", Usagef("multiple logins for %s: %s", endpoint, strings.Join(matches, ", ")).
+			Advise("Choose one: `berth logout CONTEXT`")
 	}
 }
 
 // logOut removes a saved login, and revokes its API key if revoke is set. name is the command's argument, if any.
-func logOut(ctx context.Context, a *App, name string, revokes bool) error {
-	known, err := loadLogins(a.Env)
+func logOut(ctx context.Context, a *App, name string, revoke bool) error {
+	saved, err := loadLogins(a.Env)
 	if err != nil {
 		return err
 	}
-	if name, err = a.chooseLogin(known, name); err != nil {
+	name, err = a.chooseLogin(saved, name)
+	if err != nil {
 		return err
 	}
 
-	login, ok := known.Logins[name]
-	switch {
-	case name == localContext:
-		return model.Errorf(model.CodeNotFound, "not logged in: the local context uses your Unix account, not an API key").
-			Advise("To list your logins: `berth context ls`")
-	case !ok:
+	if name == localContext {
+		const problem = "not logged in: the local context uses your Unix account, not an API key"
+		return model.Errorf(model.CodeNotFound, problem).Advise("To list your logins: `berth context ls`")
+	}
+	login, ok := saved.Logins[name]
+	if !ok {
 		return Usagef("context %q not found", name).Advise("To list contexts: `berth context ls`")
 	}
 
-	id, _, _ := model.ParseKey(login.Token)
-	if revokes { // first, so that a failure leaves the key for another try
-		if err := revokeLogin(ctx, login, id); err != nil {
-			return message.Errorf("still logged in: can't revoke the API key: %w", err).Advise("To log out anyway, omit --revoke")
+	// Revoke the key before deleting the login, so that the user still has it for another try if that fails.
+	keyID, _, _ := model.ParseKey(login.Token) // empty if berth didn't issue the token
+	if revoke {
+		if err := revokeLogin(ctx, login, keyID); err != nil {
+			return message.Errorf("still logged in: can't revoke the API key: %w", err).
+				Advise("To log out anyway, omit --revoke")
 		}
 	}
 
-	delete(known.Logins, name)
-	wasCurrent := known.Current == name
+	delete(saved.Logins, name)
+	wasCurrent := saved.Current == name
 	if wasCurrent {
-		known.Current = ""
+		saved.Current = ""
 	}
-	if err := known.save(); err != nil {
+	if err := saved.save(); err != nil {
 		return err
 	}
 
 	a.PrintLine("Logged out of %s (context %s)", login.endpoint(), name)
-	if revokes {
-		a.PrintLine("API key %s revoked", id)
+	if revoke {
+		a.PrintLine("API key %s revoked", keyID)
 	} else {
 		// Bypass a.PrintNote, which would add flags to the suggested command that select the login we just removed.
 		a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
-			cmp.Or(id, "ID"))
+			cmp.Or(keyID, "ID"))
 	}
 
-	if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil && wasCurrent {
-		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
+	if wasCurrent {
+		if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil {
+			a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
+		}
 	}
 	return nil
 }

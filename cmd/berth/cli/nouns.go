@@ -59,36 +59,46 @@ func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	}
 
 	usage := argumentsOf(c)
-	isBeforeNames := len(args) > 1 && len(usage) == 1 && strings.Contains(usage[0], "...")
-	isListing := c.Name() == "get" && c.Parent() == c.Root() && strings.HasSuffix(args[0], "s")
-	if !isBeforeNames && !isListing {
+	precedesNames := len(args) > 1 && len(usage) == 1 && strings.Contains(usage[0], "...")
+	meansList := c.Name() == "get" && c.Parent() == c.Root() && strings.HasSuffix(args[0], "s")
+	if !precedesNames && !meansList {
 		return nil
 	}
-	if exists, err := a.isName(c, args[0]); exists || err != nil {
+
+	exists, err := a.isName(c, args[0])
+	if err != nil {
 		return err
+	}
+	if exists {
+		return nil
 	}
 	return nounError(c, args)
 }
 
 // isName reports whether word is the name of an object that c can act on.
-func (a *App) isName(c *cobra.Command, word string) (exists bool, err error) {
+func (a *App) isName(c *cobra.Command, word string) (bool, error) {
+	// For a command in a group, shell completion already knows the valid names.
 	if c.Parent() != c.Root() {
 		names, _ := c.ValidArgsFunction(c, nil, word)
 		return slices.Contains(names, word), nil
 	}
 
-	err = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+	lookUp := a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 		_, err := cl.Instances.Get(c.Context(), word)
 		if model.CodeOf(err) == model.CodeNotFound && acceptsVolumes(c) {
 			_, err = cl.Volumes.Get(c.Context(), word)
 		}
 		return err
-	})(c, nil)
+	})
 
+	err := lookUp(c, nil)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // acceptsVolumes reports whether a top-level command takes the names of volumes as well as instances.
@@ -98,11 +108,15 @@ func acceptsVolumes(c *cobra.Command) bool { return c.Name() == "keep" || c.Name
 func nounError(c *cobra.Command, args []string) error {
 	err := Usagef("expected a name, but %q is a resource type", args[0])
 	group := groupOfNoun(c.Root(), args[0])
-	meant, rest := FindCommand(group, []string{c.Name()})
-	switch list := listCommandOf(group); {
-	case len(args) == 1 && list != "":
+	if list := listCommandOf(group); list != "" && len(args) == 1 {
 		return err.Advise("To list them: `%s`", list)
-	case meant == c, group.Name() == "volume" && acceptsVolumes(c):
+	}
+
+	// Look for the same verb in the noun's group.
+	meant, rest := FindCommand(group, []string{c.Name()})
+	nounIsRedundant := meant == c || (group.Name() == "volume" && acceptsVolumes(c))
+	switch {
+	case nounIsRedundant:
 		return err.Advise("Run the command again without %q", args[0])
 	case c.Parent() != c.Root(): // "berth member rm user NAME" doesn't mean "berth admin user rm"
 		return withUsage(c, err)
@@ -119,13 +133,16 @@ func nounError(c *cobra.Command, args []string) error {
 
 // listCommandOf returns the command line that lists a group's objects, or "" if there is none.
 func listCommandOf(group *cobra.Command) string {
-	switch list, rest := FindCommand(group, []string{"ls"}); {
-	case !group.HasParent():
+	if !group.HasParent() {
 		return "berth ps -a"
-	case group.Name() == "job":
-		return jobsHint
-	case len(rest) == 0:
-		return list.CommandPath()
 	}
-	return ""
+	if group.Name() == "job" {
+		return jobsHint
+	}
+
+	list, rest := FindCommand(group, []string{"ls"})
+	if len(rest) > 0 {
+		return ""
+	}
+	return list.CommandPath()
 }

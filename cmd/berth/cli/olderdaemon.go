@@ -21,41 +21,55 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		return err
 	}
 
-	own := c.Root().Version
+	// Find the flags behind the fields that the daemon doesn't know at all, as opposed to those with unknown values.
 	var flags []string
 	for _, field := range unknown.Fields {
-		if flag := flagOfField(c, field); flag != "" && !slices.Contains(unknown.Values, field) {
+		flag := flagOfField(c, field)
+		if flag != "" && !slices.Contains(unknown.Values, field) {
 			flags = append(flags, flag)
 		}
 	}
 
-	what := strings.Join(flags, " and ")
+	clientVersion := c.Root().Version
+	var unsupported string
 	switch {
-	case what != "": // this client has the flags, so they are no typing errors
-	case unknown.Version == own:
+	case len(flags) > 0:
+		// This client accepted the flags, so they aren't typos.
+		unsupported = strings.Join(flags, " and ")
+	case unknown.Version == clientVersion:
 		return err
 	case len(unknown.Fields) == 0:
-		what = "this command"
-	default: // a wrong value and a field of a file may be typing errors
-		unknown.Err.Message += fmt.Sprintf(" (berthd is version %s and this client is %s; you may need to upgrade berthd)", unknown.Version, own)
+		unsupported = "this command"
+	default:
+		// An unknown value, or an unknown field in a file, could be a typo, so keep the daemon's error.
+		const format = " (berthd is version %s and this client is %s; you may need to upgrade berthd)"
+		unknown.Err.Message += fmt.Sprintf(format, unknown.Version, clientVersion)
 		return err
 	}
 
-	return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, what).
-		Advise("Upgrade berthd to %s to match this client", own)
+	return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, unsupported).
+		Advise("Upgrade berthd to %s to match this client", clientVersion)
 }
 
 // flagOfField guesses which flag on the command line set a request field, such as --idle-timeout for
 // spec.idle_timeout_seconds. It returns "" if no flag has a similar name.
-func flagOfField(c *cobra.Command, path string) (best string) {
-	field, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")
+func flagOfField(c *cobra.Command, path string) string {
+	// Spell the last element of the path like a flag, without any index.
+	field := path[strings.LastIndex(path, ".")+1:]
+	field, _, _ = strings.Cut(field, "[")
 	field = strings.ReplaceAll(field, "_", "-")
+
+	// An exact match wins. Failing that, the longest similar name does.
+	best := ""
 	c.Flags().Visit(func(f *pflag.Flag) {
-		isSimilar := strings.HasPrefix(field, f.Name) || strings.HasSuffix(f.Name, field)
+		if best == "--"+field {
+			return
+		}
+
 		flag := "--" + f.Name
-		hasExactMatch := best == "--"+field
-		isBetter := f.Name == field || len(flag) > len(best)
-		if isSimilar && isBetter && !hasExactMatch {
+		similar := strings.HasPrefix(field, f.Name) || strings.HasSuffix(f.Name, field)
+		better := f.Name == field || len(flag) > len(best)
+		if similar && better {
 			best = flag
 		}
 	})

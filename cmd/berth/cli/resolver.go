@@ -17,24 +17,39 @@ import (
 // NameResolver looks up related information for a table or detail page, mostly the names behind IDs. It fetches each
 // list once, when it's first needed. It ignores errors, because the output can always fall back on showing the ID.
 type NameResolver struct {
-	ctx        context.Context
-	cl         *client.Client
-	nodes      map[string]string
-	workspaces map[string]string
-	instances  map[string]string       // by id of the instance, and by id of its latest run
-	devices    map[string][]gpu.Device // by node
-	projects   map[string]string
-	pressure   map[string]string  // by id of the run; filled together with instances
-	owners     map[string]string  // by id of the latest run of an instance
-	past       map[string]string  // names in the events, by id of an instance, run or volume; nil: not requested yet
-	queue      []model.QueueEntry // nil: not requested yet
-	current    string             // slug or id of the workspace of the call; empty: not requested yet
-	user       string             // of the call; empty: not requested yet
+	ctx context.Context
+	cl  *client.Client
 
-	foreign map[string]*model.Instance // those of instances that have NeedsID
+	// These caches are nil until they're first needed.
+	nodes      map[string]string       // names, keyed by node ID
+	workspaces map[string]string       // slugs, keyed by workspace ID
+	instances  map[string]string       // names, keyed by both instance ID and the ID of its latest run
+	devices    map[string][]gpu.Device // keyed by node ID
+	projects   map[string]string       // titles, keyed by project ID
 
-	mayLackJobs    bool // instances has only the newest jobs
-	singleRequests int  // number of calls of findOlderJob
+	// pressure and owners are filled in along with instances, and are keyed by run ID.
+	pressure map[string]string
+	owners   map[string]string
+
+	// past holds the names that events mention, keyed by instance, run or volume ID. It's nil until first needed.
+	past map[string]string
+
+	// queue is the first page of the queue. It's nil until first needed.
+	queue []model.QueueEntry
+
+	// current is the slug or ID of the command's workspace, and user is the caller's name. Each is empty until first
+	// needed.
+	current string
+	user    string
+
+	// foreign holds the instances that commands must refer to by ID (see Instance.NeedsID), keyed like instances.
+	foreign map[string]*model.Instance
+
+	// mayLackJobs is set if instances holds only the newest jobs.
+	mayLackJobs bool
+
+	// singleRequests counts the calls to findOlderJob.
+	singleRequests int
 }
 
 // NewNameResolver returns a resolver that uses ctx for all its requests. It never refreshes what it has fetched, so
@@ -76,11 +91,14 @@ func (n *NameResolver) Instance(id string) string {
 	if job, suffix := splitPartID(id); suffix != "" {
 		return n.Instance(job) + suffix
 	}
-	if n.instances == nil && id != "" {
-		n.addInstances(recentJobs)
-	}
-	if _, known := n.instances[id]; !known && id != "" && n.mayLackJobs {
-		n.findOlderJob(id)
+
+	if id != "" {
+		if n.instances == nil {
+			n.addInstances(recentJobs)
+		}
+		if _, known := n.instances[id]; !known && n.mayLackJobs {
+			n.findOlderJob(id)
+		}
 	}
 	return cmp.Or(n.instances[id], id)
 }
@@ -88,23 +106,26 @@ func (n *NameResolver) Instance(id string) string {
 // Object returns the name of a node, workspace, instance or project. It also finds instances, runs and volumes that
 // stored events mention, even if they've been deleted. It returns any other ID unchanged.
 func (n *NameResolver) Object(id string) string {
-	if uuid.Validate(id) == nil {
-		for _, find := range []func(string) string{n.Node, n.Workspace, n.Instance, n.Project} {
-			if name := find(id); name != id {
-				return name
-			}
+	if uuid.Validate(id) != nil {
+		// The ID of a task or rank is its job's UUID plus a suffix.
+		if job, suffix := splitPartID(id); suffix != "" {
+			return n.Object(job) + suffix
 		}
-		return cmp.Or(n.pastName(id), id)
+		return id
 	}
-	if job, suffix := splitPartID(id); suffix != "" {
-		return n.Object(job) + suffix
+
+	for _, find := range []func(string) string{n.Node, n.Workspace, n.Instance, n.Project} {
+		if name := find(id); name != id {
+			return name
+		}
 	}
-	return id
+	return cmp.Or(n.pastName(id), id)
 }
 
 // splitPartID splits the ID of a task or rank into its job's ID and the rest. For any other ID, the suffix is empty.
 func splitPartID(id string) (job, suffix string) {
-	job = id[:min(len(id), len(uuid.Nil.String()))]
+	uuidLength := len(uuid.Nil.String())
+	job = id[:min(len(id), uuidLength)]
 	if uuid.Validate(job) != nil {
 		return id, ""
 	}
@@ -113,7 +134,8 @@ func splitPartID(id string) (job, suffix string) {
 
 // InstanceOfRun returns the name of a run's instance, followed by "(deleted)" if the instance no longer exists.
 func (n *NameResolver) InstanceOfRun(r *model.Run) string {
-	if name := n.Instance(r.Instance); name != r.Instance || name == "" {
+	name := n.Instance(r.Instance)
+	if name != r.Instance || name == "" {
 		return name
 	}
 	return strings.TrimSpace(n.pastName(r.Instance) + " (deleted)")
@@ -125,8 +147,10 @@ func (n *NameResolver) pastName(id string) string {
 		n.past = map[string]string{}
 		events, _ := ListAll(n.ctx, n.cl.Events, client.ListOptions{})
 		for i := range events {
-			if e := &events[i]; e.InstanceName != "" {
-				n.past[e.Instance], n.past[e.Object] = e.InstanceName, e.InstanceName
+			e := &events[i]
+			if e.InstanceName != "" {
+				n.past[e.Instance] = e.InstanceName
+				n.past[e.Object] = e.InstanceName
 			}
 		}
 	}
@@ -159,17 +183,22 @@ func (n *NameResolver) addInstances(jobs int) {
 }
 
 func (n *NameResolver) addInstance(i *model.Instance) {
-	n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
+	n.instances[i.ID] = i.Name
+	n.instances[i.Run] = i.Name
 	n.pressure[i.Run] = i.ResourcePressure()
 	n.owners[i.Run] = i.Owner
 	if i.NeedsID {
-		n.foreign[i.ID], n.foreign[cmp.Or(i.Run, i.ID)] = i, i
+		n.foreign[i.ID] = i
+		if i.Run != "" {
+			n.foreign[i.Run] = i
+		}
 	}
 }
 
 // findOlderJob adds a job that wasn't among the recent ones to the cache, given its ID or the ID of one of its runs.
 func (n *NameResolver) findOlderJob(id string) {
-	if n.singleRequests++; n.singleRequests > maxSingleRequests {
+	n.singleRequests++
+	if n.singleRequests > maxSingleRequests {
 		n.addInstances(0)
 		return
 	}
@@ -203,7 +232,9 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 
 	for i := range n.queue {
 		e := &n.queue[i]
-		if job, _ := splitPartID(e.Instance); slices.Contains([]string{e.Instance, e.Gang, job}, instance) && e.Position > 0 {
+		job, _ := splitPartID(e.Instance)
+		matches := instance == e.Instance || instance == e.Gang || instance == job
+		if matches && e.Position > 0 {
 			return e
 		}
 	}

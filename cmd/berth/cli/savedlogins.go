@@ -49,7 +49,10 @@ func ConfigDir(env local.Env) (string, error) {
 	}
 
 	home, err := env.HomeDir()
-	return filepath.Join(home, ".config", "berth"), err
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(home, ".config", "berth"), nil
 }
 
 // loadLogins reads the configuration file. A missing file means no logins.
@@ -67,16 +70,17 @@ func loadLogins(env local.Env) (*savedLogins, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read saved logins: %w", err)
 	}
-	if open := platform.FindExposure(c.path, info); open != nil {
-		return nil, Usagef("API keys in %s are readable by other users (%s)", c.path, open.Cause).
-			Advise("To fix it: %s. If you share this machine, also rotate the keys: `berth key rotate ID`", open.Remedy)
+	if exposure := platform.FindExposure(c.path, info); exposure != nil {
+		return nil, Usagef("API keys in %s are readable by other users (%s)", c.path, exposure.Cause).
+			Advise("To fix it: %s. If you share this machine, also rotate the keys: `berth key rotate ID`",
+				exposure.Remedy)
 	}
 
 	text, err := os.ReadFile(env.Path(c.path))
-	if err == nil {
-		err = toml.Unmarshal(text, c)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("read saved logins from %s: %w", c.path, err)
+	}
+	if err := toml.Unmarshal(text, c); err != nil {
 		return nil, fmt.Errorf("read saved logins from %s: %w", c.path, err)
 	}
 	return c, nil
@@ -89,39 +93,40 @@ func (c *savedLogins) save() error {
 	}
 
 	text, err := toml.Marshal(c)
-	if err == nil {
-		err = output.WritePrivate(c.path, text)
-	}
 	if err != nil {
+		return fmt.Errorf("save login: %w", err)
+	}
+	if err := output.WritePrivate(c.path, text); err != nil {
 		return fmt.Errorf("save login: %w", err)
 	}
 	return nil
 }
 
 // clientOptions returns the client options for the named context, or for the current one if name is empty.
-func (c *savedLogins) clientOptions(named string) (client.Options, error) {
-	name := cmp.Or(named, c.Current)
+func (c *savedLogins) clientOptions(name string) (client.Options, error) {
+	name = cmp.Or(name, c.Current)
 	if name == "" || name == localContext {
 		return client.Options{}, nil
 	}
-	k, ok := c.Logins[name]
+
+	login, ok := c.Logins[name]
 	if !ok {
 		return client.Options{}, Usagef("context %q not found", name).
 			Advise("List contexts with `berth context ls`, or add one with `berth login ADDRESS`")
 	}
-	return k.options(), nil
+	return login.options(), nil
 }
 
-func (k *savedLogin) options() client.Options {
+func (l *savedLogin) options() client.Options {
 	return client.Options{
-		Addr:      k.Address,
-		Socket:    k.Socket,
-		Token:     k.Token,
-		CAHash:    k.CAHash,
-		CAFile:    k.CAFile,
-		Workspace: k.Workspace,
+		Addr:      l.Address,
+		Socket:    l.Socket,
+		Token:     l.Token,
+		CAHash:    l.CAHash,
+		CAFile:    l.CAFile,
+		Workspace: l.Workspace,
 	}
 }
 
 // endpoint returns the login's address or socket, whichever is set.
-func (k *savedLogin) endpoint() string { return cmp.Or(k.Address, k.Socket) }
+func (l *savedLogin) endpoint() string { return cmp.Or(l.Address, l.Socket) }

@@ -68,16 +68,17 @@ var SlurmOptions = []SlurmOption{
 
 // SlurmHint returns the hint for a Slurm option, such as --time or -N, or "" if there is none.
 func SlurmHint(option string) string {
-	at := slices.IndexFunc(SlurmOptions, func(o SlurmOption) bool { return slices.Contains(strings.Fields(o.Names), option) })
-	if at < 0 {
-		return ""
+	for _, o := range SlurmOptions {
+		if slices.Contains(strings.Fields(o.Names), option) {
+			return o.Hint
+		}
 	}
-	return SlurmOptions[at].Hint
+	return ""
 }
 
 // slurmHintFor is like SlurmHint, but returns "" unless c is a command that configures a job or an instance.
 func slurmHintFor(c *cobra.Command, option string) string {
-	if c.Flags().Lookup("max-duration") == nil {
+	if !hasFlag(c, "max-duration") {
 		return ""
 	}
 	return SlurmHint(option)
@@ -85,9 +86,11 @@ func slurmHintFor(c *cobra.Command, option string) string {
 
 // slurmValueHint returns the hint for an invalid flag value that looks like Slurm's syntax, or "" if it doesn't.
 func slurmValueHint(c *cobra.Command, flag, value string) string {
-	isSlurmTime := value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-' // such as 90 or 1-12:00:00
+	// Slurm's times look like 90 or 1-12:00:00.
+	slurmTime := value != "" && value[0] != '-' && strings.Trim(value, "0123456789:-") == ""
+
 	switch {
-	case flag == "max-duration" && isSlurmTime:
+	case flag == "max-duration" && slurmTime:
 		return slurmHintFor(c, "--time")
 	case flag == "gpus" && strings.Contains(value, ":"):
 		return slurmHintFor(c, "--gres")

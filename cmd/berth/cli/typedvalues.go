@@ -26,10 +26,11 @@ func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 // checkEmptyArguments rejects empty arguments, except within a command that will run in a container.
 func checkEmptyArguments(c *cobra.Command, args []string) error {
 	if strings.Contains(c.Use, "COMMAND") {
-		if strings.Contains(c.Use, "[NAME]") && c.ArgsLenAtDash() == 0 {
+		nameOmitted := strings.Contains(c.Use, "[NAME]") && c.ArgsLenAtDash() == 0
+		if nameOmitted || len(args) == 0 {
 			return nil
 		}
-		args = args[:min(1, len(args))]
+		args = args[:1] // the rest is the container's command
 	}
 
 	if slices.Contains(args, "") {
@@ -40,19 +41,30 @@ func checkEmptyArguments(c *cobra.Command, args []string) error {
 
 // checkFlagValues returns the first error that checkFlagValue finds among the flags on the command line. It parses the
 // command line again, because a flag doesn't remember what was typed.
-func (a *App) checkFlagValues(c *cobra.Command) (err error) {
+func (a *App) checkFlagValues(c *cobra.Command) error {
+	// Neither Find nor ParseAll can fail, because cobra has already done the same with these arguments.
 	_, args, _ := c.Root().Find(a.args)
-	_ = c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error { // cobra has parsed the same arguments already
-		switch kind, _ := pflag.UnquoteUsage(f); {
-		case err != nil:
-		case value == "" && f.Annotations[allowEmptyAnnotation] == nil:
-			err = Usagef("--%s can't be empty", f.Name).Advise(emptyHint)
-		case kind == "duration" || f.Name == "since":
-			if cause := quantity.RejectPlus(value); cause != nil {
-				err = Usagef("--%s: %v", f.Name, cause)
-			}
+	var firstErr error
+	_ = c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error {
+		if firstErr == nil {
+			firstErr = checkFlagValue(f, value)
 		}
 		return nil
 	})
-	return err
+	return firstErr
+}
+
+// checkFlagValue rejects two things that pflag accepts: an empty value, and a duration with a plus sign.
+func checkFlagValue(f *pflag.Flag, value string) error {
+	if value == "" && f.Annotations[allowEmptyAnnotation] == nil {
+		return Usagef("--%s can't be empty", f.Name).Advise(emptyHint)
+	}
+
+	kind, _ := pflag.UnquoteUsage(f)
+	if kind == "duration" || f.Name == "since" {
+		if err := quantity.RejectPlus(value); err != nil {
+			return Usagef("--%s: %v", f.Name, err)
+		}
+	}
+	return nil
 }

@@ -41,7 +41,8 @@ forwards it to your own computer.`,
 			path := "/ui/"
 			if len(args) > 0 {
 				var err error
-				if path, err = openingPath(c.Context(), cl, args[0]); err != nil {
+				path, err = openingPath(c.Context(), cl, args[0])
+				if err != nil {
 					return err
 				}
 			}
@@ -59,8 +60,12 @@ forwards it to your own computer.`,
 
 			page := strings.TrimRight(base, "/") + path + "#code=" + code.Code
 			a.PrintLine("%s", page)
-			if !noOpen && hasDesktop(a.Env) && openBrowser(c.Context(), a.Env, page) == nil {
-				return nil
+
+			// If the browser doesn't start, the user can still open the URL by hand.
+			if !noOpen && hasDesktop(a.Env) {
+				if err := openBrowser(c.Context(), a.Env, page); err == nil {
+					return nil
+				}
 			}
 			if command := tunnelCommand(a.Env, base); command != "" {
 				a.PrintNote("To open it from another computer, run this there first: %s", command)
@@ -80,11 +85,17 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 	}
 
 	for _, endpoint := range access.Endpoints {
-		if page, err := url.Parse(endpoint.WebAppURL); err == nil && endpoint.WebAppURL != "" {
-			label, _, _ := strings.Cut(page.Hostname(), ".")
-			// again=1 keeps berthd from reloading the path. A reload would drop the login code in the URL's fragment.
-			return "/ui/open?again=1&app=" + url.QueryEscape(label), nil
+		if endpoint.WebAppURL == "" {
+			continue
 		}
+		page, err := url.Parse(endpoint.WebAppURL)
+		if err != nil {
+			continue // another endpoint may have a usable URL
+		}
+
+		// again=1 keeps berthd from reloading the path. A reload would drop the login code in the URL's fragment.
+		label, _, _ := strings.Cut(page.Hostname(), ".")
+		return "/ui/open?again=1&app=" + url.QueryEscape(label), nil
 	}
 
 	if access.Status != model.StatusRunning {
@@ -98,7 +109,7 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 
 // hasDesktop reports whether a browser started on this machine would appear in front of the user.
 func hasDesktop(env local.Env) bool {
-	hasDisplay := goruntime.GOOS != "linux" || env.Get("DISPLAY")+env.Get("WAYLAND_DISPLAY") != ""
+	hasDisplay := goruntime.GOOS != "linux" || env.Get("DISPLAY") != "" || env.Get("WAYLAND_DISPLAY") != ""
 	return hasDisplay && env.Get("SSH_CONNECTION") == ""
 }
 
@@ -111,7 +122,8 @@ func openBrowser(ctx context.Context, env local.Env, address string) error {
 	}
 
 	file := filepath.Join(dir, "berth", "ui.html")
-	text := fmt.Sprintf("<!doctype html><meta charset=utf-8><meta http-equiv=refresh content=\"0; url=%s\">\n", html.EscapeString(address))
+	text := fmt.Sprintf("<!doctype html><meta charset=utf-8><meta http-equiv=refresh content=\"0; url=%s\">\n",
+		html.EscapeString(address))
 	if err := output.WritePrivate(file, []byte(text)); err != nil {
 		return err
 	}
@@ -138,9 +150,15 @@ func tunnelCommand(env local.Env, address string) string {
 	if err != nil || !IsLoopback(u.Hostname()) {
 		return ""
 	}
-	host, _ := os.Hostname()                                                           // empty after an error
-	if connection := strings.Fields(env.Get("SSH_CONNECTION")); len(connection) == 4 { // client, its port, this host, its port
+
+	host, _ := os.Hostname() // if this fails, the command gets a placeholder
+
+	// SSH_CONNECTION is "CLIENT_IP CLIENT_PORT SERVER_IP SERVER_PORT". Prefer the address that the user connected to.
+	connection := strings.Fields(env.Get("SSH_CONNECTION"))
+	if len(connection) == 4 {
 		host = connection[2]
 	}
-	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, cmp.Or(env.Get("USER"), "USER"), cmp.Or(host, "HOST"))
+
+	user := cmp.Or(env.Get("USER"), "USER")
+	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, user, cmp.Or(host, "HOST"))
 }

@@ -119,7 +119,9 @@ const (
 // showHelp runs when a group is called without a subcommand. Someone who types a plural, such as "berth images",
 // expects a list, so it points them to the list command instead of printing the help.
 func showHelp(c *cobra.Command, _ []string) error {
-	if list := listCommandOf(c); c.HasParent() && strings.HasSuffix(c.CalledAs(), "s") && list != "" {
+	list := listCommandOf(c)
+	calledAsPlural := c.HasParent() && strings.HasSuffix(c.CalledAs(), "s")
+	if calledAsPlural && list != "" {
 		return Usagef("%s requires a subcommand", c.CommandPath()).Advise("To list %s: `%s`", c.CalledAs(), list)
 	}
 	return c.Help()
@@ -142,19 +144,35 @@ func checkCommandExists(root *cobra.Command, args []string) error {
 
 // withoutFlags returns the positional arguments before "--". Like cobra, it assumes that an unknown flag takes a value.
 func withoutFlags(args []string) (words []string) {
-	for i := 0; i < len(args) && args[i] != "--"; i++ {
-		switch arg := args[i]; {
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
+		switch {
+		case arg == "--":
+			return words
 		case !strings.HasPrefix(arg, "-"):
 			words = append(words, arg)
-		case slices.Contains([]string{"-h", "--help", "-v", "--version", "--no-headers"}, arg), strings.Contains(arg, "="):
-		case strings.HasPrefix(arg, "--") || len(arg) == 2:
+		case takesNextArgument(arg):
 			i++
 		}
 	}
 	return words
 }
 
-// suggestCommand returns the advice for words that name no subcommand of a group.
+// takesNextArgument reports whether a flag, as typed, is followed by its value in a separate argument.
+func takesNextArgument(flag string) bool {
+	switch flag {
+	case "-h", "--help", "-v", "--version", "--no-headers":
+		return false
+	}
+	if strings.Contains(flag, "=") {
+		return false
+	}
+
+	// A longer argument with a single hyphen, such as -ojson, already includes its value.
+	return strings.HasPrefix(flag, "--") || len(flag) == len("-o")
+}
+
+// suggestCommand returns the advice to give when words[0] isn't a subcommand of group.
 func suggestCommand(group *cobra.Command, words []string) string {
 	// Look for a hint, starting with the most specific key: the group's path and up to two unknown words.
 	path := strings.Fields(group.CommandPath())[1:]
@@ -163,7 +181,9 @@ func suggestCommand(group *cobra.Command, words []string) string {
 	if typed[0] == "job" && len(typed) > 1 { // e.g. "berth job stop" for "berth stop"
 		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
 	}
-	if hint = cmp.Or(hint, CommandHints[strings.Join(typed[:len(path)+1], " ")]); !group.HasParent() {
+	upToFirstUnknown := strings.Join(typed[:len(path)+1], " ")
+	hint = cmp.Or(hint, CommandHints[upToFirstUnknown])
+	if !group.HasParent() {
 		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
 	}
 	if hint != "" {
@@ -189,7 +209,8 @@ func suggestCommand(group *cobra.Command, words []string) string {
 // path, or "" if there is none.
 func findElsewhere(root *cobra.Command, name string) string {
 	for _, path := range [][]string{{name}, {"admin", name}} {
-		if other, rest, _ := root.Find(path); len(rest) == 0 && other.IsAvailableCommand() {
+		other, rest, _ := root.Find(path) // can't fail, because the root and groups accept any arguments
+		if len(rest) == 0 && other.IsAvailableCommand() {
 			return other.CommandPath()
 		}
 	}

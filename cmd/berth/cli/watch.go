@@ -40,7 +40,9 @@ const watchInterval = 2 * time.Second
 
 // watch prints all objects, and then each object again whenever it changes. It fetches the objects after each event,
 // and at least every watchInterval. It returns nil when ctx is canceled or the timeout expires.
-func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T]) error {
+func watch[T any](
+	ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T],
+) error {
 	ctx, cancel := WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -51,7 +53,7 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 	defer tick.Stop()
 
 	shown := map[string][]byte{}
-	t := a.NewTable()
+	table := a.NewTable()
 	for {
 		items, err := fetch(ctx, cl)
 		if ctx.Err() != nil {
@@ -66,7 +68,7 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 		if err != nil {
 			return err
 		}
-		if err := output.PrintChanges(a.Printer, t, view, changed); err != nil {
+		if err := output.PrintChanges(a.Printer, table, view, changed); err != nil {
 			return err
 		}
 
@@ -88,7 +90,9 @@ func changedItems[T any](shown map[string][]byte, view output.View[T], items []T
 		if err != nil {
 			return nil, err
 		}
-		if id := view.IDOf(&items[i]); !bytes.Equal(shown[id], text) {
+
+		id := view.IDOf(&items[i])
+		if !bytes.Equal(shown[id], text) {
 			shown[id] = text
 			changed = append(changed, items[i])
 		}
@@ -115,13 +119,20 @@ func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{
 			}
 		}
 	}()
-	return events, func() { cancel(); <-ended }
+
+	stop = func() {
+		cancel()
+		<-ended
+	}
+	return events, stop
 }
 
 // ShowLive shows a list on a terminal and redraws it every interval, until ctx is canceled, when it returns nil. It
 // prints the list just once if once is set, or if the output isn't a table on a terminal.
-func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
-	fetch Fetcher[T], newView ViewFunc[T]) error {
+func ShowLive[T any](
+	ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
+	fetch Fetcher[T], newView ViewFunc[T],
+) error {
 	show := func(screen *output.Screen) error {
 		items, err := fetch(ctx, cl)
 		if err != nil {
@@ -146,7 +157,8 @@ func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, 
 	defer tick.Stop()
 
 	for {
-		if err := show(screen); err != nil && ctx.Err() == nil {
+		err := show(screen)
+		if err != nil && ctx.Err() == nil {
 			return err
 		}
 
