@@ -107,7 +107,7 @@ func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 // interactive, it asks whether to stop them and tries again.
 func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string, f *deviceRepairFlags) error {
 	if f.request.Reboot {
-		if err := warnOfOnlyServer(ctx, a, cl, ref); err != nil {
+		if err := warnIfOnlyServer(ctx, a, cl, ref); err != nil {
 			return err
 		}
 	}
@@ -147,8 +147,8 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	return message.Errorf("failed to repair %s: %s", d.Name, order.Message).Advise("The GPU remains out of service")
 }
 
-// warnOfOnlyServer warns that a reboot will take the cluster down if the GPU's node is the only server.
-func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+// warnIfOnlyServer warns that a reboot will take the cluster down if the GPU's node is the only server.
+func warnIfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	d, err := cl.Devices.Get(ctx, ref)
 	if err != nil {
 		return err

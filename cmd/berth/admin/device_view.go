@@ -19,7 +19,7 @@ import (
 func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 	usedBy := func(d *gpu.Device) string {
 		users := cmp.Or(holderText(n, d), reservationText(d))
-		return withTolerated(users, d)
+		return withHostProcesses(users, d)
 	}
 	reason := func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }
 	messages := func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }
@@ -63,7 +63,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Reserved for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
 		{Label: "Repair", Text: repairText(d)},
-		{Label: "Health check", Text: checkedText(d)},
+		{Label: "Health check", Text: lastHealthCheckText(d)},
 		{Label: "Used by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
 			return []string{n.HolderName(h.Run), words.Percent(int64(h.Milli)), holderState(h), h.Run}
 		})},
@@ -160,8 +160,8 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	return strings.Join(holders, ", ")
 }
 
-// withTolerated appends the host processes that are using a device to the description of its holders.
-func withTolerated(holders string, d *gpu.Device) string {
+// withHostProcesses appends the host processes that are using a device to the description of its holders.
+func withHostProcesses(holders string, d *gpu.Device) string {
 	if len(d.Tolerated) == 0 {
 		return holders
 	}

@@ -57,8 +57,8 @@ Who can use an image depends on who imports it:
 	return c
 }
 
-// importedImage is an image that was stored on a node by an import, pull or save.
-type importedImage struct {
+// storedImage is an image that was stored on a node by an import, pull or save.
+type storedImage struct {
 	model.NodeImage
 
 	// Node is the node's name, or empty for the node that the CLI is connected to.
@@ -77,7 +77,7 @@ func importToNodes(
 		}
 	}
 
-	var done []importedImage
+	var done []storedImage
 	var errs []error
 	for _, node := range nodes {
 		o.Node = node
@@ -88,7 +88,7 @@ func importToNodes(
 		errs = append(errs, err)
 
 		for _, image := range images {
-			done = append(done, importedImage{NodeImage: image, Node: node})
+			done = append(done, storedImage{NodeImage: image, Node: node})
 		}
 	}
 
@@ -155,7 +155,7 @@ func sendArchive(
 }
 
 // printStored prints a line for each image, such as "image demo:1 imported on gpu-1", where verb is "imported".
-func printStored(a *cli.App, images []importedImage, verb string) error {
+func printStored(a *cli.App, images []storedImage, verb string) error {
 	switch {
 	case a.IsMachineReadable():
 		return a.WriteDocument(images)

@@ -44,11 +44,11 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model
 	display := a.NewProgress()
 	progress := pullProgress{}
 	shownTenth := int64(-1)
-	var done []importedImage
+	var done []storedImage
 	_, pullErr := cl.PullImage(ctx, request, func(e model.NodePullEvent) {
 		progress[e.Node] = e
 		if e.Image != nil {
-			done = append(done, importedImage{NodeImage: *e.Image, Node: e.Node})
+			done = append(done, storedImage{NodeImage: *e.Image, Node: e.Node})
 		}
 		if e.Progress == nil {
 			return
@@ -70,11 +70,11 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model
 	if len(done) == 0 {
 		return pullErr
 	}
-	slices.SortFunc(done, func(x, y importedImage) int { return strings.Compare(x.Node, y.Node) })
+	slices.SortFunc(done, func(x, y storedImage) int { return strings.Compare(x.Node, y.Node) })
 
 	// The image is the same on all nodes, so people get a single line that lists them.
 	if !a.IsMachineReadable() {
-		nodes := output.Map(done, func(i importedImage) string { return i.Node })
+		nodes := output.Map(done, func(i storedImage) string { return i.Node })
 		done = done[:1]
 		done[0].Reference = request.Reference
 		done[0].Node = strings.Join(nodes, ", ")

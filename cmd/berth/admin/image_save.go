@@ -38,7 +38,7 @@ credential files such as ~/.ssh. If you already have an image with this name, it
 			if err != nil {
 				return err
 			}
-			return printStored(a, []importedImage{{NodeImage: image.NodeImage, Node: image.NodeName}}, "saved")
+			return printStored(a, []storedImage{{NodeImage: image.NodeImage, Node: image.NodeName}}, "saved")
 		}),
 	}
 }
@@ -61,7 +61,7 @@ Publishing fails if the image contains one of your secrets.`,
 			if err != nil {
 				return err
 			}
-			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "published to the workspace")
+			return printStored(a, []storedImage{{NodeImage: image.NodeImage}}, "published to the workspace")
 		}),
 	}
 	c.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "skip scanning the image for secrets")

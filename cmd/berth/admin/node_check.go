@@ -175,8 +175,8 @@ func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	return strings.Join(parts, ", ")
 }
 
-// checkedText returns the result and time of a GPU's latest health check, or "" if it has never had one.
-func checkedText(d *gpu.Device) string {
+// lastHealthCheckText returns the result and time of a GPU's latest health check, or "" if it has never had one.
+func lastHealthCheckText(d *gpu.Device) string {
 	if d.HealthCheck == nil {
 		return ""
 	}

@@ -65,7 +65,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, current.RoleProblem)
 		case current.Role == role:
 			// A promotion isn't complete until the leader has heard from the new server.
-			if role == model.NodeWorker || isAnsweringServer(ctx, cl, n.ID) {
+			if role == model.NodeWorker || isHealthyServer(ctx, cl, n.ID) {
 				return current, nil
 			}
 		case current.NextRole == "":
@@ -78,8 +78,8 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		Advise("The change is still in progress. Check the node's berthd log and `berth admin cluster status`")
 }
 
-// isAnsweringServer reports whether the leader considers a node a healthy server.
-func isAnsweringServer(ctx context.Context, cl *client.Client, node string) bool {
+// isHealthyServer reports whether the leader considers a node a healthy server.
+func isHealthyServer(ctx context.Context, cl *client.Client, node string) bool {
 	servers, err := cl.Servers(ctx)
 	if err != nil {
 		return false // the caller will ask again

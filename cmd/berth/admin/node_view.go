@@ -135,7 +135,7 @@ func nodeDetail(names *cli.NameResolver, n *model.Node) []output.Section {
 			names.DeviceIndex(&d), d.UUID, d.Type, string(d.State),
 			deviceHealth(&d), holderText(names, &d), problemCause(&d),
 		}
-		if checked := checkedText(&d); checked != "" {
+		if checked := lastHealthCheckText(&d); checked != "" {
 			row = append(row, "health check: "+checked)
 		}
 		return row

@@ -163,7 +163,7 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 			return err
 		}
 		if len(preview.InTheWay) > 0 {
-			effects := describeRunsInTheWay(n, preview)
+			effects := describeBlockingRuns(n, preview)
 			err := a.ConfirmEffects(effects, "Reserve %s from %s?", reservedText(n, preview), localMoment(preview.From))
 			if err != nil {
 				return err
@@ -189,7 +189,7 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 
 	a.PrintLine("Starts: %s (%s)", localMoment(r.From), output.Remaining(r.From))
 	a.PrintLine("Ends:   %s (after %s)", localMoment(r.Until), words.Duration(r.Until.Sub(r.From)))
-	for _, line := range describeRunsInTheWay(n, r) {
+	for _, line := range describeBlockingRuns(n, r) {
 		a.PrintLine("%s", line)
 	}
 
@@ -202,7 +202,7 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 	return nil
 }
 
-func describeRunsInTheWay(n *cli.NameResolver, r *model.Reservation) []string {
+func describeBlockingRuns(n *cli.NameResolver, r *model.Reservation) []string {
 	return output.Map(r.InTheWay, func(run model.RunInTheWay) string {
 		return fmt.Sprintf("blocking run %s (%s, workspace %s) will be stopped and requeued by %s",
 			run.Name, run.User, n.Workspace(run.Workspace), words.Time(run.EndsAt))

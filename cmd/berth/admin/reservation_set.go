@@ -35,7 +35,7 @@ For time formats, see berth admin reservation create --help-all`,
 			if err := cli.RejectBoth(c, "for", "until"); err != nil {
 				return err
 			}
-			if err := period.change(&change, old, time.Now()); err != nil {
+			if err := period.applyTo(&change, old, time.Now()); err != nil {
 				return err
 			}
 			if err := cli.RequireChange(c, change); err != nil {
@@ -64,9 +64,9 @@ For time formats, see berth admin reservation create --help-all`,
 	return a.WithYesFlag(c)
 }
 
-// change writes a reservation's new period to request. A start of "now" is sent as StartsNow rather than as a time,
+// applyTo writes a reservation's new period to request. A start of "now" is sent as StartsNow rather than as a time,
 // so that the cluster uses its own clock.
-func (f *periodFlags) change(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) error {
+func (f *periodFlags) applyTo(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) error {
 	from, until, seconds, err := f.parse(now, old.From)
 	if err != nil {
 		return err

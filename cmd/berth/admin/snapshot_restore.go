@@ -38,9 +38,9 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 					return err
 				}
 				if dryRun {
-					return printRestoration(a, plan)
+					return printRestoreResult(a, plan)
 				}
-				err = a.ConfirmEffects(restorationText(plan), "Restore cluster %s?", plan.Snapshot.Name)
+				err = a.ConfirmEffects(restoreSummary(plan), "Restore cluster %s?", plan.Snapshot.Name)
 				if err != nil {
 					return err
 				}
@@ -50,7 +50,7 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 			if err != nil {
 				return err
 			}
-			return printRestoration(a, done)
+			return printRestoreResult(a, done)
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would change without restoring")
@@ -69,18 +69,18 @@ func sendSnapshot(
 	return cl.RestoreSnapshot(c.Context(), f, dryRun)
 }
 
-func printRestoration(a *cli.App, r *model.RestoreResult) error {
+func printRestoreResult(a *cli.App, r *model.RestoreResult) error {
 	if a.IsMachineReadable() {
 		return a.WriteDocument(r)
 	}
-	for _, line := range restorationText(r) {
+	for _, line := range restoreSummary(r) {
 		a.PrintLine("%s", line)
 	}
 	return nil
 }
 
-// restorationText says what a restore would change, or has changed.
-func restorationText(r *model.RestoreResult) []string {
+// restoreSummary says what a restore would change, or has changed.
+func restoreSummary(r *model.RestoreResult) []string {
 	head := r.Snapshot
 	takenAt := words.ExactTime(head.TakenAt)
 	contents := contentsText(&head.Contents)

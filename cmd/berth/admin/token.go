@@ -40,13 +40,13 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 				Cell:  func(j *model.JoinToken) string { return words.ExactTime(j.ExpiresAt) },
 			},
 			{Title: "LABELS", Wide: true, Cell: func(j *model.JoinToken) string { return label.Format(j.Labels) }},
-			{Title: "USED BY", Cell: func(j *model.JoinToken) string { return strings.Join(joinedHosts(n, j), ", ") }},
+			{Title: "USED BY", Cell: func(j *model.JoinToken) string { return strings.Join(joinedNodes(n, j), ", ") }},
 		},
 	}
 }
 
-// joinedHosts lists the nodes that joined with a token, each with the address that it connected from.
-func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (nodes []string) {
+// joinedNodes lists the nodes that joined with a token, each with the address that it connected from.
+func joinedNodes(n *cli.NameResolver, j *model.JoinToken) (nodes []string) {
 	for _, id := range j.Nodes {
 		text := n.Node(id)
 		i := slices.IndexFunc(j.Hosts, func(h model.JoinedHost) bool { return h.Node == id })

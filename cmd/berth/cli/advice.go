@@ -191,8 +191,8 @@ func (n *NameResolver) WithID(id, text string) string {
 		return text
 	}
 	job, _ := splitPartID(id)
-	n.Instance(job) // called only to load the instance into n.foreign
-	return withID(n.foreign[job], text)
+	n.Instance(job) // called only to load the instance into n.ambiguous
+	return withID(n.ambiguous[job], text)
 }
 
 // PrintNote formats a line with App.Sprintf and writes it to standard error.

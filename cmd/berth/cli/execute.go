@@ -18,7 +18,7 @@ import (
 // Execute runs one command line and returns the exit code. newRoot builds the command tree. An interrupt, SIGTERM or
 // a terminal hangup cancels the command's context.
 func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
-	ctx, stop := signal.NotifyContext(context.Background(), endSignals()...)
+	ctx, stop := signal.NotifyContext(context.Background(), cancelSignals()...)
 	defer stop()
 
 	restoreStdout := prompt.EnableANSI(stdout)
@@ -120,9 +120,9 @@ func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 	return a.checkNoun(c, args)
 }
 
-// endSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed.
+// cancelSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed.
 // Under nohup, SIGHUP stays ignored.
-func endSignals() []os.Signal {
+func cancelSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {
 		signals = append(signals, syscall.SIGHUP)

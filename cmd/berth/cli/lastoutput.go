@@ -28,7 +28,7 @@ func (n *NameResolver) LastOutput(r *model.Run) []string {
 	ctx, cancel := context.WithTimeout(n.ctx, lastOutputTimeout)
 	defer cancel()
 
-	buf := &endBuffer{}
+	buf := &tailBuffer{}
 	tail := 2 * lastOutputLines // allow for half of the lines being empty
 	if err := n.cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, buf); err != nil {
 		return nil
@@ -64,11 +64,11 @@ func lastLines(text string) (lines []string) {
 	return lines
 }
 
-// endBuffer is a writer that keeps at least the last lastOutputBytes written to it. It grows to twice that size before
+// tailBuffer is a writer that keeps at least the last lastOutputBytes written to it. It grows to twice that size before
 // it discards anything, so that it rarely has to copy.
-type endBuffer struct{ text []byte }
+type tailBuffer struct{ text []byte }
 
-func (b *endBuffer) Write(p []byte) (int, error) {
+func (b *tailBuffer) Write(p []byte) (int, error) {
 	b.text = append(b.text, p...)
 	if len(b.text) > 2*lastOutputBytes {
 		b.text = append(b.text[:0], b.text[len(b.text)-lastOutputBytes:]...)

@@ -19,7 +19,7 @@ func TestLastLines(t *testing.T) {
 
 // TestEndBuffer checks that the end of a long output needs little memory.
 func TestEndBuffer(t *testing.T) {
-	b := &endBuffer{}
+	b := &tailBuffer{}
 	for range 1000 {
 		if _, err := b.Write(bytes.Repeat([]byte("x"), 1000)); err != nil {
 			t.Fatal(err)

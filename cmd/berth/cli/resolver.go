@@ -42,11 +42,11 @@ type NameResolver struct {
 	current string
 	user    string
 
-	// foreign holds the instances that commands must refer to by ID (see Instance.NeedsID), keyed like instances.
-	foreign map[string]*model.Instance
+	// ambiguous holds the instances that commands must refer to by ID (see Instance.NeedsID), keyed like instances.
+	ambiguous map[string]*model.Instance
 
-	// mayLackJobs is set if instances holds only the newest jobs.
-	mayLackJobs bool
+	// onlyRecentJobs is set if instances holds only the newest jobs.
+	onlyRecentJobs bool
 
 	// singleRequests counts the calls to findOlderJob.
 	singleRequests int
@@ -56,11 +56,11 @@ type NameResolver struct {
 // create a new one for each table or page.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
 	return &NameResolver{
-		ctx:      ctx,
-		cl:       cl,
-		pressure: map[string]string{},
-		owners:   map[string]string{},
-		foreign:  map[string]*model.Instance{},
+		ctx:       ctx,
+		cl:        cl,
+		pressure:  map[string]string{},
+		owners:    map[string]string{},
+		ambiguous: map[string]*model.Instance{},
 	}
 }
 
@@ -96,7 +96,7 @@ func (n *NameResolver) Instance(id string) string {
 		if n.instances == nil {
 			n.addInstances(recentJobs)
 		}
-		if _, known := n.instances[id]; !known && n.mayLackJobs {
+		if _, known := n.instances[id]; !known && n.onlyRecentJobs {
 			n.findOlderJob(id)
 		}
 	}
@@ -176,7 +176,7 @@ func (n *NameResolver) addInstances(jobs int) {
 	})
 
 	n.instances = map[string]string{}
-	n.mayLackJobs = jobs > 0 && len(all) >= jobs
+	n.onlyRecentJobs = jobs > 0 && len(all) >= jobs
 	for i := range all {
 		n.addInstance(&all[i])
 	}
@@ -188,9 +188,9 @@ func (n *NameResolver) addInstance(i *model.Instance) {
 	n.pressure[i.Run] = i.ResourcePressure()
 	n.owners[i.Run] = i.Owner
 	if i.NeedsID {
-		n.foreign[i.ID] = i
+		n.ambiguous[i.ID] = i
 		if i.Run != "" {
-			n.foreign[i.Run] = i
+			n.ambiguous[i.Run] = i
 		}
 	}
 }

@@ -41,7 +41,7 @@ forwards it to your own computer.`,
 			path := "/ui/"
 			if len(args) > 0 {
 				var err error
-				path, err = openingPath(c.Context(), cl, args[0])
+				path, err = webAppPath(c.Context(), cl, args[0])
 				if err != nil {
 					return err
 				}
@@ -77,8 +77,8 @@ forwards it to your own computer.`,
 	return c
 }
 
-// openingPath returns the path on berthd that redirects a signed-in browser to an instance's first web app.
-func openingPath(ctx context.Context, cl *client.Client, instance string) (string, error) {
+// webAppPath returns the path on berthd that redirects a signed-in browser to an instance's first web app.
+func webAppPath(ctx context.Context, cl *client.Client, instance string) (string, error) {
 	access, err := cl.InstanceAccess(ctx, instance)
 	if err != nil {
 		return "", err
