@@ -15,7 +15,7 @@ import (
 	"berth/runtime"
 )
 
-// mount locks and mounts the volume. After an error, remove must be called too. Errors are API errors.
+// mount locks and mounts c's volume. The caller must call remove later, even if mount fails. It returns API errors.
 func (s *Server) mount(c *container) (err error) {
 	if err := s.lock(c); err != nil {
 		return err
@@ -27,7 +27,7 @@ func (s *Server) mount(c *container) (err error) {
 		return s.explain(c, err)
 	}
 
-	// The scheduler may have given the unused space of the volume to other runs.
+	// Don't reserve the volume's unused space, because the scheduler may have given it to other runs.
 	c.dir, err = s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{
 		ID:           c.disk.Volume,
 		SizeMiB:      c.disk.SizeMiB,
@@ -36,7 +36,7 @@ func (s *Server) mount(c *container) (err error) {
 	return s.explain(c, err)
 }
 
-// start starts the container on the mounted volume. Errors are API errors.
+// start creates and starts the container on the mounted volume. It returns API errors.
 func (s *Server) start(c *container) error {
 	image, err := s.cfg.Image(c.ctx, &c.disk)
 	if err != nil {
@@ -61,7 +61,8 @@ func (s *Server) start(c *container) error {
 	return s.explain(c, err)
 }
 
-// ReserveSpace must precede each write to the disk of a file container. For other containers it does nothing.
+// ReserveSpace reserves the unused space of a file container's volume. Call it before each write to the volume.
+// It does nothing if id isn't a file container.
 func (s *Server) ReserveSpace(id string) error {
 	s.mu.Lock()
 	c := s.containers[id]
@@ -83,7 +84,7 @@ func (s *Server) ReserveSpace(id string) error {
 	return s.explain(c, err)
 }
 
-// lock locks the volume. lock waits up to lockTimeout until the last run has released the volume.
+// lock locks c's volume, waiting up to lockTimeout for the last run to release it.
 func (s *Server) lock(c *container) error {
 	var owner string
 	locked := retry.Poll(c.ctx, lockInterval, lockTimeout, func() bool {
@@ -96,8 +97,8 @@ func (s *Server) lock(c *container) error {
 	return nil
 }
 
-// assignment returns the assignment from which the spec of the container is made. The main process of the
-// container only waits.
+// assignment returns a stand-in assignment to build the container's spec from. The container's main process just
+// sleeps.
 func (c *container) assignment(imageDigest string) *model.Assignment {
 	return &model.Assignment{
 		Run:       c.id,
@@ -115,8 +116,8 @@ func (c *container) assignment(imageDigest string) *model.Assignment {
 	}
 }
 
-// resultsDir returns the directory $BERTH_RESULTS of a disk, or "" if there is none. Containers can't replace the
-// directory, because its parent belongs to root of the host.
+// resultsDir returns a disk's $BERTH_RESULTS directory, or "" if there is none. A container can't swap the directory
+// for something else, because its parent is owned by the host's root user.
 func resultsDir(disk string) string {
 	results := filepath.Join(disk, runtime.DiskResults)
 	if info, err := os.Lstat(results); err != nil || !info.IsDir() {
@@ -125,14 +126,14 @@ func resultsDir(disk string) string {
 	return results
 }
 
-// explain turns an error of the runtime or of the volumes into an API error.
+// explain converts a runtime or volume error to an API error.
 func (s *Server) explain(c *container, err error) error {
 	switch {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
 	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, code.ErrNoRoom):
-		return model.Errorf(model.CodeConflict, "not enough disk space on node %s to mount the volume for instance %s: %v",
-			s.cfg.Node, c.disk.Name, err)
+		return model.Errorf(model.CodeConflict,
+			"not enough disk space on node %s to mount the volume for instance %s: %v", s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):
 		return model.Errorf(model.CodeConflict, "volume for instance %s is corrupted and needs an admin to repair it: %v", c.disk.Name, err)
 	case errors.Is(err, runtime.ErrUnavailable):
@@ -141,9 +142,8 @@ func (s *Server) explain(c *container, err error) error {
 	return model.Errorf(model.CodeInternal, "can't open the volume for instance %s on node %s: %v", c.disk.Name, s.cfg.Node, err)
 }
 
-// remove deletes the container, unmounts the volume and unlocks the volume. If a step fails, the volume
-// stays locked, and remove repeats the steps until the daemon ends. A restarted daemon removes remaining
-// containers.
+// remove deletes the container, then unmounts and unlocks its volume. If a step fails, the volume stays locked and
+// remove retries until berthd stops. The next berthd removes any containers that are left.
 func (s *Server) remove(c *container) {
 	c.mounting.Lock()
 	defer c.mounting.Unlock()
@@ -188,7 +188,7 @@ func (s *Server) isStopping() bool {
 	return s.ctx == nil || s.ctx.Err() != nil
 }
 
-// deleteContainer ends and deletes a container. A missing container is no error.
+// deleteContainer kills and deletes a container. It returns nil if the container doesn't exist.
 func (s *Server) deleteContainer(ctx context.Context, id string) error {
 	if _, err := s.cfg.Runtime.Inspect(ctx, id); errors.Is(err, runtime.ErrNotFound) {
 		return nil

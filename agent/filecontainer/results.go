@@ -16,41 +16,47 @@ const (
 	// packWait is how long Open waits for a run that has just finished to pack its results.
 	packWait     = 2 * time.Second
 	packInterval = 5 * time.Millisecond
-	// postponeTime is how long the ID of a disk with packed results stays valid.
+	// postponeTime is how long the ID that Open returns stays valid if the mount was postponed.
 	postponeTime = 2 * idleTime
 	// maxReads limits the concurrent reads of one disk's results.
 	maxReads = 32
 )
 
-// scanLimits bound the index of a mounted disk to about 8 MB. With more files, starting a container is a small part of a copy.
+// scanLimits keeps the index of a mounted disk to about 8 MB. Larger results are read through a container, because
+// starting one takes little time compared to copying that many files.
 var scanLimits = resultfiles.Limits{Entries: 20_000}
 
 var errTooManyReads = model.Errorf(model.CodeTooManyRequests, "too many concurrent downloads of these results (max %d)", maxReads).
 	Advise("Try again when one finishes")
 
-// postpone reports whether a disk has packed results. If so, it's only mounted once a request needs more than those.
+// postpone puts off mounting a disk if its results are packed, and reports whether it did. The disk is then mounted
+// only when a request needs more than the pack.
 func (s *Server) postpone(ctx context.Context, disk model.StoredDisk) bool {
 	id := ID(disk.Volume)
+
+	// If a run still holds the volume, it may be about to write the pack.
 	retry.Poll(ctx, packInterval, packWait, func() bool {
 		return !s.cfg.Locks.IsLocked(locks.Volume(disk.Volume)) || s.IsOpen(id) || s.cfg.Packs.Has(disk.Volume)
 	})
 	if !s.cfg.Packs.Has(disk.Volume) {
 		return false
 	}
+
 	s.postponed.Store(id, &disk)
 	time.AfterFunc(postponeTime, func() { s.postponed.CompareAndDelete(id, &disk) })
 	return true
 }
 
+// postponedDisk returns the disk with this ID if its mount was postponed, and nil otherwise.
 func (s *Server) postponedDisk(id string) *model.StoredDisk {
 	value, _ := s.postponed.Load(id)
 	disk, _ := value.(*model.StoredDisk)
 	return disk
 }
 
-// ReadResults calls read with the results on an open disk, from their pack or else from the mounted disk. If the error is
-// resultfiles.ErrNeedsContainer, the caller must fall back to Use. That's always so for a run's ID, and for a path outside
-// the results.
+// ReadResults calls read with the results of an open disk. They come from the pack if there is one, and otherwise from
+// the mounted disk. If it returns resultfiles.ErrNeedsContainer, the caller must fall back to Use. It always does so
+// if id is a run's ID or path is outside the results.
 func (s *Server) ReadResults(ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error) error {
 	if !IsFileContainer(id) || !resultfiles.Contains(path) {
 		return resultfiles.ErrNeedsContainer
@@ -79,7 +85,8 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 		}
 
 		tree, err := c.results()
-		if err != nil { // the container copies what it can, and explains the rest
+		if err != nil {
+			// The container will copy what it can and report what it can't.
 			return resultfiles.ErrNeedsContainer
 		}
 
@@ -90,7 +97,7 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 	})
 }
 
-// scanOnce returns the function that indexes the results on c's disk, once it's mounted.
+// scanOnce returns a function that waits for c's disk to be mounted and indexes its results, on the first call only.
 func (c *container) scanOnce() func() (*resultfiles.Tree, error) {
 	return sync.OnceValues(func() (*resultfiles.Tree, error) {
 		if <-c.opened; c.ctx.Err() != nil {
@@ -109,7 +116,7 @@ func (s *Server) countReads(id string, change int) int {
 	return s.reads[id]
 }
 
-// explainRead returns the API error that berth-helper would have caused.
+// explainRead converts a read error to the API error that the user would have gotten from berth-helper.
 func explainRead(ctx context.Context, err error) error {
 	switch {
 	case err == nil, errors.Is(err, resultfiles.ErrNeedsContainer):

@@ -24,22 +24,21 @@ import (
 	"berth/runtime/resultfiles"
 )
 
-// Limits for file containers. The scheduler doesn't know file containers and nobody pays for them, so
-// their resources are small.
+// Limits for file containers. They get few resources, because the scheduler doesn't know about them and nobody pays
+// for them.
 const (
-	maxContainers = 24 // on a node
-	// maxPerUser limits the file containers on a node for one user across all workspaces, and maxPerWorkspace for all
-	// members of a workspace, or of all workspaces that one user has created.
-	maxPerUser      = 4
+	maxContainers = 24 // per node
+	// maxPerUser limits one user's file containers on a node, across all workspaces.
+	maxPerUser = 4
+	// maxPerWorkspace limits a workspace's file containers on a node. Workspaces created by the same user share it.
 	maxPerWorkspace = 15
 	cpuMilli        = 1000
 	memoryMiB       = 256
 	// idleTime is the time between the end of the last request and the end of the container.
 	idleTime = 5 * time.Second
-	// minOpenTime is the time that a user has to send the first request, even if other users wait for
-	// a container.
+	// minOpenTime is how long a user has to send the first request, even if others are waiting for a container.
 	minOpenTime = time.Second
-	// lockTimeout is how long a request waits for the end of the run that has used the disk.
+	// lockTimeout is how long a request waits for the disk's last run to release it.
 	lockTimeout   = 30 * time.Second
 	lockInterval  = 100 * time.Millisecond
 	removeTimeout = time.Minute
@@ -48,16 +47,16 @@ const (
 
 const idPrefix = "files-"
 
-// Errors for the users of a container that must end.
+// Errors that requests get when their container is closed.
 var (
 	errClosed   = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").Advise("Try again")
 	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").Advise("Try again")
 )
 
-// ID returns the id of the file container of a volume.
+// ID returns the ID of a volume's file container.
 func ID(volume string) string { return idPrefix + volume }
 
-// IsFileContainer reports whether an id belongs to a file container.
+// IsFileContainer reports whether id is the ID of a file container.
 func IsFileContainer(id string) bool { return strings.HasPrefix(id, idPrefix) }
 
 // Config configures a Server. All fields are required.
@@ -69,54 +68,64 @@ type Config struct {
 	Code    *code.Store
 	Packs   *results.Packs
 	Log     *slog.Logger
+
 	// CheckVolume returns an API error if a volume can't be opened now.
 	CheckVolume func(volume string) error
-	// Image returns the image of a disk if the host has it, and otherwise an empty image. Errors are API errors.
+	// Image returns the disk's image if the node has it, and an empty image otherwise. It returns API errors.
 	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)
-	// ClusterID returns the id of the cluster.
+	// ClusterID returns the cluster's ID.
 	ClusterID func() string
-	// Released is called when a volume is unmounted and unlocked.
+	// Released is called after a volume has been unmounted and unlocked.
 	Released func(ctx context.Context, volume string)
 }
 
-// Server starts and ends the file containers of one host. All methods are safe for concurrent use.
+// Server starts and stops one node's file containers. It's safe for concurrent use.
 type Server struct {
-	cfg       Config
-	postponed sync.Map // id → *model.StoredDisk that Open hasn't mounted
+	cfg Config
+	// postponed maps IDs to the *model.StoredDisk values that Open accepted without mounting them.
+	postponed sync.Map
 
 	mu         sync.Mutex
-	ctx        context.Context // of Run; nil before and after Run
+	ctx        context.Context // set only while Run is running
 	group      sync.WaitGroup
-	reads      map[string]int                     // calls of ReadResults in progress, by id
-	containers map[string]*container              // by id
-	unpacking  map[string]context.CancelCauseFunc // ends a call of Unpack, by id of its container
+	reads      map[string]int                     // ReadResults calls in progress, keyed by container ID
+	containers map[string]*container              // keyed by container ID
+	unpacking  map[string]context.CancelCauseFunc // cancels an Unpack call, keyed by container ID
 }
 
+// A container is an open disk. Its volume is mounted right away, but the runtime's container is started only if a
+// request needs it.
 type container struct {
-	id      string
-	disk    model.StoredDisk
-	ctx     context.Context // ends when the container accepts no more requests; the cause is the error for its users
+	id   string
+	disk model.StoredDisk
+	// ctx is canceled when the container stops accepting requests. Its cause is the error that requests get.
+	ctx     context.Context
 	end     context.CancelCauseFunc
-	opened  chan struct{} // closed when the volume is mounted, or ctx has ended
-	dir     string        // of the mounted volume; valid after opened is closed
-	started chan struct{} // closed when the container is running, or ctx has ended
-	gone    chan struct{} // closed when the container is deleted and the volume is unlocked
+	opened  chan struct{} // closed once the volume is mounted or ctx is done
+	dir     string        // the volume's mount point, valid once opened is closed
+	started chan struct{} // closed once the container is running or ctx is done
+	gone    chan struct{} // closed once the container is deleted and the volume is unlocked
 
-	needed     atomic.Bool   // a request has asked for the container, not just the mounted volume
-	wake       chan struct{} // tells serve about needed
-	unanswered atomic.Int32  // calls of open, minus the requests that ReadResults has answered
-	results    func() (*resultfiles.Tree, error)
+	// needed is set when a request needs the running container and not just the mounted volume.
+	needed atomic.Bool
+	// wake tells serve that needed has been set.
+	wake chan struct{}
+	// unanswered is the number of calls to open, minus the requests that ReadResults has answered.
+	unanswered atomic.Int32
+	// results returns the index of the results on the mounted disk.
+	results func() (*resultfiles.Tree, error)
 
-	mounting sync.Mutex // keeps ReserveSpace from mounting a volume that is released
+	// mounting keeps ReserveSpace from mounting the volume while it's being released.
+	mounting sync.Mutex
 
 	// Guarded by Server.mu.
-	requests int       // in progress
-	opening  int       // calls that wait for the mount or the start
-	lastUse  time.Time // the latest end of a request or of a call of Open
+	requests int       // requests in progress
+	opening  int       // calls waiting for the mount or the start
+	lastUse  time.Time // when the last request or wait finished
 }
 
-// unusedFor returns the time since the last use. A start can take minutes, for example with a check of the file system, so a
-// container is in use while Open waits. The caller holds Server.mu.
+// unusedFor returns the time since c was last used. Waiting for c counts as using it, because opening a disk can take
+// minutes, for example if its filesystem has to be checked. The caller must hold Server.mu.
 func (c *container) unusedFor() time.Duration {
 	if c.requests+c.opening > 0 {
 		return 0
@@ -124,7 +133,7 @@ func (c *container) unusedFor() time.Duration {
 	return time.Since(c.lastUse)
 }
 
-// New returns a Server. Its containers live only during Run.
+// New returns a Server. It can start containers only while Run is running.
 func New(cfg Config) *Server {
 	return &Server{
 		cfg:        cfg,
@@ -134,20 +143,22 @@ func New(cfg Config) *Server {
 	}
 }
 
-// Run returns when ctx has ended and all file containers are gone.
+// Run enables file containers until ctx is done, and then waits for all of them to be removed.
 func (s *Server) Run(ctx context.Context) {
 	s.mu.Lock()
 	s.ctx = ctx
 	s.mu.Unlock()
+
 	<-ctx.Done()
+
 	s.mu.Lock()
 	s.ctx = nil
 	s.mu.Unlock()
 	s.group.Wait()
 }
 
-// Open makes a disk available to Use and ReadResults, and returns its id. The disk is closed some seconds after its
-// last request, or at once when a run needs it.
+// Open makes a disk available to Use and ReadResults, and returns the ID to pass to them. The disk is closed a few
+// seconds after its last request, or immediately if a run needs it.
 func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	if err = s.cfg.CheckVolume(disk.Volume); err == nil && !s.postpone(ctx, disk) {
 		_, err = s.open(ctx, disk)
@@ -155,7 +166,7 @@ func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, er
 	return ID(disk.Volume), err
 }
 
-// open mounts a disk, unless it's open already.
+// open returns a disk's container once the disk is mounted. It mounts the disk if it isn't already open.
 func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, error) {
 	if err := s.cfg.CheckVolume(disk.Volume); err != nil {
 		return nil, err
@@ -179,7 +190,8 @@ func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, e
 	}
 }
 
-// await waits for c.opened or c.started. The caller has incremented c.opening.
+// await waits for ready, which is c.opened or c.started. The caller must have incremented c.opening, and await
+// decrements it.
 func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{}) error {
 	defer func() {
 		s.mu.Lock()
@@ -196,8 +208,8 @@ func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{})
 	}
 }
 
-// findOrStart returns the container of a disk, for which the caller must call await. If another container must
-// end first, c is nil: the caller waits until retryAfter is closed, and repeats the call.
+// findOrStart returns a disk's container, and the caller must then call await. If another container has to go away
+// first, it returns a nil container, and the caller should try again once retryAfter is closed.
 func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,6 +221,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 		c.opening++
 		return c, nil, nil
 	}
+
 	if s.ctx == nil || s.ctx.Err() != nil {
 		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping", s.cfg.Node).Advise("Try again shortly")
 	}
@@ -219,19 +232,20 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 	return s.startContainer(disk), nil, nil
 }
 
-// startContainer starts the goroutine of a new container. The caller holds mu.
+// startContainer adds a container for disk and starts its goroutine. The caller must hold s.mu.
 func (s *Server) startContainer(disk model.StoredDisk) *container {
 	c := &container{id: ID(disk.Volume), disk: disk, opened: make(chan struct{}), gone: make(chan struct{}), opening: 1}
 	c.started, c.wake, c.results = make(chan struct{}), make(chan struct{}, 1), c.scanOnce()
 	c.ctx, c.end = context.WithCancelCause(s.ctx)
+
 	s.containers[c.id] = c
 	s.group.Go(func() { s.serve(c) })
 	return c
 }
 
-// makeRoom checks whether the container of a disk may start on this host. At the limit of a user or workspace, makeRoom
-// ends the container of the same user or workspace that was unused for the longest time. If retryAfter isn't nil, the
-// caller waits until retryAfter is closed, and repeats the call. The caller holds mu.
+// makeRoom checks the limits before a container is started for disk. If one has been reached, it closes the least
+// recently used container of the same user or workspace. If retryAfter isn't nil, the caller should try again once
+// it's closed. The caller must hold s.mu.
 func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	count, unused := s.containersOf(disk, sameUser)
 	limit := maxPerUser
@@ -262,8 +276,8 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 	return unused.gone, nil
 }
 
-// containersOf returns how many containers count against the same limit as disk. unused is the least
-// recently used of these containers that has no request in progress, or nil. The caller holds mu.
+// containersOf counts the containers that share a limit with disk. It also returns the least recently used one with
+// no request in progress, or nil if they're all busy. The caller must hold s.mu.
 func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *model.StoredDisk) bool) (count int, unused *container) {
 	for _, c := range s.containers {
 		if !shareLimit(&c.disk, disk) {
@@ -277,17 +291,19 @@ func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *mode
 	return count, unused
 }
 
-// sameUser reports whether two disks count for the same user. The readers of results don't use up the limit of the owner.
+// sameUser reports whether two disks count toward the same user's limit. A disk that someone else opens to read its
+// results counts toward that reader's limit, not the owner's.
 func sameUser(a, b *model.StoredDisk) bool {
 	return a.Owner != "" && cmp.Or(a.Reader, a.Owner) == cmp.Or(b.Reader, b.Owner)
 }
 
-// sameWorkspace reports whether two disks belong to the same workspace, or to workspaces that the same user has created.
+// sameWorkspace reports whether two disks belong to the same workspace, or to workspaces created by the same user.
 func sameWorkspace(a, b *model.StoredDisk) bool {
 	return a.Workspace == b.Workspace || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
 }
 
-// serve mounts a disk, starts its container if that's needed, waits until it must end, and removes it.
+// serve runs c from start to finish. It mounts the disk, starts the container if a request needs it, and removes both
+// once c is closed or idle.
 func (s *Server) serve(c *container) {
 	if err := s.mount(c); err != nil {
 		c.end(err)
@@ -310,13 +326,14 @@ func (s *Server) serve(c *container) {
 	}
 
 	s.remove(c)
+
 	s.mu.Lock()
 	delete(s.containers, c.id)
 	s.mu.Unlock()
 	close(c.gone)
 }
 
-// endIfIdle begins the end of a container that had no request for idleTime.
+// endIfIdle closes c if it hasn't been used for idleTime.
 func (s *Server) endIfIdle(c *container) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -325,9 +342,9 @@ func (s *Server) endIfIdle(c *container) {
 	}
 }
 
-// Use calls work, which sends a request to the container with the id. A file container stays open until
-// work has returned. If the file container must end earlier, the context of work ends, and the error of Use
-// is the reason. For all other containers Use only calls work.
+// Use calls work, which should send a request to the container with this ID. A file container is started if necessary
+// and kept open until work returns. If it has to close sooner, work's context is canceled and Use returns the reason.
+// For any other container, Use simply calls work.
 func (s *Server) Use(ctx context.Context, id string, work func(context.Context) error) error {
 	if !IsFileContainer(id) {
 		return work(ctx)
@@ -350,11 +367,12 @@ func (s *Server) Use(ctx context.Context, id string, work func(context.Context) 
 	return s.request(ctx, c, work)
 }
 
-// find returns the disk with an id from Open, and mounts it if Open has postponed that.
+// find returns the container for an ID that Open returned. If Open postponed the mount, find mounts the disk now.
 func (s *Server) find(ctx context.Context, id string) (*container, error) {
 	if disk := s.postponedDisk(id); disk != nil {
 		return s.open(ctx, *disk)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.containers[id]; c != nil && c.ctx.Err() == nil {
@@ -363,7 +381,7 @@ func (s *Server) find(ctx context.Context, id string) (*container, error) {
 	return nil, errClosed
 }
 
-// request keeps a disk open during work.
+// request calls work and keeps c from going idle until it returns. If c is closed anyway, work's context is canceled.
 func (s *Server) request(ctx context.Context, c *container, work func(context.Context) error) error {
 	s.mu.Lock()
 	c.requests++
@@ -374,11 +392,13 @@ func (s *Server) request(ctx context.Context, c *container, work func(context.Co
 	defer context.AfterFunc(c.ctx, cancel)()
 
 	err := work(workCtx)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
 	c.requests--
 	c.lastUse = time.Now()
+
+	// If work failed because c was closed, tell the caller why it was closed.
 	if err != nil && ctx.Err() == nil && c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
 	}
@@ -393,8 +413,8 @@ func (s *Server) IsOpen(id string) bool {
 	return c != nil && c.ctx.Err() == nil
 }
 
-// Close begins the end of a file container, whose users get the error why. Close returns false if no file container has
-// this id.
+// Close closes a file container without waiting for it to be removed. Its requests fail with why. Close returns false
+// if there is no file container with this ID.
 func (s *Server) Close(id string, why error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -405,7 +425,7 @@ func (s *Server) Close(id string, why error) bool {
 	return c != nil
 }
 
-// CloseAll begins the end of all file containers, including those that unpack uploaded files (Unpack).
+// CloseAll is like Close for every file container, including the ones that Unpack is using.
 func (s *Server) CloseAll(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -417,8 +437,8 @@ func (s *Server) CloseAll(why error) {
 	}
 }
 
-// RemoveLeftovers removes the file containers that an earlier daemon has left, and returns all other
-// containers of the list.
+// RemoveLeftovers removes the file containers in list that an earlier berthd left behind. It returns the containers
+// in list that aren't file containers.
 func (s *Server) RemoveLeftovers(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
 	var others []runtime.Container
 	var errs []error

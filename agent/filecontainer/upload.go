@@ -13,12 +13,14 @@ import (
 	"berth/runtime"
 )
 
-// signalExitCode plus the number of a signal is the exit code of a process that the signal has killed.
+// signalExitCode is added to a signal's number to form the exit code of a process killed by that signal.
 const signalExitCode = 128
 
-// Unpack unpacks an archive into the data directory of a run that is about to start, within the limits of the run.
-// The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
-// disk, runtime.ErrInvalid if another try would fail too, and the argument of CloseAll if CloseAll has ended Unpack.
+// Unpack extracts an archive into the data directory of a run that's about to start, under the run's resource limits.
+// The caller must have locked the disk.
+//
+// It returns runtime.ErrNoSpace if the files don't fit on the disk, and runtime.ErrInvalid if retrying won't help.
+// If CloseAll interrupts it, it returns the error that was passed to CloseAll.
 func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader) error {
 	id := idPrefix + a.Run + "-upload"
 	ctx, end := context.WithCancelCause(ctx)
@@ -34,11 +36,12 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 		delete(s.unpacking, id)
 	}()
 
-	if err := s.deleteContainer(ctx, id); err != nil { // an earlier attempt may have left a container
+	// An earlier attempt may have left a container behind.
+	if err := s.deleteContainer(ctx, id); err != nil {
 		return err
 	}
 
-	// A temporary container does the work. It has the image and the limits of the run, but no GPUs and no secrets.
+	// The work is done in a temporary container with the run's image and limits, but without its GPUs or secrets.
 	unpacker := *a
 	unpacker.Run = id
 	unpacker.Devices = nil
