@@ -16,14 +16,17 @@ import (
 )
 
 // mount locks and mounts c's volume. The caller must call remove later, even if mount fails. It returns API errors.
-func (s *Server) mount(c *container) (err error) {
+func (s *Server) mount(c *container) error {
 	if err := s.lock(c); err != nil {
 		return err
 	}
 
-	if _, err := s.cfg.Volumes.Inspect(c.ctx, c.disk.Volume); errors.Is(err, runtime.ErrNotFound) {
-		return model.Errorf(model.CodeConflict, "volume %s (instance %s) is no longer on node %s", c.disk.Volume, c.disk.Name, s.cfg.Node)
-	} else if err != nil {
+	_, err := s.cfg.Volumes.Inspect(c.ctx, c.disk.Volume)
+	if errors.Is(err, runtime.ErrNotFound) {
+		return model.Errorf(model.CodeConflict, "volume %s (instance %s) is no longer on node %s",
+			c.disk.Volume, c.disk.Name, s.cfg.Node)
+	}
+	if err != nil {
 		return s.explain(c, err)
 	}
 
@@ -45,8 +48,10 @@ func (s *Server) start(c *container) error {
 
 	resources := &containerspec.Resources{Disk: c.dir, Results: resultsDir(c.dir)}
 	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: c.dir}, nil)
-	if errors.Is(err, code.ErrUnshareable) { // the job's own files must stay accessible
-		s.cfg.Log.Warn("volume's uploaded files are corrupted; opening it without them", "volume", c.disk.Volume, "error", err)
+	if errors.Is(err, code.ErrUnshareable) {
+		// Continue without the upload, so that the user can still get to the files that the job wrote.
+		s.cfg.Log.Warn("volume's uploaded files are corrupted; opening it without them",
+			"volume", c.disk.Volume, "error", err)
 	} else if err != nil {
 		return s.explain(c, err)
 	}
@@ -92,7 +97,8 @@ func (s *Server) lock(c *container) error {
 		return owner == ""
 	})
 	if !locked {
-		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, owner).Advise("Try again later")
+		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, owner).
+			Advise("Try again later")
 	}
 	return nil
 }
@@ -135,11 +141,13 @@ func (s *Server) explain(c *container, err error) error {
 		return model.Errorf(model.CodeConflict,
 			"not enough disk space on node %s to mount the volume for instance %s: %v", s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):
-		return model.Errorf(model.CodeConflict, "volume for instance %s is corrupted and needs an admin to repair it: %v", c.disk.Name, err)
+		return model.Errorf(model.CodeConflict,
+			"volume for instance %s is corrupted and needs an admin to repair it: %v", c.disk.Name, err)
 	case errors.Is(err, runtime.ErrUnavailable):
 		return model.Errorf(model.CodeUnavailable, "container runtime on node %s isn't responding: %v", s.cfg.Node, err)
 	}
-	return model.Errorf(model.CodeInternal, "can't open the volume for instance %s on node %s: %v", c.disk.Name, s.cfg.Node, err)
+	return model.Errorf(model.CodeInternal, "can't open the volume for instance %s on node %s: %v",
+		c.disk.Name, s.cfg.Node, err)
 }
 
 // remove deletes the container, then unmounts and unlocks its volume. If a step fails, the volume stays locked and
@@ -148,31 +156,12 @@ func (s *Server) remove(c *container) {
 	c.mounting.Lock()
 	defer c.mounting.Unlock()
 
-	base := context.WithoutCancel(c.ctx)
-
-	// TryLock returns "" if c has the lock. If somebody else has it, nothing was mounted.
-	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
-		ctx, cancel := context.WithTimeout(base, removeTimeout)
-		var err error
-		if c.needed.Load() {
-			err = s.deleteContainer(ctx, c.id)
+	for {
+		if other := s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)); other != "" {
+			return // c never got the lock, so it never mounted anything
 		}
 
-		if s.isStopping() { // a report would be lost now; the next agent finds the mount, and reports the change of the volume
-			cancel()
-			return
-		}
-
-		if err == nil {
-			err = s.cfg.Volumes.Unmount(ctx, c.disk.Volume)
-		}
-
-		if err == nil {
-			s.cfg.Locks.Unlock(c.id)
-			s.cfg.Released(ctx, c.disk.Volume)
-		}
-
-		cancel()
+		err := s.tryRemove(c)
 		if err == nil {
 			return
 		}
@@ -180,6 +169,33 @@ func (s *Server) remove(c *container) {
 		s.cfg.Log.Warn("failed to remove file access container; will retry", "container", c.id, "error", err)
 		time.Sleep(retryInterval)
 	}
+}
+
+// tryRemove makes one attempt for remove. It returns an error if it should be called again.
+func (s *Server) tryRemove(c *container) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), removeTimeout)
+	defer cancel()
+
+	var deleteErr error
+	if c.needed.Load() {
+		deleteErr = s.deleteContainer(ctx, c.id)
+	}
+
+	// During shutdown, the report of the volume's changes would be lost. Leave the volume mounted, so that the next
+	// agent finds it and sends the report. That agent also removes the container if the deletion failed.
+	if s.isStopping() {
+		return nil
+	}
+	if deleteErr != nil {
+		return deleteErr
+	}
+
+	if err := s.cfg.Volumes.Unmount(ctx, c.disk.Volume); err != nil {
+		return err
+	}
+	s.cfg.Locks.Unlock(c.id)
+	s.cfg.Released(ctx, c.disk.Volume)
+	return nil
 }
 
 func (s *Server) isStopping() bool {

@@ -26,7 +26,8 @@ const (
 // starting one takes little time compared to copying that many files.
 var scanLimits = resultfiles.Limits{Entries: 20_000}
 
-var errTooManyReads = model.Errorf(model.CodeTooManyRequests, "too many concurrent downloads of these results (max %d)", maxReads).
+var errTooManyReads = model.Errorf(model.CodeTooManyRequests,
+	"too many concurrent downloads of these results (max %d)", maxReads).
 	Advise("Try again when one finishes")
 
 // postpone puts off mounting a disk if its results are packed, and reports whether it did. The disk is then mounted
@@ -57,13 +58,16 @@ func (s *Server) postponedDisk(id string) *model.StoredDisk {
 // ReadResults calls read with the results of an open disk. They come from the pack if there is one, and otherwise from
 // the mounted disk. If it returns resultfiles.ErrNeedsContainer, the caller must fall back to Use. It always does so
 // if id is a run's ID or path is outside the results.
-func (s *Server) ReadResults(ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error) error {
+func (s *Server) ReadResults(
+	ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error,
+) error {
 	if !IsFileContainer(id) || !resultfiles.Contains(path) {
 		return resultfiles.ErrNeedsContainer
 	}
-	defer s.countReads(id, -1)
 
-	if s.countReads(id, 1) > maxReads {
+	reads := s.countReads(id, 1)
+	defer s.countReads(id, -1)
+	if reads > maxReads {
 		return errTooManyReads
 	}
 
@@ -90,7 +94,8 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 			return resultfiles.ErrNeedsContainer
 		}
 
-		if err = read(ctx, tree); !errors.Is(err, resultfiles.ErrNeedsContainer) {
+		err = read(ctx, tree)
+		if !errors.Is(err, resultfiles.ErrNeedsContainer) {
 			c.unanswered.Add(-1)
 		}
 		return explainRead(ctx, err)
@@ -100,17 +105,21 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 // scanOnce returns a function that waits for c's disk to be mounted and indexes its results, on the first call only.
 func (c *container) scanOnce() func() (*resultfiles.Tree, error) {
 	return sync.OnceValues(func() (*resultfiles.Tree, error) {
-		if <-c.opened; c.ctx.Err() != nil {
+		<-c.opened
+		if c.ctx.Err() != nil {
 			return nil, errClosed
 		}
 		return resultfiles.Scan(c.ctx, c.dir, c.disk.VolumePath, scanLimits)
 	})
 }
 
-func (s *Server) countReads(id string, change int) int {
+// countReads adds delta to the number of reads in progress for a disk, and returns the new number.
+func (s *Server) countReads(id string, delta int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.reads[id] += change; s.reads[id] == 0 {
+
+	s.reads[id] += delta
+	if s.reads[id] == 0 {
 		delete(s.reads, id)
 	}
 	return s.reads[id]

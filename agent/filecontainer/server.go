@@ -32,9 +32,13 @@ const (
 	maxPerUser = 4
 	// maxPerWorkspace limits a workspace's file containers on a node. Workspaces created by the same user share it.
 	maxPerWorkspace = 15
-	cpuMilli        = 1000
-	memoryMiB       = 256
-	// idleTime is the time between the end of the last request and the end of the container.
+
+	cpuMilli  = 1000
+	memoryMiB = 256
+)
+
+const (
+	// idleTime is how long a container stays open after its last request.
 	idleTime = 5 * time.Second
 	// minOpenTime is how long a user has to send the first request, even if others are waiting for a container.
 	minOpenTime = time.Second
@@ -49,8 +53,10 @@ const idPrefix = "files-"
 
 // Errors that requests get when their container is closed.
 var (
-	errClosed   = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").Advise("Try again")
-	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").Advise("Try again")
+	errClosed = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").
+			Advise("Try again")
+	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").
+			Advise("Try again")
 )
 
 // ID returns the ID of a volume's file container.
@@ -160,10 +166,17 @@ func (s *Server) Run(ctx context.Context) {
 // Open makes a disk available to Use and ReadResults, and returns the ID to pass to them. The disk is closed a few
 // seconds after its last request, or immediately if a run needs it.
 func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, err error) {
-	if err = s.cfg.CheckVolume(disk.Volume); err == nil && !s.postpone(ctx, disk) {
-		_, err = s.open(ctx, disk)
+	id = ID(disk.Volume)
+	if err := s.cfg.CheckVolume(disk.Volume); err != nil {
+		return id, err
 	}
-	return ID(disk.Volume), err
+
+	if postponed := s.postpone(ctx, disk); postponed {
+		return id, nil
+	}
+
+	_, err = s.open(ctx, disk)
+	return id, err
 }
 
 // open returns a disk's container once the disk is mounted. It mounts the disk if it isn't already open.
@@ -223,7 +236,8 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 	}
 
 	if s.ctx == nil || s.ctx.Err() != nil {
-		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping", s.cfg.Node).Advise("Try again shortly")
+		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping", s.cfg.Node).
+			Advise("Try again shortly")
 	}
 
 	if retryAfter, err := s.makeRoom(&disk); retryAfter != nil || err != nil {
@@ -234,8 +248,16 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 
 // startContainer adds a container for disk and starts its goroutine. The caller must hold s.mu.
 func (s *Server) startContainer(disk model.StoredDisk) *container {
-	c := &container{id: ID(disk.Volume), disk: disk, opened: make(chan struct{}), gone: make(chan struct{}), opening: 1}
-	c.started, c.wake, c.results = make(chan struct{}), make(chan struct{}, 1), c.scanOnce()
+	c := &container{
+		id:      ID(disk.Volume),
+		disk:    disk,
+		opened:  make(chan struct{}),
+		started: make(chan struct{}),
+		gone:    make(chan struct{}),
+		wake:    make(chan struct{}, 1),
+		opening: 1,
+	}
+	c.results = c.scanOnce()
 	c.ctx, c.end = context.WithCancelCause(s.ctx)
 
 	s.containers[c.id] = c
@@ -249,24 +271,26 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	count, unused := s.containersOf(disk, sameUser)
 	limit := maxPerUser
-	whose := "per user"
+	scope := "per user"
 	if count < limit {
 		count, unused = s.containersOf(disk, sameWorkspace)
 		limit = maxPerWorkspace
-		whose = "per workspace"
+		scope = "per workspace"
 	}
 
-	switch {
-	case count < limit && len(s.containers) < maxContainers:
+	if count < limit && len(s.containers) < maxContainers {
 		return nil, nil
-	case unused == nil:
+	}
+	if unused == nil {
 		return nil, model.Errorf(model.CodeTooManyRequests,
-			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, whose).
+			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, scope).
 			Advise("Try again when another copy finishes")
 	}
 
-	done := unused.opening == 0 && unused.unanswered.Load() <= 0 && !unused.needed.Load()
-	if left := minOpenTime - unused.unusedFor(); left > 0 && !done {
+	// Whoever opened the unused container may be about to send a request, so give them minOpenTime to do that.
+	expectsRequest := unused.opening != 0 || unused.unanswered.Load() > 0 || unused.needed.Load()
+	left := minOpenTime - unused.unusedFor()
+	if expectsRequest && left > 0 {
 		timeout := make(chan struct{})
 		time.AfterFunc(left, func() { close(timeout) })
 		return timeout, nil
@@ -278,7 +302,9 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 
 // containersOf counts the containers that share a limit with disk. It also returns the least recently used one with
 // no request in progress, or nil if they're all busy. The caller must hold s.mu.
-func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *model.StoredDisk) bool) (count int, unused *container) {
+func (s *Server) containersOf(
+	disk *model.StoredDisk, shareLimit func(a, b *model.StoredDisk) bool,
+) (count int, unused *container) {
 	for _, c := range s.containers {
 		if !shareLimit(&c.disk, disk) {
 			continue
@@ -299,7 +325,8 @@ func sameUser(a, b *model.StoredDisk) bool {
 
 // sameWorkspace reports whether two disks belong to the same workspace, or to workspaces created by the same user.
 func sameWorkspace(a, b *model.StoredDisk) bool {
-	return a.Workspace == b.Workspace || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
+	sameCreator := a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
+	return a.Workspace == b.Workspace || sameCreator
 }
 
 // serve runs c from start to finish. It mounts the disk, starts the container if a request needs it, and removes both
@@ -308,10 +335,13 @@ func (s *Server) serve(c *container) {
 	if err := s.mount(c); err != nil {
 		c.end(err)
 	}
-
 	close(c.opened)
-	for s.endIfIdle(c); c.ctx.Err() == nil && !c.needed.Load(); s.endIfIdle(c) {
+
+	// Wait for a request that needs the container.
+	s.endIfIdle(c)
+	for c.ctx.Err() == nil && !c.needed.Load() {
 		retry.Sleep(c.ctx, idleTime, c.wake)
+		s.endIfIdle(c)
 	}
 
 	if c.ctx.Err() == nil {
@@ -319,10 +349,13 @@ func (s *Server) serve(c *container) {
 			c.end(err)
 		}
 	}
-
 	close(c.started)
-	for s.endIfIdle(c); c.ctx.Err() == nil; s.endIfIdle(c) {
+
+	// Keep the container until it's closed or idle.
+	s.endIfIdle(c)
+	for c.ctx.Err() == nil {
 		retry.Sleep(c.ctx, idleTime, nil)
+		s.endIfIdle(c)
 	}
 
 	s.remove(c)
@@ -389,7 +422,8 @@ func (s *Server) request(ctx context.Context, c *container, work func(context.Co
 
 	workCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
+	stop := context.AfterFunc(c.ctx, cancel)
+	defer stop()
 
 	err := work(workCtx)
 

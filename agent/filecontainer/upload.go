@@ -21,7 +21,9 @@ const signalExitCode = 128
 //
 // It returns runtime.ErrNoSpace if the files don't fit on the disk, and runtime.ErrInvalid if retrying won't help.
 // If CloseAll interrupts it, it returns the error that was passed to CloseAll.
-func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader) error {
+func (s *Server) Unpack(
+	ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader,
+) error {
 	id := idPrefix + a.Run + "-upload"
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -59,9 +61,9 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 		err = context.Cause(ctx)
 	}
 
-	cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
+	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
-	return errors.Join(err, s.deleteContainer(cleanUp, id))
+	return errors.Join(err, s.deleteContainer(cleanupCtx, id))
 }
 
 // runUnpacker starts a container and unpacks the archive there with berth-helper.
@@ -74,9 +76,8 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 	}
 
 	var stderr strings.Builder
-	code, err := s.cfg.Runtime.Exec(ctx, spec.ID, process.ExecSpec{Command: []string{runtime.HelperPath, "tar-in", dir}},
-		process.ExecStreams{Stdin: archive, Stderr: &stderr})
-
+	untar := process.ExecSpec{Command: []string{runtime.HelperPath, "tar-in", dir}}
+	code, err := s.cfg.Runtime.Exec(ctx, spec.ID, untar, process.ExecStreams{Stdin: archive, Stderr: &stderr})
 	switch {
 	case err != nil:
 		return err
