@@ -16,7 +16,7 @@ import (
 	"berth/runtime"
 )
 
-// Intervals of the periodic work. Orders are carried out as they arrive.
+// How often the periodic work runs. Deletions that the cluster orders are carried out as soon as they arrive.
 const (
 	Interval          = 30 * time.Second // between sweeps, which remove leftovers and enforce quotas
 	ImageInterval     = 5 * time.Minute
@@ -25,32 +25,32 @@ const (
 
 const mountTimeout = 10 * time.Minute
 
-// Owners of locks, as shown in messages.
+// Names under which the collector takes locks. They appear in messages.
 const (
 	leftoverTask = "a cleanup task"
 	volumeTask   = "a volume deletion"
 	trimTask     = "a finished job's cleanup"
 )
 
-// CrashAfterLogs names a point at which tests crash the agent: logs are deleted, but the cluster doesn't know yet.
+// CrashAfterLogs is a crash point for tests. It comes after logs are deleted, but before the cluster is told.
 const CrashAfterLogs = "after-logs"
 
-// Runs tells what the runs of this host still need.
+// Runs tells the collector what this node's runs still need.
 type Runs interface {
-	// IsManaged reports whether a run or a container has this id.
+	// IsManaged reports whether the agent knows of a run or container with this ID.
 	IsManaged(id string) bool
 	// HasContainer reports whether a run may still write output or results.
 	HasContainer(run string) bool
-	// UsesImage reports whether the image belongs to an assignment.
+	// UsesImage reports whether any assignment needs the image.
 	UsesImage(image runtime.Image) bool
 }
 
-// Orders has what the cluster orders to delete.
+// Orders lists what the cluster has told this node to delete.
 type Orders struct {
 	Volumes []string
-	Trims   []model.TrimOrder // files to delete on the volumes of ended members of arrays
-	Logs    []string          // ids of runs
-	Images  []string          // names
+	Trims   []model.TrimOrder // files to delete from the volumes of finished array tasks
+	Logs    []string          // run IDs
+	Images  []string          // image names
 
 	WithdrawnImages, PinnedImages []string // as in model.NodeOrders
 }
@@ -61,11 +61,10 @@ type Guard interface {
 	List(ctx context.Context) ([]guard.Entry, error)
 }
 
-// Config configures a Collector. All fields are required unless their comment names
-// a default.
+// Config configures a Collector. All fields are required.
 type Config struct {
-	LogDir    string // output of runs: <run>.log and rotated files
-	NoticeDir string // notices of runs: a directory per run
+	LogDir    string // holds each run's output, in <run>.log and rotated files
+	NoticeDir string // holds a directory of notices for each run
 
 	Runtime  ImageStore
 	Volumes  runtime.Volumes
@@ -77,37 +76,44 @@ type Config struct {
 	Log      *slog.Logger
 
 	Images      ImagePolicy
-	MaxLogBytes int64 // for the logs of all ended runs together
+	MaxLogBytes int64 // limits the total size of finished runs' logs
 
-	// Orders returns the latest orders. Orders returns false until all runs and
-	// containers are known: before that, everything would look like a leftover.
-	Orders        func() (Orders, bool)
-	Report        func(model.Report)                       // queues a report to the cluster
-	Unlocked      func()                                   // is called after locks were released
-	Unmounted     func(ctx context.Context, volume string) // is called after a leftover mount was removed
-	ImagesChanged func(ctx context.Context)                // is called after images were removed
-	RemoveUploads func()                                   // deletes the uploads that no instance needs
-	IsOnlyHost    func() bool                              // reports whether no other host needs the layers of images
-	Crash         func(point string)                       // see CrashAfterLogs
+	// Orders returns the latest orders. It returns false until the agent has loaded all runs and containers, because
+	// until then everything would look like a leftover.
+	Orders func() (Orders, bool)
+	// Report queues a report to the cluster.
+	Report func(model.Report)
+	// Unlocked is called after the collector has released locks.
+	Unlocked func()
+	// Unmounted is called after a leftover mount has been removed.
+	Unmounted func(ctx context.Context, volume string)
+	// ImagesChanged is called after images have been removed.
+	ImagesChanged func(ctx context.Context)
+	// RemoveUploads deletes the uploads that no instance needs.
+	RemoveUploads func()
+	// IsOnlyHost reports whether this is the cluster's only node, in which case no peer needs its image layers.
+	IsOnlyHost func() bool
+	// Crash is called at CrashAfterLogs, so that tests can crash the agent there.
+	Crash func(point string)
 }
 
-// Collector is the garbage collector of one host.
+// Collector is a node's garbage collector.
 type Collector struct {
 	Config
 	images            imageCollector
 	logs              logIndex
-	temporaryDisks    map[string]bool // that may still exist
+	temporaryDisks    map[string]bool // IDs of temporary disks that may still exist
 	nextInventory     time.Duration
 	sweepDue          atomic.Bool
 	wake              chan struct{}
 	imagesDue         atomic.Bool
 	layersDue         atomic.Bool
-	newLogBytes       atomic.Int64 // size of the logs that were added since the last sweep
+	newLogBytes       atomic.Int64 // size of the logs added since the last sweep
 	areLogsNearlyFull atomic.Bool
 	limits            atomic.Pointer[limits]
 }
 
-// limits are the current values of Config.Images and Config.MaxLogBytes.
+// limits holds the current values of Config.Images and Config.MaxLogBytes, which SetLimits can change.
 type limits struct {
 	images      ImagePolicy
 	maxLogBytes int64
@@ -126,7 +132,7 @@ func New(cfg Config) *Collector {
 	return c
 }
 
-// SetLimits replaces Config.Images and Config.MaxLogBytes for the next collections.
+// SetLimits overrides Config.Images and Config.MaxLogBytes from now on.
 func (c *Collector) SetLimits(images ImagePolicy, maxLogBytes int64) {
 	c.limits.Store(&limits{images, maxLogBytes})
 }
@@ -146,14 +152,14 @@ func (c *Collector) RemoveImages() {
 	c.Sweep()
 }
 
-// DiscardLayers wakes the collector, which then also deletes the compressed layers of pulled images if no other host
-// needs them.
+// DiscardLayers wakes the collector, which then also deletes the compressed layers of pulled images, unless other
+// nodes may need them.
 func (c *Collector) DiscardLayers() {
 	c.layersDue.Store(true)
 	c.Wake()
 }
 
-// Run collects at every interval, and after Wake, until ctx ends.
+// Run collects garbage every Interval, and whenever it's woken, until ctx is done.
 func (c *Collector) Run(ctx context.Context) {
 	var lastImages, nextSweep time.Duration
 	volumes := map[string]string{}        // volume → last reported outcome
@@ -193,6 +199,7 @@ func (c *Collector) Run(ctx context.Context) {
 	}
 }
 
+// sweepLeftovers removes whatever runs have left behind, after taking inventory if that's due.
 func (c *Collector) sweepLeftovers(ctx context.Context) {
 	if now := c.Boottime(); now >= c.nextInventory {
 		if err := c.takeInventory(ctx); err != nil {
@@ -201,13 +208,14 @@ func (c *Collector) sweepLeftovers(ctx context.Context) {
 			c.nextInventory = now + InventoryInterval
 		}
 	}
+
 	c.removeLeftovers(ctx)
 	c.clearStaleDeadlines(ctx)
 	c.removeStaleNotices()
 	c.repairNetworks(ctx)
 }
 
-// unlock releases the locks of a task and wakes the runs that wait for them.
+// unlock releases a task's locks and wakes the runs that are waiting for them.
 func (c *Collector) unlock(task string) {
 	c.Locks.Unlock(task)
 	c.Unlocked()

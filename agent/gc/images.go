@@ -14,22 +14,25 @@ import (
 	"berth/runtime"
 )
 
-// maxUnusedImages limits the number of unused pulled images, even if the disk has space, because each host reports the
-// list of its images to the cluster.
+// maxUnusedImages limits the number of unused pulled images even if the disk has space, because every node reports its
+// list of images to the cluster.
 const maxUnusedImages = 200
 
-// maxWaitForUse is how long an image that was pulled in advance stays although no run uses the image.
+// maxWaitForUse is how long an image that was pulled ahead of time is kept for its first run.
 const maxWaitForUse = 7 * 24 * time.Hour
 
-// ImagePolicy says when unused pulled images are removed. High and Low are
-// percentages of the images' disk.
+// ImagePolicy says when unused pulled images are removed.
 type ImagePolicy struct {
-	High, Low int      // above High images are removed until Low is reached; 0: never
-	Keep      []string // references that are never removed; * matches any characters
+	// High and Low are percentages of the image disk. Once usage exceeds High, images are removed until it's down to
+	// Low. If High is 0, images are never removed.
+	High, Low int
+	// Keep lists references that are never removed. A * matches any characters.
+	Keep []string
 }
 
-// removeImages frees space on the disk of the images. A new run that needs a removed image pulls it again. The registry
-// may have dropped a pinned image, so these go only if the lack of space holds up work (urgent) and no others are left.
+// removeImages frees space on the image disk. Removing an image is normally safe, because a run that needs it pulls it
+// again. But the registry may no longer have a pinned image, so those are removed only if the lack of space is
+// blocking work (urgent) and nothing else can go.
 func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
@@ -50,8 +53,8 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 	}
 }
 
-// discardLayers deletes the compressed layers of pulled images on the only host of a cluster. In a larger cluster,
-// other hosts get the layers from this host.
+// discardLayers deletes the compressed layers of pulled images in a single-node cluster. A larger cluster keeps them,
+// because nodes fetch layers from each other.
 func (c *Collector) discardLayers(ctx context.Context) {
 	if !c.IsOnlyHost() {
 		return
@@ -61,7 +64,7 @@ func (c *Collector) discardLayers(ctx context.Context) {
 	}
 }
 
-// findNames returns the names that the images with these digests have now.
+// findNames returns the current names of the images with these digests.
 func (c *Collector) findNames(ctx context.Context, digests []string) (names []string) {
 	if len(digests) == 0 {
 		return nil
@@ -80,8 +83,8 @@ func (c *Collector) findNames(ctx context.Context, digests []string) (names []st
 	return names
 }
 
-// deleteImages deletes the images that the cluster has ordered to delete. An image that a container still
-// uses is deleted by a later call.
+// deleteImages deletes images on the cluster's orders. An image that a container is still using is left for a later
+// call.
 func (c *Collector) deleteImages(ctx context.Context, names []string) {
 	deleted := false
 	for _, name := range names {
@@ -91,20 +94,24 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 			c.warn("failed to delete unused image; will retry", err, "image", name)
 		}
 	}
+
 	if deleted {
 		c.ImagesChanged(ctx)
 	}
 }
 
-// imageUse is a local image with its last use.
+// imageUse is a local image and what's known about its use.
 type imageUse struct {
 	runtime.Image
-	InUse     bool      // by a container, or by a run that is assigned to this host
-	LastUsed  time.Time // zero: not since the pull, or unknown
-	IsAwaited bool      // the image was pulled in advance for a run that hasn't come yet
+	// InUse is true if a container or a run assigned to this node needs the image.
+	InUse bool
+	// LastUsed is zero if the image isn't known to have been used since it was pulled.
+	LastUsed time.Time
+	// IsAwaited is true if the image was pulled ahead of time for a run that hasn't arrived yet.
+	IsAwaited bool
 }
 
-// lastNeeded returns the time of the last use or of the pull, whichever is later.
+// lastNeeded returns when the image was last used or pulled, whichever is later.
 func (u imageUse) lastNeeded() time.Time {
 	if u.LastUsed.After(u.Pulled) {
 		return u.LastUsed
@@ -112,14 +119,17 @@ func (u imageUse) lastNeeded() time.Time {
 	return u.Pulled
 }
 
-// imagesToRemove returns the images to remove, in order, when the disk is fuller than high percent: the least recently
-// used first, until the disk would be at low percent. Unused images beyond maxUnusedImages are removed too, the smallest
-// first: many tiny images of one user must not displace the large images of other users. imagesToRemove never returns
-// images in use, images with IsAwaited, imported images, which can't be pulled again, or images that match keep. Names
-// with the same digest are removed together or not at all.
+// imagesToRemove returns the references of the images to remove, in order.
 //
-// An image frees more than its compressed size, on which the estimate is based, so
-// the caller must check the disk after each removal.
+// If the disk is more than high percent full, the least recently used images go first, until it would be down to low
+// percent. Otherwise only the images beyond maxUnusedImages go, smallest first, so that one user's many tiny images
+// can't push out other users' large ones.
+//
+// It never returns images that are in use, awaited or matched by keep, or imported images, which can't be pulled
+// again. References with the same digest are removed together or not at all.
+//
+// The estimate is based on compressed sizes, and an image frees more than that, so the caller must check the disk
+// again after each removal.
 func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high, low int) []string {
 	if high <= 0 {
 		return nil
@@ -157,6 +167,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 		return cmp.Or(latest[a.Digest].Compare(latest[b.Digest]), strings.Compare(a.Digest, b.Digest), strings.Compare(a.Reference, b.Reference))
 	})
 
+	// References with the same digest are now adjacent. Stop only between digests, and count each digest's size once.
 	var remove []string
 	previous := "" // digest
 	for i, image := range candidates {
@@ -172,6 +183,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	return remove
 }
 
+// percent returns how full the disk is, from 0 to 100.
 func percent(disk runtime.DiskUse) float64 {
 	if disk.Total <= 0 {
 		return 0
@@ -179,13 +191,13 @@ func percent(disk runtime.DiskUse) float64 {
 	return 100 * float64(disk.Used) / float64(disk.Total)
 }
 
-// isOnKeepList reports whether a pattern matches the reference as it is stored, or the
-// complete reference.
+// isOnKeepList reports whether any pattern in keep matches reference, either as given or in its fully qualified form.
 func isOnKeepList(keep []string, reference string) bool {
 	complete := reference
 	if parsed, err := oci.ParseReference(reference); err == nil {
 		complete = parsed.String()
 	}
+
 	return slices.ContainsFunc(keep, func(pattern string) bool {
 		expression, err := regexp.Compile("^" + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + "$")
 		return err == nil && (expression.MatchString(reference) || expression.MatchString(complete))
@@ -201,18 +213,17 @@ type ImageStore interface {
 	DiscardLayers(ctx context.Context) error
 }
 
-// imageCollector removes unused images when the disk gets full. imageCollector
-// isn't safe for concurrent use. imageCollector keeps the times of last use in
-// memory only: after a restart an image counts as used when it was pulled.
+// imageCollector removes unused images when the disk fills up. It tracks their use only in memory, so after a restart
+// an image counts as last used when it was pulled. It isn't safe for concurrent use.
 type imageCollector struct {
 	Store  ImageStore
 	Policy ImagePolicy
 
-	lastUsed map[string]time.Time // by digest
+	lastUsed map[string]time.Time // keyed by digest
 }
 
-// RunOnce records which images are in use and removes images if the disk is too full. inUse reports whether a run that is
-// assigned to this host needs an image; the runtime itself refuses to remove an image of a container.
+// RunOnce records which images are in use, and removes unused ones if the disk is too full. inUse reports whether a
+// run assigned to this node needs an image. The runtime itself refuses to remove an image that a container is using.
 func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(runtime.Image) bool) (removed []string, err error) {
 	images, err := c.Store.Images(ctx)
 	if err != nil {
@@ -254,7 +265,7 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 	}
 }
 
-// recordUse updates the last use of all images and drops removed images.
+// recordUse updates c.lastUsed, forgetting the images that no longer exist, and returns each image with its use.
 func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse func(runtime.Image) bool) []imageUse {
 	used := map[string]time.Time{}
 	uses := make([]imageUse, len(images))

@@ -13,8 +13,8 @@ import (
 	"berth/agent/locks"
 )
 
-// removeLeftovers detaches networks, unmounts volumes and deletes temporary disks that no
-// run or container uses. removeLeftovers never deletes the data of a volume.
+// removeLeftovers detaches networks, unmounts volumes and deletes temporary disks that no run or container is using.
+// It never deletes a persistent volume's data: only the cluster can decide that.
 func (c *Collector) removeLeftovers(ctx context.Context) {
 	defer c.unlock(leftoverTask)
 
@@ -53,6 +53,7 @@ func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release 
 		return false
 	}
 	defer c.Locks.Unlock(leftoverTask)
+
 	if err := release(ctx, volume); err != nil {
 		c.warn("failed to unmount unused volume; will retry", err, "volume", volume)
 		return false
@@ -73,11 +74,11 @@ func (c *Collector) takeInventory(ctx context.Context) error {
 	return errors.Join(err, c.logs.reload())
 }
 
-// clearStaleDeadlines removes the deadlines of unknown runs from the guard, the process that ends runs on time.
+// clearStaleDeadlines removes the guard's deadlines for runs that the agent no longer knows about.
 func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	entries, err := c.Guard.List(ctx)
 	if err != nil {
-		return // error ignored: the start of a run or the renewal of a lease reports the same error
+		return // not logged, because starting a run or renewing a lease reports the same error
 	}
 
 	for _, e := range entries {
@@ -107,6 +108,7 @@ func (c *Collector) removeStaleNotices() {
 	}
 }
 
+// repairNetworks restores container firewall rules that something else on the host has removed.
 func (c *Collector) repairNetworks(ctx context.Context) {
 	missing, err := c.Networks.Repair(ctx)
 	if err != nil {

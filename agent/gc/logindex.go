@@ -15,27 +15,29 @@ import (
 	"berth/runtime/metricsfile"
 )
 
-// logSuffixes name the files that a run can have in the log directory, after RUN.log.
+// logSuffixes lists what can follow "<run>.log" in the names of a run's files in the log directory.
 var logSuffixes = []string{"", logwriter.RotatedSuffix, metricsfile.Suffix}
 
 // logIndex knows the logs of ended runs, so that neither the quota nor a deletion has to read the directory. Except for
 // unmeasured, only the collector's goroutine uses it.
 type logIndex struct {
 	dir        string
-	unmeasured sync.Map // has the runs whose files may have changed
-	ended      map[string]endedLog
-	bytes      int64               // of ended
-	strays     map[string][]string // by run: suffixes that aren't in logSuffixes, such as of drafts left by a crash
+	unmeasured sync.Map            // the set of runs whose files may have changed
+	ended      map[string]endedLog // keyed by run ID
+	bytes      int64               // total size of the logs in ended
+	// strays maps a run to the suffixes of its files that aren't in logSuffixes, such as temporary files left by a
+	// crash.
+	strays map[string][]string
 }
 
-// endedLog sums up the files of an ended run.
+// endedLog summarizes a finished run's files.
 type endedLog struct {
 	run, workspace, owner string
-	size                  int64 // bytes on the disk
+	size                  int64 // disk usage in bytes
 	ended                 time.Time
 }
 
-// reload starts over with the files in the directory.
+// reload resets the index and marks every run with files in the directory as unmeasured.
 func (x *logIndex) reload() error {
 	entries, err := os.ReadDir(x.dir)
 	if err != nil {
@@ -45,6 +47,7 @@ func (x *logIndex) reload() error {
 	x.ended = map[string]endedLog{}
 	x.bytes = 0
 	x.strays = map[string][]string{}
+
 	for _, entry := range entries {
 		if run, suffix, isLog := strings.Cut(entry.Name(), ".log"); isLog && (suffix == "" || suffix[0] == '.') {
 			x.unmeasured.Store(run, true)
@@ -56,7 +59,8 @@ func (x *logIndex) reload() error {
 	return nil
 }
 
-// pathsOf returns the files that a run may have. It doesn't trust the id.
+// pathsOf returns the paths of all the files that a run might have. It returns nil for an ID that could point outside
+// the log directory.
 func (x *logIndex) pathsOf(run string) (paths []string) {
 	if strings.Contains(run, "/") {
 		return nil
@@ -67,13 +71,14 @@ func (x *logIndex) pathsOf(run string) (paths []string) {
 	return paths
 }
 
-// update measures the new logs of the runs that the agent doesn't manage anymore.
+// update measures the unmeasured logs, except for those of runs that the agent is still managing.
 func (x *logIndex) update(runs Runs) {
 	for key := range x.unmeasured.Range {
 		run := key.(string)
 		if x.forget(run); runs.IsManaged(run) {
 			continue
 		}
+
 		x.unmeasured.Delete(run)
 		if log := x.measure(run); log.size > 0 {
 			x.ended[run] = log
@@ -87,6 +92,7 @@ func (x *logIndex) forget(run string) {
 	delete(x.ended, run)
 }
 
+// measure reads the total size, end time and owner of a run's files. Files that can't be read are skipped.
 func (x *logIndex) measure(run string) endedLog {
 	log := endedLog{run: run}
 	for _, path := range x.pathsOf(run) {

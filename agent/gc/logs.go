@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// minLogSize is the minimum size in bytes with which a file is counted, because many small files use up the inodes
-	// of a disk.
+	// minLogSize is the fewest bytes that a file counts for, because many small files would use up the disk's inodes.
 	minLogSize = 16 << 10
-	// ownerAttribute is the extended attribute of a log with the workspace and the owner of its run, as an oci.Scope.
+	// ownerAttribute is the extended attribute that holds the workspace and owner of a log's run, as an oci.Scope.
 	ownerAttribute = "user.berth.workspace"
 )
 
-// AddEndedLog marks the log of a run that has just ended with the current time and the run's workspace and owner.
-// On a file system without extended attributes, the logs of all people count together. When the new
-// logs take much space, AddEndedLog starts a sweep.
+// AddEndedLog stamps the log of a run that has just finished with the current time and the run's workspace and owner.
+// On a filesystem without extended attributes, all logs count as one person's. Once the logs added since the last
+// sweep exceed an eighth of the quota, it starts a sweep.
 func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	c.logs.unmeasured.Store(run, true)
+
 	now := time.Now()
 	path := filepath.Join(c.LogDir, run+".log")
 	for _, name := range []string{path, path + logwriter.RotatedSuffix} {
@@ -45,8 +45,8 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	}
 }
 
-// deleteOrderedLogs deletes the logs of runs as the cluster has ordered, and reports the deletion once for each run. A
-// missing log counts as deleted.
+// deleteOrderedLogs deletes run logs on the cluster's orders, and reports each deletion once. A missing log counts as
+// deleted. reported holds the runs that have been reported, and is updated in place.
 func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool) {
 	maps.DeleteFunc(isReported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
 	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool { return isReported[run] || c.Runs.HasContainer(run) })
@@ -60,7 +60,7 @@ func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool)
 	}
 }
 
-// deleteLogs deletes the current and the rotated logs of runs, and returns the runs of which no file is left.
+// deleteLogs deletes the runs' current and rotated logs. It returns the runs that have no files left, sorted.
 func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 	for _, run := range runs {
 		var failed error
@@ -83,10 +83,12 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 	return deleted
 }
 
-// removeLogs deletes the logs of ended runs that exceed the space for logs.
+// removeLogs enforces the log quota. If finished runs' logs are over it, some are deleted before they expire, so that
+// logs can't fill the disk.
 func (c *Collector) removeLogs() {
 	c.newLogBytes.Store(0)
 	c.logs.update(c.Runs)
+
 	space := c.logSpace()
 	c.areLogsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
 	if c.logs.bytes > space {
@@ -94,7 +96,7 @@ func (c *Collector) removeLogs() {
 	}
 }
 
-// LogProblem returns a warning if the space for the logs of ended runs was nearly used up at the last sweep, or "".
+// LogProblem returns a warning if the log quota was nearly used up at the last sweep, and "" otherwise.
 func (c *Collector) LogProblem() string {
 	if !c.areLogsNearlyFull.Load() {
 		return ""
@@ -103,8 +105,8 @@ func (c *Collector) LogProblem() string {
 		"Raise logs.max_mib, free up disk space or delete old jobs: berth job prune --older-than 30d"
 }
 
-// logSpace returns the space for the logs of ended runs in bytes: MaxLogBytes, but at most half of
-// the space that the disk would have without these logs.
+// logSpace returns the quota for finished runs' logs, in bytes. It's MaxLogBytes, capped at half the space that would
+// be free without those logs.
 func (c *Collector) logSpace() int64 {
 	var disk unix.Statfs_t
 	if unix.Statfs(c.LogDir, &disk) != nil {
@@ -114,9 +116,9 @@ func (c *Collector) logSpace() int64 {
 	return min(c.limits.Load().maxLogBytes, (free+c.logs.bytes)/2)
 }
 
-// logsToRemove returns the runs whose logs must be deleted so that the other logs fit into
-// space bytes. The next log to go is the oldest log of the person with the largest logs, in the workspace with the largest
-// logs. So nobody displaces the logs of a colleague or of another workspace.
+// logsToRemove returns the runs whose logs must be deleted for the rest to fit in space bytes. It repeatedly picks the
+// workspace that uses the most space, then the person in it who uses the most, and then that person's oldest log. That
+// way nobody can push out the logs of a colleague or another workspace.
 func logsToRemove(logs []endedLog, space int64) (runs []string) {
 	slices.SortFunc(logs, func(a, b endedLog) int {
 		return cmp.Or(a.ended.Compare(b.ended), strings.Compare(a.run, b.run))
@@ -148,6 +150,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 		largest := slices.MaxFunc(people, func(a, b person) int {
 			return cmp.Or(cmp.Compare(ofWorkspace[a.workspace], ofWorkspace[b.workspace]), cmp.Compare(ofPerson[a], ofPerson[b]))
 		})
+
 		oldest := queues[largest][0]
 		queues[largest] = queues[largest][1:]
 		count(largest, -oldest.size)

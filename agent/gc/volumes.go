@@ -15,11 +15,12 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// deleteVolumes deletes volumes and reports the outcome. reported has the last
-// reported outcome of each volume.
+// deleteVolumes deletes volumes on the cluster's orders, and reports each outcome when it changes. reported holds the
+// last outcome reported for each volume, and is updated in place.
 func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reported map[string]string) {
 	const deleted = "deleted"
 	maps.DeleteFunc(reported, func(id, _ string) bool { return !slices.Contains(volumes, id) })
+
 	for _, id := range volumes {
 		if reported[id] == deleted {
 			continue
@@ -47,15 +48,18 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 	}
 }
 
-// errVolumeInUse reports that a run or a copy of files (berth cp) still uses a volume. The release of the volume wakes
-// the collector.
+// errVolumeInUse means that a run or a file copy (berth cp) is still using a volume. The collector is woken when the
+// volume is released.
 var errVolumeInUse = errors.New("volume is in use")
 
-// trimVolumes frees space on the volumes of the ended members of job arrays, and reports that. To trim a volume is to
-// delete the changes to the image's files, and with DeletesData the data directory; the results stay. reported has the
-// last error of each order; "" means trimmed.
+// trimVolumes trims the volumes of finished array tasks on the cluster's orders, and reports each one that's done.
+// Trimming deletes the task's changes to the image's files, and its data directory too if the order sets DeletesData.
+// The results are always kept.
+//
+// reported holds each order's last error, or "" once it has succeeded. It's updated in place.
 func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[model.TrimOrder]string) {
 	maps.DeleteFunc(reported, func(o model.TrimOrder, _ string) bool { return !slices.Contains(orders, o) })
+
 	for _, order := range orders {
 		before, known := reported[order]
 		if known && before == "" || ctx.Err() != nil {
@@ -67,6 +71,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 			reported[order] = ""
 			c.Report(model.Report{Volumes: []model.VolumeReport{report}})
 		case errors.Is(err, tenantfiles.ErrIncomplete):
+			// There's more to delete. Let the collector's other work run, and then come right back.
 			c.Wake()
 			return
 		case !errors.Is(err, errVolumeInUse) && before != err.Error():
@@ -76,6 +81,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 	}
 }
 
+// trimVolume locks, mounts, trims and unmounts one volume, and returns the report for the cluster.
 func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
 	id := order.Volume
 	report := model.VolumeReport{ID: id, TrimIndex: order.Index}
@@ -110,14 +116,13 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 	return report, err
 }
 
-// trimMounted carries out an order for the volume that is mounted at dir. The cluster deletes a volume
-// that is reported as empty.
+// trimMounted trims the volume mounted at dir, and reports whether it's now empty.
 func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir string) (empty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = root.Close() }() // only a handle: no data is lost
+	defer func() { _ = root.Close() }() // nothing is written through the handle
 
 	if err := c.checkMounted(ctx, order.Volume, dir, root); err != nil {
 		return false, err
@@ -131,7 +136,8 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if order.DeletesData {
-		names = append(names, runtime.DiskUpload, runtime.DiskData) // in this order, or deleted files could reappear
+		// The upload has to go before the data directory, or files that the task deleted could reappear.
+		names = append(names, runtime.DiskUpload, runtime.DiskData)
 	}
 
 	for _, name := range names {
@@ -140,6 +146,7 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 		}
 	}
 
+	// The cluster deletes a volume that's reported as empty, so anything that can't be read counts as not empty.
 	_, err = root.Lstat(runtime.DiskUpload)
 	return errors.Is(err, fs.ErrNotExist) && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
 }
@@ -155,8 +162,8 @@ func isEmptyDir(root *os.Root, name string) bool {
 	return errors.Is(err, io.EOF)
 }
 
-// checkMounted makes sure that the open directory dir is a volume, and not the empty directory below the mount. The
-// open root keeps the volume mounted.
+// checkMounted verifies that root, which was opened at dir, is the mounted volume and not the empty mount point
+// underneath it. After that, keeping root open keeps the volume mounted.
 func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.Root) error {
 	volume, err := c.Volumes.Inspect(ctx, id)
 	if err != nil {
