@@ -52,7 +52,10 @@ type Orders struct {
 	Logs    []string          // run IDs
 	Images  []string          // image names
 
-	WithdrawnImages, PinnedImages []string // as in model.NodeOrders
+	// WithdrawnImages lists the digests of images to delete, whatever their names are on this node.
+	WithdrawnImages []string
+	// PinnedImages lists the digests of images that are removed only as a last resort.
+	PinnedImages []string
 }
 
 // Guard is the separate process that kills runs at their deadlines.
@@ -162,40 +165,52 @@ func (c *Collector) DiscardLayers() {
 // Run collects garbage every Interval, and whenever it's woken, until ctx is done.
 func (c *Collector) Run(ctx context.Context) {
 	var lastImages, nextSweep time.Duration
-	volumes := map[string]string{}        // volume → last reported outcome
-	logs := map[string]bool{}             // runs whose deleted logs were reported
-	trims := map[model.TrimOrder]string{} // order → last error; "": trimmed
+
+	// An order stays until the cluster has processed its report. These maps keep the work and the report from being
+	// repeated in the meantime.
+	reportedVolumes := map[string]string{}
+	reportedLogs := map[string]bool{}
+	reportedTrims := map[model.TrimOrder]string{}
+
 	for ctx.Err() == nil {
-		pause := Interval
-		if orders, ok := c.Orders(); ok {
-			isSweep := c.sweepDue.Swap(false) || c.Boottime() >= nextSweep
-			if isSweep {
-				c.sweepLeftovers(ctx)
-			}
-
-			c.deleteVolumes(ctx, orders.Volumes, volumes)
-			c.trimVolumes(ctx, orders.Trims, trims)
-			c.deleteOrderedLogs(orders.Logs, logs)
-			c.deleteImages(ctx, append(c.findNames(ctx, orders.WithdrawnImages), orders.Images...))
-			if isSweep { // after the orders, which may have made room
-				c.removeLogs()
-				c.RemoveUploads()
-				nextSweep = c.Boottime() + Interval
-			}
-
-			now := c.Boottime()
-			if urgent := c.imagesDue.Swap(false); urgent || lastImages == 0 || now >= lastImages+ImageInterval {
-				lastImages = now
-				c.removeImages(ctx, orders.PinnedImages, urgent)
-				c.layersDue.Store(true)
-			}
-
-			if c.layersDue.Swap(false) {
-				c.discardLayers(ctx)
-			}
-			pause = nextSweep - c.Boottime()
+		orders, ok := c.Orders()
+		if !ok {
+			retry.Sleep(ctx, Interval, c.wake)
+			continue
 		}
-		retry.Sleep(ctx, pause, c.wake)
+
+		sweepRequested := c.sweepDue.Swap(false)
+		sweep := sweepRequested || c.Boottime() >= nextSweep
+		if sweep {
+			c.sweepLeftovers(ctx)
+		}
+
+		c.deleteVolumes(ctx, orders.Volumes, reportedVolumes)
+		c.trimVolumes(ctx, orders.Trims, reportedTrims)
+		c.deleteOrderedLogs(orders.Logs, reportedLogs)
+		withdrawn := c.findNames(ctx, orders.WithdrawnImages)
+		c.deleteImages(ctx, append(withdrawn, orders.Images...))
+
+		// Quotas are enforced after the orders, which may already have freed enough space.
+		if sweep {
+			c.removeLogs()
+			c.RemoveUploads()
+			nextSweep = c.Boottime() + Interval
+		}
+
+		now := c.Boottime()
+		urgent := c.imagesDue.Swap(false)
+		if urgent || lastImages == 0 || now >= lastImages+ImageInterval {
+			lastImages = now
+			c.removeImages(ctx, orders.PinnedImages, urgent)
+			c.layersDue.Store(true)
+		}
+
+		if c.layersDue.Swap(false) {
+			c.discardLayers(ctx)
+		}
+
+		retry.Sleep(ctx, nextSweep-c.Boottime(), c.wake)
 	}
 }
 

@@ -39,7 +39,10 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 		return
 	}
 
-	removed, err := c.images.RunOnce(ctx, time.Now(), func(i runtime.Image) bool { return c.Runs.UsesImage(i) || slices.Contains(pinned, i.Digest) })
+	usedOrPinned := func(image runtime.Image) bool {
+		return c.Runs.UsesImage(image) || slices.Contains(pinned, image.Digest)
+	}
+	removed, err := c.images.RunOnce(ctx, time.Now(), usedOrPinned)
 	if urgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
 		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
 	}
@@ -89,8 +92,10 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 	deleted := false
 	for _, name := range names {
 		err := c.Runtime.RemoveImage(ctx, name)
-		deleted = deleted || err == nil
-		if err != nil && !errors.Is(err, runtime.ErrNotFound) && !errors.Is(err, runtime.ErrInUse) {
+		switch {
+		case err == nil:
+			deleted = true
+		case !errors.Is(err, runtime.ErrNotFound) && !errors.Is(err, runtime.ErrInUse):
 			c.warn("failed to delete unused image; will retry", err, "image", name)
 		}
 	}
@@ -141,17 +146,18 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 		low = 100 // only the number of images counts
 	}
 
-	stays := map[string]bool{} // by digest
-	var candidates []imageUse
+	protected := map[string]bool{} // keyed by digest
 	for _, image := range images {
-		if image.InUse || image.IsAwaited || image.Pulled.IsZero() || isOnKeepList(keep, image.Reference) {
-			stays[image.Digest] = true
+		imported := image.Pulled.IsZero()
+		if image.InUse || image.IsAwaited || imported || isOnKeepList(keep, image.Reference) {
+			protected[image.Digest] = true
 		}
 	}
 
-	latest := map[string]time.Time{} // by digest
+	var candidates []imageUse
+	latest := map[string]time.Time{} // when each digest was last needed, under any name
 	for _, image := range images {
-		if stays[image.Digest] {
+		if protected[image.Digest] {
 			continue
 		}
 		candidates = append(candidates, image)
@@ -161,24 +167,29 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	}
 
 	slices.SortFunc(candidates, func(a, b imageUse) int {
-		if order := cmp.Compare(a.Size, b.Size); order != 0 && !full {
-			return order
+		if !full && a.Size != b.Size {
+			return cmp.Compare(a.Size, b.Size)
 		}
-		return cmp.Or(latest[a.Digest].Compare(latest[b.Digest]), strings.Compare(a.Digest, b.Digest), strings.Compare(a.Reference, b.Reference))
+		return cmp.Or(
+			latest[a.Digest].Compare(latest[b.Digest]),
+			strings.Compare(a.Digest, b.Digest),
+			strings.Compare(a.Reference, b.Reference),
+		)
 	})
 
 	// References with the same digest are now adjacent. Stop only between digests, and count each digest's size once.
 	var remove []string
-	previous := "" // digest
+	previousDigest := ""
 	for i, image := range candidates {
-		if image.Digest != previous && percent(disk) <= float64(low) && len(candidates)-i <= maxUnusedImages {
-			break
-		}
-		remove = append(remove, image.Reference)
-		if image.Digest != previous {
+		if image.Digest != previousDigest {
+			remaining := len(candidates) - i
+			if percent(disk) <= float64(low) && remaining <= maxUnusedImages {
+				break
+			}
 			disk.Used = max(disk.Used-image.Size, 0)
 		}
-		previous = image.Digest
+		remove = append(remove, image.Reference)
+		previousDigest = image.Digest
 	}
 	return remove
 }
@@ -193,14 +204,18 @@ func percent(disk runtime.DiskUse) float64 {
 
 // isOnKeepList reports whether any pattern in keep matches reference, either as given or in its fully qualified form.
 func isOnKeepList(keep []string, reference string) bool {
-	complete := reference
+	qualified := reference
 	if parsed, err := oci.ParseReference(reference); err == nil {
-		complete = parsed.String()
+		qualified = parsed.String()
 	}
 
 	return slices.ContainsFunc(keep, func(pattern string) bool {
-		expression, err := regexp.Compile("^" + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + "$")
-		return err == nil && (expression.MatchString(reference) || expression.MatchString(complete))
+		expr := strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
+		re, err := regexp.Compile("^" + expr + "$")
+		if err != nil {
+			return false
+		}
+		return re.MatchString(reference) || re.MatchString(qualified)
 	})
 }
 
@@ -224,23 +239,35 @@ type imageCollector struct {
 
 // RunOnce records which images are in use, and removes unused ones if the disk is too full. inUse reports whether a
 // run assigned to this node needs an image. The runtime itself refuses to remove an image that a container is using.
-func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(runtime.Image) bool) (removed []string, err error) {
+func (c *imageCollector) RunOnce(
+	ctx context.Context, now time.Time, inUse func(runtime.Image) bool,
+) (removed []string, err error) {
 	images, err := c.Store.Images(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list images: %w", err)
 	}
-
 	uses := c.recordUse(images, now, inUse)
-	var layersErr error // images are removed nevertheless
-	for high, full := c.Policy.High, false; ; {
+
+	// Remove one image at a time, and measure the disk again after each.
+	high := c.Policy.High
+	full := false
+	var layersErr error // reported at the end, so that images are still removed
+	for {
 		disk, err := c.Store.ImageDisk(ctx)
 		if err != nil {
 			return removed, fmt.Errorf("read image disk usage: %w", err)
 		}
 
 		if !full && high > 0 && percent(disk) > float64(high) {
-			full, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
-			if layersErr = errors.Join(c.Store.RemoveUnfinishedPulls(ctx), c.Store.DiscardLayers(ctx)); layersErr != nil {
+			// From here on, keep going until usage is down to Low. A threshold of 0 would turn removal off.
+			full = true
+			high = max(min(c.Policy.Low, high), 1)
+
+			// Layers go first, since they may free enough space without costing any image.
+			pullsErr := c.Store.RemoveUnfinishedPulls(ctx)
+			discardErr := c.Store.DiscardLayers(ctx)
+			layersErr = errors.Join(pullsErr, discardErr)
+			if layersErr != nil {
 				layersErr = fmt.Errorf("remove unused layers: %w", layersErr)
 			}
 			continue
@@ -251,15 +278,17 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 			return removed, layersErr
 		}
 
-		at := slices.IndexFunc(uses, func(u imageUse) bool { return u.Reference == remove[0] })
-		switch err := c.Store.RemoveImage(ctx, remove[0]); {
+		reference := remove[0]
+		at := slices.IndexFunc(uses, func(u imageUse) bool { return u.Reference == reference })
+		err = c.Store.RemoveImage(ctx, reference)
+		switch {
 		case err == nil:
-			removed = append(removed, remove[0])
-		case errors.Is(err, runtime.ErrInUse): // a container has started to use it
+			removed = append(removed, reference)
+		case errors.Is(err, runtime.ErrInUse): // a container has just started using it
 			uses[at].InUse = true
 			continue
 		case !errors.Is(err, runtime.ErrNotFound):
-			return removed, fmt.Errorf("remove image %s: %w", remove[0], err)
+			return removed, fmt.Errorf("remove image %s: %w", reference, err)
 		}
 		uses = slices.Delete(uses, at, at+1)
 	}
@@ -280,8 +309,9 @@ func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse 
 	}
 
 	for i := range uses {
-		uses[i].LastUsed = used[uses[i].Digest]
-		uses[i].IsAwaited = uses[i].StaysUntilUsed && uses[i].LastUsed.IsZero() && now.Sub(uses[i].Pulled) < maxWaitForUse
+		use := &uses[i]
+		use.LastUsed = used[use.Digest]
+		use.IsAwaited = use.StaysUntilUsed && use.LastUsed.IsZero() && now.Sub(use.Pulled) < maxWaitForUse
 	}
 
 	c.lastUsed = used

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,7 +23,10 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	}
 
 	for _, id := range attached {
-		if c.Runs.IsManaged(id) || c.Locks.TryLock(leftoverTask, locks.Network(id)) != "" {
+		if c.Runs.IsManaged(id) {
+			continue
+		}
+		if other := c.Locks.TryLock(leftoverTask, locks.Network(id)); other != "" {
 			continue
 		}
 		if err := c.Networks.Detach(ctx, id); err != nil {
@@ -45,11 +47,20 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 			c.releaseIfUnused(ctx, volume.ID, c.Volumes.Unmount)
 		}
 	}
-	maps.DeleteFunc(c.temporaryDisks, func(id string, _ bool) bool { return c.releaseIfUnused(ctx, id, c.Volumes.Remove) })
+
+	// A temporary disk lives only as long as its run, so one that nobody has locked can be deleted.
+	for id := range c.temporaryDisks {
+		if released := c.releaseIfUnused(ctx, id, c.Volumes.Remove); released {
+			delete(c.temporaryDisks, id)
+		}
+	}
 }
 
-func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release func(context.Context, string) error) (released bool) {
-	if c.Locks.TryLock(leftoverTask, locks.Volume(volume)) != "" {
+// releaseIfUnused calls release to unmount or delete a volume, unless somebody has locked the volume.
+func (c *Collector) releaseIfUnused(
+	ctx context.Context, volume string, release func(context.Context, string) error,
+) (released bool) {
+	if other := c.Locks.TryLock(leftoverTask, locks.Volume(volume)); other != "" {
 		return false
 	}
 	defer c.Locks.Unlock(leftoverTask)
@@ -65,13 +76,16 @@ func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release 
 // takeInventory finds the logs and temporary disks that the collector wasn't told about, such as those from before a
 // reboot. Nothing else in this package reads the files of all completed jobs.
 func (c *Collector) takeInventory(ctx context.Context) error {
-	volumes, err := c.Volumes.List(ctx)
+	// The logs are reloaded even if the volumes can't be listed.
+	volumes, volumesErr := c.Volumes.List(ctx)
 	for _, volume := range volumes {
 		if containerspec.IsTemporary(volume.ID) {
 			c.temporaryDisks[volume.ID] = true
 		}
 	}
-	return errors.Join(err, c.logs.reload())
+
+	logsErr := c.logs.reload()
+	return errors.Join(volumesErr, logsErr)
 }
 
 // clearStaleDeadlines removes the guard's deadlines for runs that the agent no longer knows about.

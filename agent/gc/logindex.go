@@ -18,8 +18,13 @@ import (
 // logSuffixes lists what can follow "<run>.log" in the names of a run's files in the log directory.
 var logSuffixes = []string{"", logwriter.RotatedSuffix, metricsfile.Suffix}
 
-// logIndex knows the logs of ended runs, so that neither the quota nor a deletion has to read the directory. Except for
-// unmeasured, only the collector's goroutine uses it.
+const (
+	statBlockSize = 512 // the unit of Stat_t.Blocks, in bytes
+	maxOwnerBytes = 128 // the longest value of ownerAttribute that can be read
+)
+
+// logIndex tracks the logs of finished runs, so that enforcing the quota or deleting a log doesn't have to read the
+// directory. Only the collector's goroutine may use it, except for the unmeasured field.
 type logIndex struct {
 	dir        string
 	unmeasured sync.Map            // the set of runs whose files may have changed
@@ -49,11 +54,15 @@ func (x *logIndex) reload() error {
 	x.strays = map[string][]string{}
 
 	for _, entry := range entries {
-		if run, suffix, isLog := strings.Cut(entry.Name(), ".log"); isLog && (suffix == "" || suffix[0] == '.') {
-			x.unmeasured.Store(run, true)
-			if !slices.Contains(logSuffixes, suffix) {
-				x.strays[run] = append(x.strays[run], suffix)
-			}
+		run, suffix, found := strings.Cut(entry.Name(), ".log")
+		isLog := found && (suffix == "" || suffix[0] == '.')
+		if !isLog {
+			continue
+		}
+
+		x.unmeasured.Store(run, true)
+		if !slices.Contains(logSuffixes, suffix) {
+			x.strays[run] = append(x.strays[run], suffix)
 		}
 	}
 	return nil
@@ -75,7 +84,8 @@ func (x *logIndex) pathsOf(run string) (paths []string) {
 func (x *logIndex) update(runs Runs) {
 	for key := range x.unmeasured.Range {
 		run := key.(string)
-		if x.forget(run); runs.IsManaged(run) {
+		x.forget(run)
+		if runs.IsManaged(run) {
 			continue
 		}
 
@@ -97,18 +107,18 @@ func (x *logIndex) measure(run string) endedLog {
 	log := endedLog{run: run}
 	for _, path := range x.pathsOf(run) {
 		var stat unix.Stat_t
-		if unix.Lstat(path, &stat) != nil {
+		if err := unix.Lstat(path, &stat); err != nil {
 			continue
 		}
 
-		log.size += max(stat.Blocks*512, minLogSize)
-		if at := time.Unix(stat.Mtim.Unix()); at.After(log.ended) {
-			log.ended = at
+		log.size += max(stat.Blocks*statBlockSize, minLogSize)
+		if modified := time.Unix(stat.Mtim.Unix()); modified.After(log.ended) {
+			log.ended = modified
 		}
 
-		name := make([]byte, 128)
-		if n, err := unix.Lgetxattr(path, ownerAttribute, name); err == nil {
-			log.workspace, log.owner = oci.SplitScope(string(name[:n]))
+		scope := make([]byte, maxOwnerBytes)
+		if n, err := unix.Lgetxattr(path, ownerAttribute, scope); err == nil {
+			log.workspace, log.owner = oci.SplitScope(string(scope[:n]))
 		}
 	}
 	return log

@@ -35,11 +35,16 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	path := filepath.Join(c.LogDir, run+".log")
 	for _, name := range []string{path, path + logwriter.RotatedSuffix} {
 		info, err := os.Stat(name)
-		if err != nil || os.Chtimes(name, now, now) != nil {
+		if err != nil {
+			continue // the run may have no log, or no rotated one
+		}
+		if err := os.Chtimes(name, now, now); err != nil {
 			continue
 		}
-		_ = unix.Setxattr(name, ownerAttribute, []byte(owner.String()), 0)
-		if c.newLogBytes.Add(info.Size()) > c.limits.Load().maxLogBytes/8 {
+		_ = unix.Setxattr(name, ownerAttribute, []byte(owner.String()), 0) // not every filesystem supports this
+
+		added := c.newLogBytes.Add(info.Size())
+		if added > c.limits.Load().maxLogBytes/8 {
 			c.Sweep()
 		}
 	}
@@ -47,17 +52,23 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 
 // deleteOrderedLogs deletes run logs on the cluster's orders, and reports each deletion once. A missing log counts as
 // deleted. reported holds the runs that have been reported, and is updated in place.
-func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool) {
-	maps.DeleteFunc(isReported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
-	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool { return isReported[run] || c.Runs.HasContainer(run) })
-	if deleted := c.deleteLogs(due); len(deleted) > 0 {
-		// Only tests crash here.
-		c.Crash(CrashAfterLogs)
-		for _, run := range deleted {
-			isReported[run] = true
-		}
-		c.Report(model.Report{Expired: deleted})
+func (c *Collector) deleteOrderedLogs(runs []string, reported map[string]bool) {
+	maps.DeleteFunc(reported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
+
+	// A run with a container may still be writing its log, so that one has to wait.
+	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool {
+		return reported[run] || c.Runs.HasContainer(run)
+	})
+	deleted := c.deleteLogs(due)
+	if len(deleted) == 0 {
+		return
 	}
+	c.Crash(CrashAfterLogs)
+
+	for _, run := range deleted {
+		reported[run] = true
+	}
+	c.Report(model.Report{Expired: deleted})
 }
 
 // deleteLogs deletes the runs' current and rotated logs. It returns the runs that have no files left, sorted.
@@ -91,9 +102,14 @@ func (c *Collector) removeLogs() {
 
 	space := c.logSpace()
 	c.areLogsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
-	if c.logs.bytes > space {
-		c.deleteLogs(slices.DeleteFunc(logsToRemove(slices.Collect(maps.Values(c.logs.ended)), space), c.Runs.IsManaged))
+	if c.logs.bytes <= space {
+		return
 	}
+
+	logs := slices.Collect(maps.Values(c.logs.ended))
+	runs := logsToRemove(logs, space)
+	runs = slices.DeleteFunc(runs, c.Runs.IsManaged) // a managed run may still need its log
+	c.deleteLogs(runs)
 }
 
 // LogProblem returns a warning if the log quota was nearly used up at the last sweep, and "" otherwise.
@@ -109,7 +125,7 @@ func (c *Collector) LogProblem() string {
 // be free without those logs.
 func (c *Collector) logSpace() int64 {
 	var disk unix.Statfs_t
-	if unix.Statfs(c.LogDir, &disk) != nil {
+	if err := unix.Statfs(c.LogDir, &disk); err != nil {
 		return c.limits.Load().maxLogBytes
 	}
 	free := int64(disk.Bavail) * disk.Bsize // #nosec G115 -- the size of a disk
@@ -126,13 +142,13 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 
 	type person struct{ workspace, owner string }
 	var people []person
-	queues := map[person][]endedLog{}
-	ofPerson := map[person]int64{}
-	ofWorkspace := map[string]int64{}
-	total := int64(0)
+	queues := map[person][]endedLog{} // oldest first
+	personBytes := map[person]int64{}
+	workspaceBytes := map[string]int64{}
+	var total int64
 	count := func(p person, size int64) {
-		ofPerson[p] += size
-		ofWorkspace[p.workspace] += size
+		personBytes[p] += size
+		workspaceBytes[p.workspace] += size
 		total += size
 	}
 
@@ -145,10 +161,17 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 		count(p, log.size)
 	}
 
-	slices.SortFunc(people, func(a, b person) int { return strings.Compare(a.workspace+a.owner, b.workspace+b.owner) })
+	// Sort the people, so that ties are always broken the same way.
+	slices.SortFunc(people, func(a, b person) int {
+		return strings.Compare(a.workspace+a.owner, b.workspace+b.owner)
+	})
+
 	for total > space {
 		largest := slices.MaxFunc(people, func(a, b person) int {
-			return cmp.Or(cmp.Compare(ofWorkspace[a.workspace], ofWorkspace[b.workspace]), cmp.Compare(ofPerson[a], ofPerson[b]))
+			return cmp.Or(
+				cmp.Compare(workspaceBytes[a.workspace], workspaceBytes[b.workspace]),
+				cmp.Compare(personBytes[a], personBytes[b]),
+			)
 		})
 
 		oldest := queues[largest][0]

@@ -33,8 +33,8 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 			outcome = "deletion failed (retrying): " + err.Error()
 			c.warn("failed to delete volume; will retry", err, "volume", id)
 		}
-
 		c.unlock(volumeTask)
+
 		if ctx.Err() != nil || reported[id] == outcome {
 			continue
 		}
@@ -61,12 +61,14 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 	maps.DeleteFunc(reported, func(o model.TrimOrder, _ string) bool { return !slices.Contains(orders, o) })
 
 	for _, order := range orders {
-		before, known := reported[order]
-		if known && before == "" || ctx.Err() != nil {
+		lastErr, tried := reported[order]
+		done := tried && lastErr == ""
+		if done || ctx.Err() != nil {
 			continue
 		}
 
-		switch report, err := c.trimVolume(ctx, order); {
+		report, err := c.trimVolume(ctx, order)
+		switch {
 		case err == nil:
 			reported[order] = ""
 			c.Report(model.Report{Volumes: []model.VolumeReport{report}})
@@ -74,7 +76,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 			// There's more to delete. Let the collector's other work run, and then come right back.
 			c.Wake()
 			return
-		case !errors.Is(err, errVolumeInUse) && before != err.Error():
+		case !errors.Is(err, errVolumeInUse) && lastErr != err.Error():
 			reported[order] = err.Error()
 			c.warn("failed to delete files from finished array task; will retry", err, "volume", order.Volume)
 		}
@@ -85,15 +87,18 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
 	id := order.Volume
 	report := model.VolumeReport{ID: id, TrimIndex: order.Index}
-	if c.Locks.TryLock(trimTask, locks.Volume(id)) != "" {
+	if other := c.Locks.TryLock(trimTask, locks.Volume(id)); other != "" {
 		return report, errVolumeInUse
 	}
 	defer c.unlock(trimTask)
 
 	volume, err := c.Volumes.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNotFound) {
-		return report, nil // a missing volume isn't empty: the host may lack one of its disks for now
-	} else if err != nil {
+		// Don't report a missing volume as empty, or the cluster would delete it. One of the node's disks may just be
+		// temporarily unavailable.
+		return report, nil
+	}
+	if err != nil {
 		return report, err
 	}
 
@@ -106,14 +111,17 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 	}
 
 	report.IsEmpty, err = c.trimMounted(ctx, order, dir)
-	if err := errors.Join(err, c.Volumes.Unmount(ctx, id)); err != nil {
+	unmountErr := c.Volumes.Unmount(ctx, id)
+	if err := errors.Join(err, unmountErr); err != nil {
 		return report, err
 	}
 
-	if volume, err = c.Volumes.Inspect(ctx, id); err == nil {
-		report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
+	volume, err = c.Volumes.Inspect(ctx, id)
+	if err != nil {
+		return report, err
 	}
-	return report, err
+	report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
+	return report, nil
 }
 
 // trimMounted trims the volume mounted at dir, and reports whether it's now empty.
@@ -148,7 +156,8 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 
 	// The cluster deletes a volume that's reported as empty, so anything that can't be read counts as not empty.
 	_, err = root.Lstat(runtime.DiskUpload)
-	return errors.Is(err, fs.ErrNotExist) && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
+	noUpload := errors.Is(err, fs.ErrNotExist)
+	return noUpload && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
 }
 
 // isEmptyDir reports whether a directory is known to be empty or missing.
@@ -174,7 +183,9 @@ func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.R
 	if err != nil {
 		return err
 	}
-	if current, err := os.Stat(dir); err != nil || !volume.Mounted || !os.SameFile(opened, current) {
+
+	current, err := os.Stat(dir)
+	if err != nil || !volume.Mounted || !os.SameFile(opened, current) {
 		return errors.Join(errors.New("volume was unmounted during cleanup"), err)
 	}
 	return nil
