@@ -10,14 +10,13 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// CgroupsOf returns the cgroup directories of a container by the pid of its first
-// process: one for each hierarchy (version 1 or 2) in which the container has its
-// own cgroup.
-//
-// A runtime that doesn't know a controller leaves the container in the cgroup of the runtime's shim. Therefore
-// CgroupsOf skips root cgroups, cgroups shared with the parent process, and cgroups whose path differs from the
-// container's path in the hierarchies of commonControllers. CgroupsOf fails if the process doesn't exist or has no
+// CgroupsOf returns a container's cgroup directories, given the PID of its first process. There's one for each
+// hierarchy (v1 or v2) in which the container has its own cgroup. It fails if the process doesn't exist or has no
 // cgroup of its own.
+//
+// If the runtime doesn't support a controller, it leaves the container in the shim's cgroup for that controller. So
+// CgroupsOf skips root cgroups, cgroups shared with the parent process, and cgroups whose path differs from the one
+// that the container has under commonControllers.
 func CgroupsOf(pid int) ([]string, error) {
 	stat, err := ReadStat(pid)
 	if err != nil {
@@ -29,8 +28,9 @@ func CgroupsOf(pid int) ([]string, error) {
 		return nil, fmt.Errorf("process %d: %w", pid, err)
 	}
 
-	// Without a visible parent, no cgroup counts as shared.
+	// If the parent process isn't visible, no cgroup counts as shared.
 	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", stat.Parent))
+
 	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,6 @@ func CgroupsOf(pid int) ([]string, error) {
 		_, err := os.Stat(dir)
 		return err != nil
 	})
-
 	if len(dirs) == 0 {
 		return nil, fmt.Errorf("process %d doesn't have its own cgroup", pid)
 	}
@@ -50,8 +49,8 @@ func CgroupsOf(pid int) ([]string, error) {
 // onlyCgroups selects the mounts of cgroup hierarchies.
 var onlyCgroups = mountinfo.FSTypeFilter("cgroup", "cgroup2")
 
-// cgroupDirs combines /proc/PID/cgroup (see cgroups(7)) with the mount points of
-// the hierarchies.
+// cgroupDirs returns the directories of a container's own cgroups. own and parents are the contents of
+// /proc/PID/cgroup (see cgroups(7)) for the container's process and its parent, and mounts are the cgroup mounts.
 func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 	shared := strings.Split(parents, "\n")
 	var found []foundCgroup
@@ -62,7 +61,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 			continue
 		}
 
-		controller, _, _ := strings.Cut(parts[1], ",") // empty: version 2
+		controller, _, _ := strings.Cut(parts[1], ",") // empty for cgroup v2
 		for _, m := range mounts {
 			if below := pathBelow(m, parts[2]); below != "" && hasController(m, controller) {
 				found = append(found, foundCgroup{
@@ -85,17 +84,17 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 	return dirs
 }
 
+// foundCgroup is a process's cgroup in one hierarchy.
 type foundCgroup struct {
-	controller string // a controller of the hierarchy; empty: version 2
-	name       string // path below the mount point
+	controller string // one of the hierarchy's controllers, or empty for cgroup v2
+	name       string // path relative to the mount point
 	dir        string
 }
 
-// commonControllers are the controllers that every runtime knows, most reliable
-// first.
+// commonControllers lists the controllers that every runtime supports, most reliable first. "" stands for cgroup v2.
 var commonControllers = []string{"freezer", "pids", "memory", "devices", ""}
 
-// containerCgroupName returns the name of the container's cgroup, or "".
+// containerCgroupName returns the name of the container's cgroup, or "" if it has none under commonControllers.
 func containerCgroupName(found []foundCgroup) string {
 	for _, controller := range commonControllers {
 		for _, f := range found {
@@ -114,8 +113,8 @@ func hasController(m *mountinfo.Info, controller string) bool {
 	return slices.Contains(strings.Split(m.VFSOptions, ","), controller)
 }
 
-// pathBelow returns the path of a cgroup relative to a mount. The result is empty for a cgroup outside of the
-// mount, and for the root of the mount, which never belongs to a single run.
+// pathBelow returns a cgroup's path relative to a mount. It returns "" for a cgroup outside the mount, and for the
+// mount's root, which never belongs to a single run.
 func pathBelow(m *mountinfo.Info, path string) string {
 	below, ok := strings.CutPrefix(path, strings.TrimSuffix(m.Root, "/")+"/")
 	if !ok || strings.HasPrefix(path, "/..") || strings.HasSuffix(path, " (deleted)") {

@@ -9,24 +9,23 @@ import (
 	"time"
 )
 
-// Client calls a guard over its unix socket. The guard is a separate process that ends runs at their deadlines, even
-// while berthd is down. Each call opens a new connection, which also works after a restart of the guard. Client is safe
-// for concurrent use.
+// Client talks to the guard over its Unix socket. The guard is a separate process that stops runs at their deadlines,
+// even while berthd is down. Each call opens a new connection, so a Client keeps working after the guard restarts.
+// It's safe for concurrent use.
 type Client struct{ socket string }
 
-// NewClient returns a client for a socket. The guard needn't run yet.
+// NewClient returns a client for the guard at socket. The guard doesn't have to be running yet.
 func NewClient(socket string) *Client { return &Client{socket: socket} }
 
-// callTimeout limits a call to a guard that is paused. Calls to a dead guard fail
-// at once.
+// callTimeout limits how long a call waits for a hung guard. Calls to a dead guard fail immediately.
 const callTimeout = 2 * time.Second
 
-// Set stores a deadline, which must not be earlier than the stored deadline of the same run. If d.Term, the time for
-// SIGTERM, is later than a SIGTERM that was already sent, the run gets SIGTERM again. After a nil error the deadline is
-// on disk. After ErrUnavailable either the old or the new deadline is in force, after any other error the old one.
+// Set stores a run's deadline, which must not be earlier than the one already stored. If the run has already been sent
+// SIGTERM and d.Term is later than that, it gets SIGTERM again at d.Term.
 //
-// Errors: ErrEarlier, ErrEnded, ErrOtherBoot, ErrInvalid, ErrUnavailable, or a disk
-// error of the guard.
+// If Set returns nil, the deadline has been saved. After ErrUnavailable, either the old or the new deadline is in
+// force. After any other error, the old one is. The other errors are ErrEarlier, ErrEnded, ErrOtherBoot, ErrInvalid,
+// and the guard's own I/O errors.
 func (c *Client) Set(ctx context.Context, d Deadline) error {
 	return c.do(ctx, request{Op: opSet, Deadline: d})
 }
@@ -36,30 +35,30 @@ func (c *Client) Stop(ctx context.Context, d Deadline) error {
 	return c.do(ctx, request{Op: opStop, Deadline: d})
 }
 
-// Clear removes the deadline of a run, if there is one.
+// Clear removes a run's deadline, if it has one.
 func (c *Client) Clear(ctx context.Context, run string) error {
 	return c.do(ctx, request{Op: opClear, Run: run})
 }
 
-// ThawLater thaws the cgroups of a run after ThawDelay. A later call for the same run replaces this call.
+// ThawLater tells the guard to thaw a run's cgroups after ThawDelay. It replaces any earlier request for that run.
 func (c *Client) ThawLater(ctx context.Context, run string, cgroups []string) error {
 	return c.do(ctx, request{Op: opThaw, Run: run, Cgroups: cgroups})
 }
 
-// List returns all entries (stored deadlines) ordered by run. Ended entries stay until Clear, but at most for a day after
-// the end of the last process.
+// List returns the stored deadlines, sorted by run ID. A finished run's entry stays until Clear is called, or until a
+// day after its last process exited.
 func (c *Client) List(ctx context.Context) ([]Entry, error) {
 	entries, _, err := c.call(ctx, request{Op: opList})
 	return entries, err
 }
 
-// Status returns the status of the guard's process.
+// Status returns the status of the guard process.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	_, last, err := c.call(ctx, request{Op: opStatus})
 	return last.Status, err
 }
 
-// Quit ends a guard without entries. Quit returns ErrBusy if there are any.
+// Quit tells the guard to exit. It returns ErrBusy if the guard still has entries.
 func (c *Client) Quit(ctx context.Context) error { return c.do(ctx, request{Op: opQuit}) }
 
 func (c *Client) do(ctx context.Context, r request) error {
@@ -67,7 +66,7 @@ func (c *Client) do(ctx context.Context, r request) error {
 	return err
 }
 
-// call sends a request, and returns the entries in the replies and the last reply.
+// call sends a request and reads the replies. It returns the entries that they carry, and the final reply.
 func (c *Client) call(ctx context.Context, r request) (entries []Entry, last reply, err error) {
 	line, err := json.Marshal(r)
 	if err != nil {
@@ -103,6 +102,7 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 	}
 }
 
+// unavailable wraps a connection error in ErrUnavailable. If ctx is done, that's the real cause, so it replaces err.
 func (c *Client) unavailable(ctx context.Context, err error) error {
 	return fmt.Errorf("guard: %w at %s: %w", ErrUnavailable, c.socket, cmp.Or(context.Cause(ctx), err))
 }

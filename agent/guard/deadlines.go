@@ -12,21 +12,22 @@ import (
 	"berth/internal/retry"
 )
 
-// processKiller signals the processes of runs.
+// processKiller signals runs' processes. hostProcesses is the real implementation.
 type processKiller interface {
-	// checkCgroup returns ErrInvalid if a directory can't be the cgroup of a run. A
-	// missing directory is valid.
+	// checkCgroup returns ErrInvalid if dir can't be a run's cgroup. A missing directory is valid.
 	checkCgroup(dir string) error
+	// writeNotice writes the file that tells a container why it's being stopped.
 	writeNotice(path, text string) error
-	// sendTerm sends the signal of the deadline to the first process of the run if it still exists.
+	// sendTerm sends the deadline's signal to the run's first process, if that process still exists.
 	sendTerm(d *Deadline) error
-	// killCgroups sends SIGKILL to all processes in the cgroups. killCgroups
-	// returns the state before the signals, which take effect a little later.
+	// killCgroups sends SIGKILL to all processes in the cgroups. It returns the state that it found beforehand,
+	// because the signals take a moment to have an effect.
 	killCgroups(dirs []string) (cgroupState, error)
+	// thawCgroup resumes the processes in a frozen cgroup.
 	thawCgroup(dir string) error
 }
 
-// cgroupState says what is left of the cgroups of a run.
+// cgroupState says what's left of a run's cgroups.
 type cgroupState int
 
 const (
@@ -35,8 +36,8 @@ const (
 	cgroupsGone
 )
 
-// deadlineTable stores and enforces deadlines. An entry is the deadline of one run, with the times of the signals that
-// were sent for it. Each entry has its own goroutine, so that a hanging disk or process delays no other entry.
+// deadlineTable stores and enforces deadlines. It has one entry per run, which holds the deadline and records when
+// signals were sent. Each entry has its own goroutine, so that a hung disk or process doesn't delay the others.
 type deadlineTable struct {
 	bootID    string
 	now       func() int64
@@ -44,30 +45,30 @@ type deadlineTable struct {
 	processes processKiller
 	log       *slog.Logger
 
-	// storeMu is held during the write of a file. Lock storeMu before mu. mu is
-	// never held during I/O, so that a hanging disk delays no SIGKILL.
+	// storeMu is held while a file is being written, and must be locked before mu. mu is never held during I/O, so
+	// that a hung disk can't delay a SIGKILL.
 	storeMu sync.Mutex
-	closed  bool // guarded by storeMu: no new deadlines
+	closed  bool // set once new deadlines are refused; guarded by storeMu
 
 	mu        sync.Mutex
 	timers    map[string]*runTimer
-	unsaved   map[string]bool // runs with changes that aren't on disk
+	unsaved   map[string]bool // runs with changes that aren't on disk yet
 	lastError string
 
-	ctx        context.Context // of the timers
+	ctx        context.Context // the parent of every timer's context
 	goroutines sync.WaitGroup
 	saveNow    chan struct{} // wakes saveLoop
 }
 
-// runTimer is an entry with its goroutine.
+// runTimer holds an entry and controls the goroutine that enforces it.
 type runTimer struct {
 	entry   Entry // guarded by deadlineTable.mu
 	changed chan struct{}
 	cancel  context.CancelFunc
 }
 
-// start loads the stored entries and enforces them until ctx ends. Overdue runs are
-// killed at once.
+// start loads the stored entries and enforces them in the background until ctx is done. Runs that are past their
+// deadline are killed immediately.
 func (t *deadlineTable) start(ctx context.Context) error {
 	entries, problems, err := t.store.load(t.bootID)
 	if err != nil {
@@ -95,7 +96,7 @@ func (t *deadlineTable) start(ctx context.Context) error {
 	return nil
 }
 
-// startTimer starts the goroutine of an entry. The caller holds mu.
+// startTimer adds an entry and starts its goroutine. The caller must hold t.mu.
 func (t *deadlineTable) startTimer(e Entry) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	r := &runTimer{entry: e, changed: make(chan struct{}, 1), cancel: cancel}
@@ -103,8 +104,8 @@ func (t *deadlineTable) startTimer(e Entry) {
 	t.goroutines.Go(func() { t.enforceDeadline(ctx, r) })
 }
 
-// setDeadline returns nil after the deadline is on disk and in force. Only with stop may the new deadline be earlier than
-// the present deadline of the run.
+// setDeadline saves a run's deadline and puts it in force. The new deadline may be earlier than the current one only
+// if stop is true.
 func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if d.BootID != t.bootID {
 		return fmt.Errorf("%w: run %s has boot ID %q, current is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
@@ -126,22 +127,24 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	t.mu.Lock()
 	next, err := t.replaceEntry(d, stop)
 	t.mu.Unlock()
-
 	if err != nil {
 		return err
 	}
+
 	if err := t.store.write(&next); err != nil {
 		return t.recordFailure(fmt.Errorf("save deadline for run %s: %w", d.Run, err))
 	}
 	return t.commit(d, stop, &next)
 }
 
-// commit puts a stored deadline in force. The old deadline may have been reached during the write, so commit computes
-// the entry again, and schedules another write if the entry differs from stored.
+// commit puts a saved deadline in force. The old deadline may have passed while the file was being written, so commit
+// computes the entry again, and schedules another write if the result differs from stored.
 func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
+	// replaceEntry returns the old entry along with an error. The timer is updated even then, so that the file, which
+	// now holds the rejected deadline, gets rewritten.
 	next, err := t.replaceEntry(d, stop)
 	r := t.timers[d.Run]
 	if r == nil {
@@ -158,8 +161,8 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	return err
 }
 
-// replaceEntry returns the entry of the run with a new deadline. The caller holds
-// mu.
+// replaceEntry returns what the run's entry would be with the new deadline, without changing the table. The caller
+// must hold t.mu.
 func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
 	if r := t.timers[d.Run]; r != nil {
 		return ReplaceDeadline(&r.entry, d, stop, t.now())
@@ -170,7 +173,7 @@ func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
 	return Entry{Deadline: *d}, nil
 }
 
-// remove deletes the entry of a run from memory and disk.
+// remove deletes a run's entry from disk and memory.
 func (t *deadlineTable) remove(run string) error {
 	if !isRunName(run) {
 		return fmt.Errorf("%w: run %.200q", ErrInvalid, run)
@@ -193,13 +196,13 @@ func (t *deadlineTable) remove(run string) error {
 	return nil
 }
 
-// refuseDeadlines makes setDeadline fail from now on. If there are entries,
-// refuseDeadlines changes nothing and returns ErrBusy.
+// refuseDeadlines makes setDeadline fail from now on. If the table isn't empty, it changes nothing and returns ErrBusy.
 func (t *deadlineTable) refuseDeadlines() error {
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if n := len(t.timers); n > 0 {
 		return fmt.Errorf("%w (%d)", ErrBusy, n)
 	}
@@ -207,10 +210,11 @@ func (t *deadlineTable) refuseDeadlines() error {
 	return nil
 }
 
-// list returns all entries ordered by run.
+// list returns all entries, sorted by run ID.
 func (t *deadlineTable) list() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var all []Entry
 	for _, run := range slices.Sorted(maps.Keys(t.timers)) {
 		all = append(all, t.timers[run].entry)
@@ -218,15 +222,17 @@ func (t *deadlineTable) list() []Entry {
 	return all
 }
 
+// fillStatus sets the fields of s that describe the table.
 func (t *deadlineTable) fillStatus(s *Status) {
 	s.Damaged = t.store.countDamaged()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.Entries = len(t.timers)
 	s.LastError = t.lastError
 }
 
-// recordFailure stores an error for the status and returns it.
+// recordFailure logs err, keeps it for Status.LastError, and returns it.
 func (t *deadlineTable) recordFailure(err error) error {
 	t.log.Error("guard operation failed", "error", err)
 	t.mu.Lock()
@@ -235,19 +241,18 @@ func (t *deadlineTable) recordFailure(err error) error {
 	return err
 }
 
-// markUnsaved schedules a write of the run's entry. The caller holds mu.
+// markUnsaved schedules a write of the run's entry. The caller must hold t.mu.
 func (t *deadlineTable) markUnsaved(run string) {
 	t.unsaved[run] = true
 	retry.Notify(t.saveNow)
 }
 
-// saveLoop writes changed entries in the background, for List and for the next guard process, which loads them at its
-// start.
+// saveLoop writes changed entries to disk in the background, so that the next guard process can load and list them.
 func (t *deadlineTable) saveLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			t.saveAll() // for the next guard
+			t.saveAll() // leave the latest state for the next guard
 			return
 		case <-t.saveNow:
 			t.saveAll()
@@ -260,6 +265,7 @@ func (t *deadlineTable) saveAll() {
 	runs := slices.Sorted(maps.Keys(t.unsaved))
 	clear(t.unsaved)
 	t.mu.Unlock()
+
 	for _, run := range runs {
 		t.saveOne(run)
 	}
@@ -268,17 +274,18 @@ func (t *deadlineTable) saveAll() {
 func (t *deadlineTable) saveOne(run string) {
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
+
 	t.mu.Lock()
 	r := t.timers[run]
-	if r == nil { // the entry was removed meanwhile
+	if r == nil { // the entry has been removed since it changed
 		t.mu.Unlock()
 		return
 	}
-
 	e := r.entry
 	t.mu.Unlock()
 
 	if err := t.store.write(&e); err != nil {
+		// There's no caller to tell, and the entry stays in force in memory.
 		_ = t.recordFailure(fmt.Errorf("save state for run %s: %w", run, err))
 	}
 }

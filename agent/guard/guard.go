@@ -16,76 +16,84 @@ import (
 	"strings"
 )
 
-// Errors of Client, for errors.Is.
+// Errors that Client and Server return. Test for them with errors.Is.
 var (
-	// ErrEarlier: the guard holds a later deadline, which only Stop may replace.
+	// ErrEarlier means that the guard already has a later deadline for the run, which only Stop can replace.
 	ErrEarlier = errors.New("a later deadline is already set")
-	// ErrOtherBoot: the deadline is on the clock of another boot.
+	// ErrOtherBoot means that the deadline's times refer to a different boot's clock.
 	ErrOtherBoot = errors.New("deadline is from a different boot")
-	// ErrEnded: the deadline of the run was already reached.
+	// ErrEnded means that the run's deadline has already passed.
 	ErrEnded = errors.New("deadline already passed")
-	// ErrInvalid: the request or the deadline is invalid.
+	// ErrInvalid means that the request or its deadline is malformed.
 	ErrInvalid = errors.New("invalid")
-	// ErrUnavailable: the guard doesn't answer. The deadline may or may not be
-	// stored.
+	// ErrUnavailable means that the guard didn't respond. It may or may not have stored the deadline.
 	ErrUnavailable = errors.New("berth-guard isn't responding")
-	// ErrBusy: a guard with entries can't quit.
+	// ErrBusy means that the guard can't quit, because it still has entries.
 	ErrBusy = errors.New("berth-guard still has active deadlines")
-	// ErrLocked: another guard uses the directory.
+	// ErrLocked means that another guard is using the directory.
 	ErrLocked = errors.New("directory is locked by another berth-guard")
 )
 
-// Deadline has the times at which the processes of a run end, on the clock of this
-// boot.
+// Deadline says when and how to stop a run's processes. Its times are in milliseconds on the boot clock.
 type Deadline struct {
-	Run    string `json:"run"` // 1 to 128 of A-Z a-z 0-9 . _ -, not beginning with a dot
+	// Run is the run's ID. It must be 1 to 128 characters from [A-Za-z0-9._-], and can't start with a dot.
+	Run    string `json:"run"`
 	BootID string `json:"boot_id"`
-	// Term is the time at which Pid gets Signal (0: never). Kill is the time at which all
-	// processes get SIGKILL. Both are in ms.
+	// Term is when Signal is sent to Pid, or 0 to send nothing before Kill.
 	Term int64 `json:"term_ms,omitempty"`
+	// Kill is when SIGKILL is sent to all the run's processes.
 	Kill int64 `json:"kill_ms"`
 
-	Pid     int    `json:"pid,omitempty"`     // first process of the container, in the host's pid namespace
-	Started uint64 `json:"started,omitempty"` // ProcessStart of Pid, so that a reused pid is never signalled; 0: not checked
+	// Pid is the container's first process, in the host's PID namespace.
+	Pid int `json:"pid,omitempty"`
+	// Started is the result of ProcessStart for Pid. It keeps the guard from signaling another process that has
+	// reused the PID. If it's 0, that check is skipped.
+	Started uint64 `json:"started,omitempty"`
 
-	Signal int `json:"signal,omitempty"` // sent at Term; 0: SIGTERM
+	// Signal is the signal to send at Term. The default is SIGTERM.
+	Signal int `json:"signal,omitempty"`
 
-	// Cgroups are the absolute directories of the run's cgroups, from CgroupsOf.
+	// Cgroups lists the absolute paths of the run's cgroups, as returned by CgroupsOf.
 	Cgroups []string `json:"cgroups"`
 
-	// Notice is the path of the file that tells the container why it is stopped; empty: none. The guard writes
-	// NoticeText to the file before SIGTERM.
+	// Notice is the path of a file that tells the container why it's being stopped. If it's set, the guard writes
+	// NoticeText there before sending Signal.
 	Notice     string `json:"notice,omitempty"`
 	NoticeText string `json:"notice_text,omitempty"`
 }
 
-// Entry is a stored deadline and its outcome. Times are ms on the boot clock; 0:
-// not yet.
+// Entry is a stored deadline and its outcome. Its times are in milliseconds on the boot clock, and are 0 for events
+// that haven't happened yet.
 type Entry struct {
 	Deadline
-	Termed  int64 `json:"termed_ms,omitempty"`  // SIGTERM was sent, or there was no process
-	Killed  int64 `json:"killed_ms,omitempty"`  // first SIGKILL
-	Emptied int64 `json:"emptied_ms,omitempty"` // last process gone after Killed
+	Termed  int64 `json:"termed_ms,omitempty"`  // when SIGTERM was sent, or skipped because there was no process
+	Killed  int64 `json:"killed_ms,omitempty"`  // when the first SIGKILL was sent
+	Emptied int64 `json:"emptied_ms,omitempty"` // when all processes were found to be gone, after Killed
 	// Error is the last unresolved error.
 	Error string `json:"error,omitempty"`
 }
 
-// Status describes the guard's process.
+// Status describes the guard process.
 type Status struct {
 	Pid     int    `json:"pid"`
 	BootID  string `json:"boot_id"`
-	Since   int64  `json:"since_ms"` // start of the guard, ms on the boot clock
+	Since   int64  `json:"since_ms"` // when the guard started, in milliseconds on the boot clock
 	Entries int    `json:"entries"`
 	Protection
-	Damaged   int    `json:"damaged,omitempty"`    // number of unreadable entries, which are kept in the directory "damaged"
-	LastError string `json:"last_error,omitempty"` // latest error, resolved or not
+	// Damaged is the number of unreadable entries, which are kept in the "damaged" directory.
+	Damaged int `json:"damaged,omitempty"`
+	// LastError is the most recent error, even if it has since been resolved.
+	LastError string `json:"last_error,omitempty"`
 }
 
-// Protection tells how the guard's process is protected from problems of the host.
+// Protection says how the guard process is protected from trouble on the host.
 type Protection struct {
-	Locked bool   `json:"locked"`           // memory is never swapped out (mlockall)
-	OOM    bool   `json:"oom"`              // exempt from the OOM killer
-	Cgroup string `json:"cgroup,omitempty"` // own cgroup; empty: shared with the parent process
+	// Locked is true if the guard's memory is locked (mlockall), so that it's never swapped out.
+	Locked bool `json:"locked"`
+	// OOM is true if the guard is exempt from the OOM killer.
+	OOM bool `json:"oom"`
+	// Cgroup is the guard's own cgroup, or empty if it shares one with its parent process.
+	Cgroup string `json:"cgroup,omitempty"`
 	// Missing lists the protections that failed, with the reason.
 	Missing []string `json:"lacks,omitempty"`
 }
@@ -96,16 +104,16 @@ const (
 	maxRun     = 128
 	maxCgroups = 32
 	maxSignal  = 64       // SIGRTMAX
-	maxPath    = 4096     // PATH_MAX of Linux
-	MaxNotice  = 4 << 10  // bytes of Deadline.NoticeText
-	maxLine    = 64 << 10 // of a request
+	maxPath    = 4096     // PATH_MAX on Linux
+	MaxNotice  = 4 << 10  // bytes in Deadline.NoticeText
+	maxLine    = 64 << 10 // bytes in a request
 )
 
 var runName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]*$`)
 
 func isRunName(run string) bool { return len(run) <= maxRun && runName.MatchString(run) }
 
-// Check returns an ErrInvalid that names the broken rule.
+// Check validates d. Its error wraps ErrInvalid and says what's wrong.
 func (d *Deadline) Check() error {
 	switch {
 	case !isRunName(d.Run):
@@ -135,6 +143,7 @@ func (d *Deadline) Check() error {
 	return nil
 }
 
+// isCleanPath reports whether path is a valid absolute path in canonical form, other than the root directory.
 func isCleanPath(path string) bool {
 	return len(path) < maxPath && filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/" && !strings.ContainsRune(path, 0)
 }

@@ -13,12 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostProcesses signals processes of this host. Each process is opened with os.FindProcess,
-// which gets a pidfd, before its pid is looked up in the run's cgroups. So a reused pid is never signalled.
+// hostProcesses is the processKiller for real processes. It opens each process with os.FindProcess, which gets a pidfd,
+// before checking that the PID is in the run's cgroups. That way it never signals a process that has reused the PID.
 type hostProcesses struct{}
 
-// checkCgroupDir returns an error if a directory isn't a cgroup, or is the root of
-// a hierarchy. Only a root is on another file system than its parent.
+// checkCgroupDir returns an error if dir isn't a cgroup, or is the root of a hierarchy.
 func checkCgroupDir(dir string) error {
 	var fsOfDir unix.Statfs_t
 	var dirStat, parentStat unix.Stat_t
@@ -67,11 +66,10 @@ func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	return cgroupsGone, nil
 }
 
-// signalAll sends SIGKILL to all processes of the cgroups. Version 2 has
-// cgroup.kill (Linux 5.14), which includes processes during a fork. In version 1
-// the cgroup is frozen first, so that no process can fork between the signals.
-// Without a freezer, the signals are repeated until no new process appears.
+// signalAll sends SIGKILL to all processes in the cgroups, including ones that are forked meanwhile. It keeps going
+// after errors.
 func signalAll(dirs []string) error {
+	// Cgroup v2 has cgroup.kill (since Linux 5.14), which also catches processes in the middle of a fork.
 	var rest, freezers []string
 	for _, dir := range dirs {
 		if err := writeCgroupFile(dir, "cgroup.kill", "1"); err == nil {
@@ -83,11 +81,13 @@ func signalAll(dirs []string) error {
 		}
 	}
 
+	// With cgroup v1, freeze the cgroup first, so that nothing can fork between the signals.
 	var errs []error
 	for _, dir := range freezers {
 		errs = append(errs, freeze(dir))
 	}
 
+	// There may be no freezer, so repeat until a pass finds no new processes.
 	killed := map[int]bool{}
 	for range maxKillPasses {
 		before := len(killed)
@@ -106,14 +106,14 @@ func signalAll(dirs []string) error {
 }
 
 const (
-	freezerState = "freezer.state" // of version 1
-	// freezeTimeout limits the wait for FROZEN, because a process that hangs in the
-	// kernel delays the freeze for ever.
+	freezerState = "freezer.state" // the freezer's control file in cgroup v1
+	// freezeTimeout limits the wait for FROZEN, because a process that's hung in the kernel would delay it forever.
 	freezeTimeout = 20 * time.Millisecond
-	// maxKillPasses limits one attempt, because processes may keep forking.
+	// maxKillPasses limits the passes in one call to signalAll, because processes may keep forking.
 	maxKillPasses = 20
 )
 
+// freeze freezes a v1 cgroup, and waits up to freezeTimeout for that to take effect. Timing out isn't an error.
 func freeze(dir string) error {
 	if err := writeCgroupFile(dir, freezerState, "FROZEN"); err != nil {
 		return err
@@ -131,13 +131,12 @@ func freeze(dir string) error {
 	return nil
 }
 
-// thaw thaws a cgroup and all below it, so that frozen processes can receive
-// SIGKILL.
+// thaw thaws a v1 cgroup and its descendants, so that their processes can receive SIGKILL.
 func thaw(dir string) error {
 	return walkCgroups(dir, func(sub string) error { return writeCgroupFile(sub, freezerState, "THAWED") })
 }
 
-// writeCgroupFile writes to a control file of a cgroup. The file must exist.
+// writeCgroupFile writes to one of a cgroup's control files, which must exist.
 func writeCgroupFile(dir, name, text string) error {
 	file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY, 0)
 	if err != nil {
@@ -147,9 +146,10 @@ func writeCgroupFile(dir, name, text string) error {
 	return errors.Join(err, file.Close())
 }
 
-// killRemaining kills the processes in a cgroup and below it that aren't in killed yet, and adds them to killed.
+// killRemaining kills the processes in a cgroup and its descendants that aren't in killed yet, and adds them to killed.
 func killRemaining(dir string, killed map[int]bool) error {
 	return walkCgroups(dir, func(sub string) error {
+		// Kill whatever could be read, even after an error.
 		pids, err := readPids(sub)
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return killed[pid] })
 		for batch := range slices.Chunk(pids, maxOpenProcesses) {
@@ -162,7 +162,7 @@ func killRemaining(dir string, killed map[int]bool) error {
 // maxOpenProcesses limits the number of open pidfds.
 const maxOpenProcesses = 256
 
-// killBatch kills the processes that are still in the cgroup after they were opened.
+// killBatch opens the processes, and then kills the ones that are still in the cgroup and adds them to killed.
 func killBatch(dir string, pids []int, killed map[int]bool) error {
 	opened := map[int]*os.Process{}
 	for _, pid := range pids {
@@ -170,7 +170,7 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 		defer opened[pid].Release()          //nolint:errcheck // never fails on Linux
 	}
 
-	current, err := readPids(dir)
+	current, err := readPids(dir) // as much as could be read is killed, even after an error
 	for _, pid := range current {
 		if p := opened[pid]; p != nil && pid != os.Getpid() && pid != 1 {
 			killed[pid] = true
@@ -180,7 +180,7 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 	return err
 }
 
-// sendSignal sends a signal. A process that has ended is no error.
+// sendSignal sends a signal to p. It returns nil if p has already exited.
 func sendSignal(p *os.Process, signal unix.Signal) error {
 	if p.Pid <= 0 {
 		return fmt.Errorf("process %d isn't visible in berth-guard's PID namespace", p.Pid)
@@ -211,8 +211,8 @@ func (hostProcesses) sendTerm(d *Deadline) error {
 	return nil
 }
 
-// writeNotice writes a message for the programs of a container. It opens the file without following symbolic links and
-// without blocking on a pipe, because the container may have created either.
+// writeNotice writes a message for a container's processes. It doesn't follow symlinks or block on a named pipe,
+// because the container could have put either at path.
 func (hostProcesses) writeNotice(path, text string) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o644) // #nosec G302 -- users read it
 	if err != nil {

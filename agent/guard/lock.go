@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock locks the directory for one guard, the process that ends runs at their deadlines. The kernel releases the lock
-// when the process ends.
+// lock takes an exclusive lock on the guard's directory, or returns ErrLocked if another guard has it. The kernel
+// releases the lock when the process exits.
 func lock(dir string) (unlock func(), err error) {
 	file, err := os.OpenFile(lockFile(dir), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -20,7 +20,7 @@ func lock(dir string) (unlock func(), err error) {
 	}
 
 	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = file.Close()
+		_ = file.Close() // nothing has been written
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%w: %s", ErrLocked, dir)
 		}
@@ -32,7 +32,7 @@ func lock(dir string) (unlock func(), err error) {
 	return func() { _ = file.Close() }, nil
 }
 
-// LockHolder returns the pid of the guard that uses a directory, or 0.
+// LockHolder returns the PID of the guard that has locked dir, or 0 if there is none or the PID can't be read.
 func LockHolder(dir string) int {
 	file, err := os.Open(lockFile(dir))
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pidsBelow returns the processes in a cgroup and below it. The error is ErrInvalid for a directory that can't be the
-// cgroup of a run, such as a cgroup with this process (the guard) or PID 1.
+// pidsBelow returns the set of processes in a cgroup and its descendants. It returns ErrInvalid if dir can't be a run's
+// cgroup, for example because it contains the guard itself or PID 1.
 func pidsBelow(dir string) (map[int]bool, error) {
 	if err := checkCgroupDir(dir); err != nil {
 		return nil, err
@@ -34,8 +34,8 @@ func pidsBelow(dir string) (map[int]bool, error) {
 	return all, err
 }
 
-// walkCgroups calls do for a cgroup and all cgroups below, parents first. Cgroups
-// that disappear meanwhile are ignored.
+// walkCgroups calls do for a cgroup and each of its descendants, parents first. It keeps going after an error and
+// returns them all. Cgroups that disappear during the walk are ignored.
 func walkCgroups(dir string, do func(dir string) error) error {
 	var errs []error
 	_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
@@ -43,11 +43,12 @@ func walkCgroups(dir string, do func(dir string) error) error {
 			err = do(name)
 		}
 		errs = append(errs, ignoreGone(err))
-		return nil // the walk goes on after an error
+		return nil // errors are collected in errs, so WalkDir itself never fails
 	})
 	return errors.Join(errs...)
 }
 
+// ignoreGone returns nil if err means that a cgroup has been removed, and err otherwise.
 func ignoreGone(err error) error {
 	if isGone(err) {
 		return nil
@@ -55,8 +56,9 @@ func ignoreGone(err error) error {
 	return err
 }
 
-// readPids reads cgroup.procs. Pid 0 stands for a process outside of this pid
-// namespace: it can't be signalled, but the cgroup isn't empty.
+// readPids returns the PIDs in a cgroup's cgroup.procs file. PID 0 stands for a process outside this PID namespace,
+// which can't be signaled but still keeps the cgroup from being empty. After an error, readPids also returns the PIDs
+// that it did get.
 func readPids(dir string) ([]int, error) {
 	text, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if errors.Is(err, unix.EOPNOTSUPP) { // a threaded cgroup of version 2, whose parent lists the processes

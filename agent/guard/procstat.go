@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// ProcessStat has some fields of /proc/PID/stat; see proc(5).
+// ProcessStat holds some of the fields in /proc/PID/stat, which proc(5) describes.
 type ProcessStat struct {
-	Parent, Session       int
-	Start                 uint64 // in clock ticks since boot: pid and Start identify one process of this boot
+	Parent, Session int
+	// Start is when the process started, in clock ticks since boot. Together with the PID, it uniquely identifies a
+	// process within one boot.
+	Start                 uint64
 	IsZombie, HasTerminal bool
 }
 
@@ -22,7 +24,7 @@ func ReadStat(pid int) (ProcessStat, error) {
 		return ProcessStat{}, fmt.Errorf("process %d: %w", pid, err)
 	}
 
-	// The name may contain parentheses and spaces.
+	// The name is in parentheses, and may itself contain parentheses and spaces.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) <= start {
 		return ProcessStat{}, fmt.Errorf("process %d: /proc/PID/stat has only %d fields", pid, len(fields))
@@ -33,7 +35,7 @@ func ReadStat(pid int) (ProcessStat, error) {
 	return stat, err
 }
 
-// ProcessStart returns ProcessStat.Start.
+// ProcessStart returns when a process started, in clock ticks since boot.
 func ProcessStart(pid int) (uint64, error) {
 	stat, err := ReadStat(pid)
 	return stat.Start, err

@@ -14,24 +14,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// oomExempt is the oom_score_adj that exempts a process from the OOM killer (see
-// proc(5)).
+// oomExempt is the oom_score_adj value that exempts a process from the OOM killer (see proc(5)).
 const oomExempt = "-1000"
 
-// heapPercent is the guard's GOGC. The value is low, because the guard's memory is locked and the guard allocates
-// little.
+// heapPercent is the guard's GOGC. It's low because the guard's memory is locked, and the guard allocates little.
 const heapPercent = 20
 
-// Protect protects this process against swapping and the OOM killer, as far as the host permits. Only the guard, the
-// separate process that ends runs at their deadlines, may call Protect, because the settings of the whole process
-// change.
+// Protect shields this process from swapping and the OOM killer, as far as the host allows. It changes process-wide
+// settings, so only the guard process should call it.
 func Protect() Protection {
 	goruntime.GOMAXPROCS(1)
 	debug.SetGCPercent(heapPercent)
-	// The first call of os.FindProcess starts a child process to test for pidfd support. Make that call now, because it
-	// could fail later, when memory is low.
+
+	// The first call to os.FindProcess starts a child process to test for pidfd support. Make that call now, because
+	// it could fail later if memory is low.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
-		_ = self.Release()
+		_ = self.Release() // never fails on Linux
 	}
 
 	p := Protection{}
@@ -43,6 +41,7 @@ func Protect() Protection {
 		p.Locked = true
 	}
 
+	// What counts is the value that's read back. The write can fail even though the process is already exempt.
 	const file = "/proc/self/oom_score_adj"
 	err := os.WriteFile(file, []byte(oomExempt), 0)
 	text, readErr := os.ReadFile(file)
@@ -56,13 +55,12 @@ func (p *Protection) addMissing(format string, args ...any) {
 	p.Missing = append(p.Missing, fmt.Errorf(format, args...).Error())
 }
 
-// guardCgroup is the cgroup of all guards that run without a service manager.
+// guardCgroup is the cgroup that guards use when they run without a service manager.
 const guardCgroup = "berth-guard"
 
-// EnterOwnCgroup moves this process from the cgroups of its parent process to its
-// own cgroup in each hierarchy, or to the root of the hierarchy if that fails. A
-// kill or freeze of the parent's cgroup then doesn't affect the guard. RecordCgroup
-// records the outcome, and LeaveOwnCgroup removes the cgroup at the end.
+// EnterOwnCgroup moves this process out of its parent's cgroups, so that killing or freezing those doesn't affect the
+// guard. In each hierarchy it joins the guard's own cgroup, or the root cgroup if that fails. Pass the result to
+// RecordCgroup, and call LeaveOwnCgroup before exiting.
 func EnterOwnCgroup() error {
 	return eachHierarchy(func(root string) error {
 		own := filepath.Join(root, guardCgroup)
@@ -104,6 +102,7 @@ func (p *Protection) RecordCgroup(err error) {
 	}
 
 	for line := range strings.Lines(string(text)) {
+		// Each line is ID:CONTROLLERS:PATH.
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) == 3 && strings.Contains(filepath.Base(parts[2]), guardCgroup) {
 			p.Cgroup = parts[2]
@@ -113,7 +112,8 @@ func (p *Protection) RecordCgroup(err error) {
 	p.addMissing("shares a cgroup with its parent process")
 }
 
-// eachHierarchy calls do with the mount point of each cgroup hierarchy.
+// eachHierarchy calls do with the mount point of each cgroup hierarchy. It keeps going after an error and returns
+// them all.
 func eachHierarchy(do func(root string) error) error {
 	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	for _, m := range mounts {
@@ -122,5 +122,5 @@ func eachHierarchy(do func(root string) error) error {
 	return err
 }
 
-// joinCgroup moves this process to a cgroup; "0" means the calling process.
+// joinCgroup moves this process to a cgroup.
 func joinCgroup(dir string) error { return writeCgroupFile(dir, "cgroup.procs", "0") }

@@ -2,10 +2,11 @@ package guard
 
 import "errors"
 
-// The guard is a separate process that ends runs at their deadlines. It stores one Entry for each run, and berthd is its
-// client. The client sends one JSON object per line. The guard answers with one reply. For opList the guard sends one
-// reply per entry and an empty last reply. A connection can carry any number of requests. Unknown fields are ignored, so
-// that guard and daemon may have different versions.
+// This file defines the protocol between berthd and the guard.
+//
+// The client sends one JSON request per line, and a connection can carry any number of them. The guard sends one reply
+// per request, except for opList, which gets one reply per entry followed by an empty one. Unknown fields are ignored,
+// so that the guard and berthd can run different versions.
 
 type operation string
 
@@ -21,19 +22,22 @@ const (
 
 type request struct {
 	Op       operation `json:"op"`
-	Deadline Deadline  `json:"deadline,omitzero"` // of opSet and opStop
-	Run      string    `json:"run,omitempty"`     // of opClear and opThaw
-	Cgroups  []string  `json:"cgroups,omitempty"` // of opThaw
+	Deadline Deadline  `json:"deadline,omitzero"` // used by opSet and opStop
+	Run      string    `json:"run,omitempty"`     // used by opClear and opThaw
+	Cgroups  []string  `json:"cgroups,omitempty"` // used by opThaw
 }
 
 type reply struct {
-	Code    string `json:"code,omitempty"`    // empty: success
-	Message string `json:"message,omitempty"` // of an error
-	Entry   *Entry `json:"entry,omitempty"`   // of opList; another reply follows
-	Status  Status `json:"status,omitzero"`   // of opStatus
+	// Code and Message describe an error. Both are empty on success.
+	Code    string `json:"code,omitempty"`
+	Message string `json:"message,omitempty"`
+	// Entry is one of the results of opList. If it's set, another reply follows.
+	Entry *Entry `json:"entry,omitempty"`
+	// Status is the result of opStatus.
+	Status Status `json:"status,omitzero"`
 }
 
-// errorCodes has the protocol codes of errors. All other errors use codeFailed.
+// errorCodes maps protocol codes to the errors that they stand for. All other errors are sent as codeFailed.
 var errorCodes = map[string]error{
 	"earlier":    ErrEarlier,
 	"other_boot": ErrOtherBoot,
@@ -53,9 +57,9 @@ func errorReply(err error) reply {
 	return reply{Code: codeFailed, Message: err.Error()}
 }
 
-// remoteError is an error that the guard has returned.
+// remoteError is an error received from the guard.
 type remoteError struct {
-	cause   error // nil: not in errorCodes
+	cause   error // nil if the code isn't in errorCodes
 	message string
 }
 

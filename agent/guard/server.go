@@ -20,36 +20,38 @@ import (
 	"berth/internal/retry"
 )
 
-// Server is the guard: a separate process that kills runs at their deadlines, even while berthd is down. Dir and Socket
-// are required.
+// Server implements the guard, a separate process that kills runs at their deadlines even while berthd is down. Dir
+// and Socket are required.
 type Server struct {
-	Dir    string // for the stored deadlines and the lock; on a tmpfs, so that writes don't wait for a disk
-	Socket string // path of the unix socket, which only root can use
+	// Dir holds the stored deadlines and the lock file. It should be on a tmpfs, so that writes don't wait for a disk.
+	Dir string
+	// Socket is the path of the Unix socket to listen on. Only root can connect to it.
+	Socket string
 	Log    *slog.Logger
 
-	Protection Protection // of this process against swapping and the OOM killer; reported by Status
-	Ready      func()     // called when the guard enforces deadlines and answers; may be nil
+	// Protection is the result of Protect. The server only reports it in its Status.
+	Protection Protection
+	// Ready, if set, is called once the guard is enforcing deadlines and accepting requests.
+	Ready func()
 
-	// BootID identifies the boot, and Now returns the time since the boot in ms. The defaults are the values
-	// of this host.
+	// BootID identifies the boot, and Now returns the milliseconds since boot. Both default to the host's values.
 	BootID string
 	Now    func() int64
 
-	processes processKiller // nil: hostProcesses
-	since     int64         // start of the guard, ms on the boot clock
+	processes processKiller // defaults to hostProcesses
+	since     int64         // when the guard started, in milliseconds on the boot clock
 	deadlines *deadlineTable
-	thaws     sync.Map // run → its latest call of thawLater
+	thaws     sync.Map // maps each run to the cgroups from its latest thawLater call
 }
 
 const (
 	maxConns = 64
-	// readTimeout limits the wait for the next request of a connection.
+	// readTimeout limits how long a connection can wait between requests.
 	readTimeout = 10 * time.Second
 )
 
-// Run enforces the stored deadlines and serves requests until ctx ends or a client
-// calls Quit. Run returns ErrLocked when another guard uses Dir. After Run has returned, deadlines aren't
-// enforced until the next guard starts.
+// Run enforces the stored deadlines and serves requests until ctx is done or a client calls Quit. It returns ErrLocked
+// if another guard is using Dir. Once Run returns, deadlines aren't enforced until the next guard starts.
 func (s *Server) Run(ctx context.Context) error {
 	if err := s.setDefaults(); err != nil {
 		return err
@@ -73,7 +75,9 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 
 	s.deadlines = &deadlineTable{bootID: s.BootID, now: s.Now, store: store, processes: s.processes, log: s.Log}
-	timersCtx, stopTimers := context.WithCancel(context.WithoutCancel(ctx)) // the timers must outlive the connections
+
+	// The timers must outlive the connections, so they don't stop as soon as ctx is done.
+	timersCtx, stopTimers := context.WithCancel(context.WithoutCancel(ctx))
 	defer s.deadlines.goroutines.Wait()
 	defer stopTimers()
 
@@ -111,10 +115,11 @@ func (s *Server) setDefaults() (err error) {
 	return nil
 }
 
+// bootClock returns the milliseconds since boot, including any time that the host was suspended.
 func bootClock() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic(err) // the clock has been there since Linux 2.6.39
+		panic(err) // can't happen: Linux has had this clock since 2.6.39
 	}
 	return ts.Nano() / int64(time.Millisecond)
 }
@@ -127,11 +132,11 @@ func hostBootID() (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// maxSocketPath is the limit of Linux (see unix(7)).
+// maxSocketPath is the longest socket path that Linux allows (see unix(7)).
 const maxSocketPath = 107
 
-// listen replaces the socket of a dead guard. The caller holds the lock of the
-// directory.
+// listen creates the guard's socket, replacing any that a dead guard left behind. The caller must hold the directory
+// lock.
 func listen(socket string) (net.Listener, error) {
 	if len(socket) > maxSocketPath {
 		return nil, fmt.Errorf("%w: socket path %s is too long (%d characters, max %d)", ErrInvalid, socket, len(socket), maxSocketPath)
@@ -156,13 +161,15 @@ func listen(socket string) (net.Listener, error) {
 	return l, nil
 }
 
-// serve accepts connections until ctx ends or a client calls Quit.
+// serve accepts connections until ctx is done or a client calls Quit.
 func (s *Server) serve(ctx context.Context, l net.Listener) {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
-	defer l.Close() // removes the socket, before the next guard can lock the directory
+	defer l.Close() // removes the socket before the next guard can lock the directory
 
+	// Closing the listener interrupts Accept.
 	context.AfterFunc(ctx, func() { _ = l.Close() })
+
 	s.Log.Info("guard started", "pid", os.Getpid(), "dir", s.Dir, "missing_protection", s.Protection.Missing)
 	if s.Ready != nil {
 		s.Ready()
@@ -180,10 +187,10 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 			retry.Sleep(ctx, maxKillRetry, nil)
 		}
 	}
-	_ = conns.Wait() // a broken connection is the problem of its client
+	_ = conns.Wait() // a broken connection is the client's problem
 }
 
-// serveConn answers requests until ctx or the connection ends, or the client is silent for readTimeout. serveConn
+// serveConn answers requests until ctx is done, the connection closes, or the client is silent for readTimeout. It
 // calls quit after a successful opQuit.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) error {
 	defer conn.Close()
@@ -195,6 +202,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) erro
 	for conn.SetDeadline(time.Now().Add(readTimeout)) == nil && lines.Scan() {
 		replies, mustQuit := s.handleRequest(lines.Bytes())
 		if mustQuit {
+			// Reply first, because quitting closes the connection.
 			defer quit()
 			return out.Encode(reply{})
 		}

@@ -2,24 +2,22 @@ package guard
 
 import "fmt"
 
-// action is what to do for an Entry, the stored deadline of one run. In an Entry, Term and Kill are the planned times of
-// SIGTERM and SIGKILL. Termed and Killed say when the signals were sent, and Emptied when the last process ended. All
-// times are ms on the boot clock.
+// action is the next thing to do to enforce a run's deadline.
 type action int
 
 const (
 	actNone   action = iota
-	actTerm          // write the file Deadline.Notice and send SIGTERM
-	actKill          // send SIGKILL, also to processes that appear later
+	actTerm          // write the notice file and send SIGTERM
+	actKill          // send SIGKILL, including to processes that appear later
 	actForget        // remove an old entry
 )
 
-// endedRetentionMS is how long an entry is kept after the end of the last process,
-// so that a restarted daemon can read the outcome.
+// endedRetentionMS is how long an entry is kept after the run's last process exits, so that a restarted berthd can
+// read the outcome.
 const endedRetentionMS = 24 * 3600 * 1000
 
-// step returns the action that is due now, or actNone and the time in ms until the
-// next action.
+// step returns the action that's due for an entry. If nothing is due, it returns actNone and how long to wait. All
+// times are in milliseconds on the boot clock.
 func step(e *Entry, now int64) (due action, wait int64) {
 	switch {
 	case isEnded(e, now) && e.Emptied != 0 && now >= e.Emptied+endedRetentionMS:
@@ -34,10 +32,11 @@ func step(e *Entry, now int64) (due action, wait int64) {
 	return actNone, e.Kill - now
 }
 
+// isEnded reports whether the entry's SIGKILL has been sent or is due.
 func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 
-// ReplaceDeadline returns the entry of a run with a new deadline. stop allows an
-// earlier deadline. An entry whose deadline was reached doesn't change.
+// ReplaceDeadline returns a run's entry with its deadline changed to d. The new deadline may be earlier only if stop
+// is true. If the old deadline has already passed, or there's an error, the entry is returned unchanged.
 func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	switch {
 	case d.Kill < old.Kill && !stop:
@@ -48,6 +47,7 @@ func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, erro
 		return *old, nil
 	}
 
+	// If the new SIGTERM time is later than the SIGTERM that was already sent, the run gets another one.
 	next := Entry{Deadline: *d, Termed: old.Termed}
 	if d.Term > old.Termed {
 		next.Termed = 0

@@ -16,16 +16,16 @@ import (
 	"berth/internal/durablefile"
 )
 
-// store has one file per entry (the deadline of a run, and its outcome): a line of JSON and a line with the CRC-32 of
-// the JSON. store isn't safe for concurrent use.
+// store keeps each Entry in its own file, as a line of JSON followed by a line with the JSON's CRC-32. It isn't safe
+// for concurrent use.
 type store struct {
-	dir     string // for entries
-	damaged string // for unreadable files
+	dir     string // the directory that holds the entries
+	damaged string // the directory that unreadable files are moved to
 }
 
 const entrySuffix = ".json"
 
-// openStore creates the directories if necessary.
+// openStore returns the store in dir, creating its subdirectories if necessary.
 func openStore(dir string) (*store, error) {
 	s := &store{dir: filepath.Join(dir, "runs"), damaged: filepath.Join(dir, "damaged")}
 	for _, d := range []string{s.dir, s.damaged} {
@@ -36,9 +36,9 @@ func openStore(dir string) (*store, error) {
 	return s, nil
 }
 
-// load reads all entries. load deletes entries of another boot and moves unreadable
-// files to the directory damaged. problems has the unreadable files, and the files
-// that can't be deleted or moved.
+// load returns the entries for this boot. It deletes entries from other boots, and moves unreadable files to the
+// damaged directory. problems has an error for each unreadable file, and for each one that couldn't be deleted or
+// moved.
 func (s *store) load(bootID string) (entries []Entry, problems []error, err error) {
 	files, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -48,7 +48,8 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 	for _, f := range files {
 		path := filepath.Join(s.dir, f.Name())
 		run, ok := strings.CutSuffix(f.Name(), entrySuffix)
-		if !ok { // an interrupted write, which was never acknowledged
+		if !ok {
+			// This is left over from an interrupted write, which was never acknowledged.
 			problems = append(problems, os.RemoveAll(path))
 			continue
 		}
@@ -67,6 +68,7 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 	return entries, slices.DeleteFunc(problems, func(err error) bool { return err == nil }), nil
 }
 
+// readEntry reads a run's entry from path and validates it.
 func readEntry(path, run string) (e Entry, err error) {
 	file, err := os.Open(path) // #nosec G304 -- a file in the guard's own directory
 	if err != nil {
@@ -92,9 +94,10 @@ func readEntry(path, run string) (e Entry, err error) {
 	return e, e.Check()
 }
 
+// checksum returns the line that follows text in an entry's file.
 func checksum(text []byte) string { return fmt.Sprintf("%08x\n", crc32.ChecksumIEEE(text)) }
 
-// write replaces the file of an entry atomically. After a nil error it is on disk.
+// write atomically replaces an entry's file. If it returns nil, the entry is on disk.
 func (s *store) write(e *Entry) error {
 	text, err := json.Marshal(e)
 	if err != nil {
@@ -103,7 +106,7 @@ func (s *store) write(e *Entry) error {
 	return durablefile.Write(s.path(e.Run), []byte(string(text)+"\n"+checksum(text)))
 }
 
-// remove deletes the file of a run, if there is one.
+// remove deletes a run's file, if it has one.
 func (s *store) remove(run string) error {
 	if err := os.Remove(s.path(run)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -115,6 +118,6 @@ func (s *store) path(run string) string { return filepath.Join(s.dir, run+entryS
 
 // countDamaged returns the number of unreadable files.
 func (s *store) countDamaged() int {
-	files, _ := os.ReadDir(s.damaged)
+	files, _ := os.ReadDir(s.damaged) // the count is only informational
 	return len(files)
 }

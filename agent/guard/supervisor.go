@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// checkInterval is the time between two checks of the guard. Until a guard that has
-	// ended is started again, no run ends at its deadline.
+	// checkInterval is how often the guard is checked. It's short, because no deadlines are enforced between a guard's
+	// exit and its restart.
 	checkInterval = 2 * time.Second
 	startTimeout  = 30 * time.Second
 	pollInterval  = 20 * time.Millisecond
 )
 
-// Supervisor keeps the guard of this host running. The guard is a process of its own that ends runs at their deadlines,
-// and outlives its supervisor.
+// Supervisor keeps this host's guard running. The guard is a separate process, and outlives its supervisor.
 type Supervisor struct {
 	*Client
-	Start func(context.Context) error // StartUnit or StartProcess
+	// Start starts the guard. Use StartUnit or StartProcess to get one.
+	Start func(context.Context) error
 	Log   *slog.Logger
-	pid   int // of the guard that answered last
+	pid   int // the PID of the guard that last responded
 }
 
-// Run starts the guard again whenever the guard has ended, until ctx ends.
+// Run restarts the guard whenever it stops responding, until ctx is done.
 func (s *Supervisor) Run(ctx context.Context) error {
 	for retry.Sleep(ctx, checkInterval, nil) {
 		s.EnsureRunning(ctx)
@@ -39,8 +39,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	return nil
 }
 
-// EnsureRunning starts the guard if the guard doesn't answer, and logs an error if that fails. The caller goes on
-// without a guard: only runs with a deadline (a lease or max_duration) need the guard.
+// EnsureRunning starts the guard if it isn't responding. A failure is only logged, because the caller can carry on
+// without a guard: only runs with a deadline (a lease or max_duration) need one.
 func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	status, err := s.Status(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -78,7 +78,8 @@ func StartUnit(unit string) func(context.Context) error {
 	}
 }
 
-// StartProcess returns a Supervisor.Start that runs berth-helper as a daemon.
+// StartProcess returns a function for Supervisor.Start that runs the guard as a daemon, using the berth-helper binary
+// at helper.
 func StartProcess(helper, dir, socket string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		// #nosec G204 -- berth's own program
@@ -90,14 +91,15 @@ func StartProcess(helper, dir, socket string) func(context.Context) error {
 	}
 }
 
-// Shutdown ends the guard of a host that has no containers of berth any more. Where
-// systemd runs the guard, systemd starts a new guard without deadlines.
+// Shutdown clears all deadlines and stops the guard. Call it only when the host has no berth containers left. If
+// systemd runs the guard, it starts a new one with no deadlines.
 func Shutdown(ctx context.Context, client *Client) error {
 	entries, err := client.List(ctx)
 	if isNotListening(err) {
 		return nil
 	}
 
+	// Try every step even if an earlier one fails, and report all the errors together.
 	errs := []error{err}
 	for i := range entries {
 		errs = append(errs, client.Clear(ctx, entries[i].Run))
@@ -120,7 +122,7 @@ func Shutdown(ctx context.Context, client *Client) error {
 	return nil
 }
 
-// isNotListening reports whether an error shows that no guard listens on the socket. A paused guard still listens.
+// isNotListening reports whether err means that no guard is listening on the socket. A paused guard still listens.
 func isNotListening(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 }

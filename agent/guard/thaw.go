@@ -8,17 +8,22 @@ import (
 	"berth/internal/retry"
 )
 
-// ThawDelay is longer than any pause of a container for a copy of its disk. The guard ends a pause in which berthd has died.
+// ThawDelay is how long the guard waits before thawing a container that berthd has paused to copy its disk. It's longer
+// than any such pause, so it matters only if berthd dies before thawing the container itself.
 const ThawDelay = 10 * time.Second
 
-// thawLater stores nothing: a guard that quits thaws at once.
+// thawLater thaws a run's cgroups after ThawDelay. The request isn't saved to disk, because a guard that quits thaws
+// them right away.
 func (s *Server) thawLater(run string, cgroups []string) {
+	// The address of cgroups identifies this call.
 	s.thaws.Store(run, &cgroups)
+
 	s.deadlines.goroutines.Go(func() {
 		retry.Sleep(s.deadlines.ctx, ThawDelay, nil)
 		if !s.thaws.CompareAndDelete(run, &cgroups) {
 			return
 		}
+
 		for _, dir := range cgroups {
 			if err := s.processes.thawCgroup(dir); err != nil {
 				_ = s.deadlines.recordFailure(fmt.Errorf("thaw run %s: %w", run, err))

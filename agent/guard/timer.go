@@ -9,22 +9,21 @@ import (
 )
 
 const (
-	// maxTimerSleep limits each sleep, because Go's timers stop while the host is
-	// suspended and the boot clock doesn't.
+	// maxTimerSleep limits each sleep, because Go's timers stop while the host is suspended but the boot clock doesn't.
 	maxTimerSleep = time.Second
-	// noticeTimeout is how long the write of the file Deadline.Notice may delay SIGTERM. The file system may hang.
+	// noticeTimeout limits how long writing the notice file can delay SIGTERM, in case the filesystem is hung.
 	noticeTimeout = 200 * time.Millisecond
 
-	minKillRetry = 2 * time.Millisecond // after the first SIGKILL, then doubled
+	// While processes remain, the delay between SIGKILLs doubles from minKillRetry up to maxKillRetry.
+	minKillRetry = 2 * time.Millisecond
 	maxKillRetry = 100 * time.Millisecond
-	// emptyCheckInterval is the time between checks of an empty cgroup: a runtime
-	// may still start a process in it.
+	// emptyCheckInterval is how often an empty cgroup is checked, since the runtime may still start a process in it.
 	emptyCheckInterval = time.Second
-	goneCheckInterval  = time.Minute
+	// goneCheckInterval is how often a run is checked once its cgroups no longer exist.
+	goneCheckInterval = time.Minute
 )
 
-// enforceDeadline enforces the deadline of one entry until ctx ends or the entry is
-// removed.
+// enforceDeadline enforces one entry's deadline until ctx is done or the entry is removed.
 func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
 	for killDelay := minKillRetry; ctx.Err() == nil; {
 		switch e, due, waitMS := t.nextAction(r); due {
@@ -43,8 +42,8 @@ func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
 	}
 }
 
-// nextAction returns the action that is due, and records it before the execution. A
-// later deadline can't revoke a recorded action.
+// nextAction returns a copy of the entry and the result of step for it. It records the action in the entry before the
+// caller carries it out, so that a new deadline can no longer revoke it.
 func (t *deadlineTable) nextAction(r *runTimer) (e Entry, due action, wait int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,8 +62,10 @@ func (t *deadlineTable) nextAction(r *runTimer) (e Entry, due action, wait int64
 	return r.entry, due, wait
 }
 
+// terminate writes the run's notice file and sends SIGTERM. The signal is sent even if the file can't be written.
 func (t *deadlineTable) terminate(r *runTimer, e *Entry) {
 	t.log.Info("run is nearing its deadline; sending SIGTERM", "run", e.Run, "pid", e.Pid, "left_ms", e.Kill-t.now())
+
 	err := t.writeNotice(e)
 	if e.Pid != 0 {
 		err = errors.Join(err, t.processes.sendTerm(&e.Deadline))
@@ -72,13 +73,15 @@ func (t *deadlineTable) terminate(r *runTimer, e *Entry) {
 	t.recordEntryError(r, err)
 }
 
-// writeNotice writes the file that tells the container why it is stopped, and waits for at most noticeTimeout.
+// writeNotice writes the file that tells the container why it's being stopped. It gives up after noticeTimeout.
 func (t *deadlineTable) writeNotice(e *Entry) error {
 	if e.Notice == "" {
 		return nil
 	}
+
 	written := make(chan error, 1)
 	go func() { written <- t.processes.writeNotice(e.Notice, e.NoticeText) }()
+
 	select {
 	case err := <-written:
 		return err
@@ -87,12 +90,13 @@ func (t *deadlineTable) writeNotice(e *Entry) error {
 	}
 }
 
-// kill kills the run's processes once. delay is the pause if processes remain. kill returns the pause until the
-// next attempt or check, and the delay for the next call.
+// kill makes one attempt to kill the run's processes. It returns how long to pause before the next attempt, which is
+// delay if processes remain, and the delay to pass to that attempt.
 func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause, nextDelay time.Duration) {
 	state, err := t.processes.killCgroups(e.Cgroups)
 	t.recordEntryError(r, err)
 	t.setEmptied(r, state != processesRemain)
+
 	switch state {
 	case processesRemain:
 		return delay, min(2*delay, maxKillRetry)
@@ -102,14 +106,14 @@ func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause,
 	return goneCheckInterval, minKillRetry
 }
 
-// setEmptied records whether all processes of the run are gone. New processes reset
-// the time.
+// setEmptied records whether all the run's processes are gone. If new ones appear, Entry.Emptied is reset.
 func (t *deadlineTable) setEmptied(r *runTimer, empty bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if empty == (r.entry.Emptied != 0) {
 		return
 	}
+
 	r.entry.Emptied = 0
 	if empty {
 		r.entry.Emptied = t.now()
@@ -118,7 +122,7 @@ func (t *deadlineTable) setEmptied(r *runTimer, empty bool) {
 	t.markUnsaved(r.entry.Run)
 }
 
-// recordEntryError stores the last error of an entry and logs it once.
+// recordEntryError sets Entry.Error, or clears it if err is nil. An error is logged only when it changes.
 func (t *deadlineTable) recordEntryError(r *runTimer, err error) {
 	text := ""
 	if err != nil {

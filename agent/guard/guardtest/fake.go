@@ -16,19 +16,19 @@ import (
 	"berth/runtime/runtimetest"
 )
 
-// State says what a Fake does.
+// State is a Fake's simulated health.
 type State int
 
 // The states of a Fake.
 const (
 	Up          State = iota
-	Unreachable       // doesn't answer, but enforces its deadlines
+	Unreachable       // doesn't respond, but still enforces its deadlines
 	Dead              // does nothing, and never catches up on a missed deadline
 )
 
-// Fake is the guard of the containers of a host, and accepts deadlines with the functions of package guard. A test that
-// restarts a daemon passes the same Fake to the new daemon, because the guard survives a restart. All methods may be called
-// concurrently.
+// Fake is a guard for one host's simulated containers. It validates and replaces deadlines with the real guard's code.
+// A real guard outlives berthd, so a test that restarts berthd should pass the same Fake to the new one. It's safe for
+// concurrent use.
 type Fake struct {
 	containers *runtimetest.Fake
 	bootID     string
@@ -41,7 +41,7 @@ type Fake struct {
 	terms   int
 }
 
-// New returns a guard without deadlines for one boot of a host.
+// New returns a Fake with no deadlines, for one boot of a host.
 func New(containers *runtimetest.Fake, bootID string, boottime func() time.Duration) *Fake {
 	return &Fake{
 		containers: containers,
@@ -93,12 +93,13 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 	return nil
 }
 
-// schedule starts a timer for the next action of an entry. The caller holds mu.
+// schedule starts a timer for a run's next signal. The caller must hold g.mu.
 func (g *Fake) schedule(run string, now int64) {
 	e := g.entries[run]
 	if t := g.timers[run]; t != nil {
 		t.Stop()
 	}
+
 	due := e.Kill
 	if e.Term != 0 && e.Termed == 0 {
 		due = e.Term
@@ -106,6 +107,7 @@ func (g *Fake) schedule(run string, now int64) {
 	g.timers[run] = time.AfterFunc(time.Duration(max(0, due-now))*time.Millisecond, func() { g.act(run) })
 }
 
+// act sends a run the signal that's due, if any.
 func (g *Fake) act(run string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -131,6 +133,7 @@ func (g *Fake) act(run string) {
 	case e.Term != 0 && e.Termed == 0 && now >= e.Term:
 		e.Termed = now
 		if e.Notice != "" {
+			// As in the real guard, the signal is sent even if the notice can't be written.
 			_ = os.WriteFile(e.Notice, []byte(e.NoticeText), 0o644)
 		}
 		if id, _ := g.containerOf(e); id != "" && (e.Started == 0 || e.Started == startOf(e.Pid)) {
@@ -141,8 +144,8 @@ func (g *Fake) act(run string) {
 	}
 }
 
-// containerOf returns the container with the process of an entry. The id is empty if the process has ended, or isn't in the
-// cgroups of the entry.
+// containerOf returns the container that an entry's process is in, and whether it's stuck and can't be killed. The ID
+// is empty if the process has exited or isn't in the entry's cgroups.
 func (g *Fake) containerOf(e *guard.Entry) (id string, stuck bool) {
 	c, stuck := g.containers.OfProcess(e.Pid)
 	if !slices.Contains(e.Cgroups, cgroupOf(c.ID)) {
@@ -153,12 +156,14 @@ func (g *Fake) containerOf(e *guard.Entry) (id string, stuck bool) {
 
 func cgroupOf(container string) string { return "/sys/fs/cgroup/berth/" + container }
 
+// startOf returns a made-up start time for a simulated process.
 func startOf(pid int) uint64 { return uint64(pid) }
 
 // ThawLater implements agent.Guard.
 func (g *Fake) ThawLater(_ context.Context, run string, cgroups []string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.state == Up && slices.Contains(cgroups, cgroupOf(run)) {
 		g.forget("thaw " + run)
 		g.timers["thaw "+run] = time.AfterFunc(guard.ThawDelay, func() { _ = g.containers.Freeze(context.Background(), run, false) })
@@ -196,14 +201,14 @@ func (g *Fake) List(context.Context) ([]guard.Entry, error) {
 	return all, g.checkUp()
 }
 
-// SetState makes the guard fail, or work again.
+// SetState makes the guard fail or recover.
 func (g *Fake) SetState(s State) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.state = s
 }
 
-// Deadline returns the deadline of a run in any state of the guard, or the zero value.
+// Deadline returns a run's deadline, or the zero value if it has none. Unlike List, it works in every State.
 func (g *Fake) Deadline(run string) guard.Deadline {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -213,7 +218,7 @@ func (g *Fake) Deadline(run string) guard.Deadline {
 	return guard.Deadline{}
 }
 
-// Terms returns how often the guard has sent SIGTERM.
+// Terms returns how many times the guard has sent SIGTERM.
 func (g *Fake) Terms() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
