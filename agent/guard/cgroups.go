@@ -36,7 +36,8 @@ func CgroupsOf(pid int) ([]string, error) {
 		return nil, err
 	}
 
-	dirs := slices.DeleteFunc(cgroupDirs(string(own), string(parent), mounts), func(dir string) bool {
+	dirs := cgroupDirs(string(own), string(parent), mounts)
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool {
 		_, err := os.Stat(dir)
 		return err != nil
 	})
@@ -63,7 +64,8 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 
 		controller, _, _ := strings.Cut(parts[1], ",") // empty for cgroup v2
 		for _, m := range mounts {
-			if below := pathBelow(m, parts[2]); below != "" && hasController(m, controller) {
+			below := pathBelow(m, parts[2])
+			if below != "" && hasController(m, controller) {
 				found = append(found, foundCgroup{
 					controller: controller,
 					name:       below,
@@ -77,7 +79,8 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 	name := containerCgroupName(found)
 	var dirs []string
 	for _, f := range found {
-		if (f.name == name || strings.HasPrefix(f.name, name+"/")) && !slices.Contains(dirs, f.dir) {
+		inContainer := f.name == name || strings.HasPrefix(f.name, name+"/")
+		if inContainer && !slices.Contains(dirs, f.dir) {
 			dirs = append(dirs, f.dir)
 		}
 	}

@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -73,24 +72,30 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 		return nil, last, fmt.Errorf("guard: encode request: %w", err)
 	}
 	if len(line) >= maxLine {
-		return nil, last, fmt.Errorf("guard: %w: request is too large (%d bytes, max %d)", ErrInvalid, len(line), maxLine)
+		return nil, last, fmt.Errorf("guard: %w: request is too large (%d bytes, max %d)",
+			ErrInvalid, len(line), maxLine)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", c.socket)
+	var dialer net.Dialer
+	conn, err := dialer.DialContext(ctx, "unix", c.socket)
 	if err != nil {
 		return nil, last, c.unavailable(ctx, err)
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	// Closing the connection interrupts a blocked read or write.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer stop()
 
 	if _, err := conn.Write(append(line, '\n')); err != nil {
 		return nil, last, c.unavailable(ctx, err)
 	}
 
-	for replies := json.NewDecoder(conn); ; {
+	replies := json.NewDecoder(conn)
+	for {
 		var next reply
 		if err := replies.Decode(&next); err != nil {
 			return nil, last, c.unavailable(ctx, err)
@@ -104,5 +109,8 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 
 // unavailable wraps a connection error in ErrUnavailable. If ctx is done, that's the real cause, so it replaces err.
 func (c *Client) unavailable(ctx context.Context, err error) error {
-	return fmt.Errorf("guard: %w at %s: %w", ErrUnavailable, c.socket, cmp.Or(context.Cause(ctx), err))
+	if cause := context.Cause(ctx); cause != nil {
+		err = cause
+	}
+	return fmt.Errorf("guard: %w at %s: %w", ErrUnavailable, c.socket, err)
 }

@@ -153,7 +153,11 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	}
 
 	r.entry = next
-	if next.Kill != stored.Kill || next.Termed != stored.Termed || next.Killed != stored.Killed || next.Emptied != stored.Emptied {
+	fileIsCurrent := next.Kill == stored.Kill &&
+		next.Termed == stored.Termed &&
+		next.Killed == stored.Killed &&
+		next.Emptied == stored.Emptied
+	if !fileIsCurrent {
 		t.markUnsaved(d.Run)
 	}
 

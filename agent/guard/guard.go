@@ -117,7 +117,8 @@ func isRunName(run string) bool { return len(run) <= maxRun && runName.MatchStri
 func (d *Deadline) Check() error {
 	switch {
 	case !isRunName(d.Run):
-		return fmt.Errorf("%w: run ID %.200q must be 1-%d characters from [A-Za-z0-9._-] and can't start with a dot", ErrInvalid, d.Run, maxRun)
+		return fmt.Errorf("%w: run ID %.200q must be 1-%d characters from [A-Za-z0-9._-] and can't start with a dot",
+			ErrInvalid, d.Run, maxRun)
 	case d.BootID == "":
 		return fmt.Errorf("%w: run %s: missing boot ID", ErrInvalid, d.Run)
 	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill:
@@ -132,7 +133,8 @@ func (d *Deadline) Check() error {
 	case d.Notice != "" && !isCleanPath(d.Notice):
 		return fmt.Errorf("%w: run %s: notice path %.200q must be absolute", ErrInvalid, d.Run, d.Notice)
 	case len(d.NoticeText) > MaxNotice:
-		return fmt.Errorf("%w: run %s: notice is too large (%d bytes, max %d)", ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
+		return fmt.Errorf("%w: run %s: notice is too large (%d bytes, max %d)",
+			ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
 	}
 
 	for _, dir := range d.Cgroups {
@@ -145,5 +147,8 @@ func (d *Deadline) Check() error {
 
 // isCleanPath reports whether path is a valid absolute path in canonical form, other than the root directory.
 func isCleanPath(path string) bool {
-	return len(path) < maxPath && filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/" && !strings.ContainsRune(path, 0)
+	if len(path) >= maxPath || strings.ContainsRune(path, 0) {
+		return false
+	}
+	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }

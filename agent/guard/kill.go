@@ -19,16 +19,23 @@ type hostProcesses struct{}
 
 // checkCgroupDir returns an error if dir isn't a cgroup, or is the root of a hierarchy.
 func checkCgroupDir(dir string) error {
-	var fsOfDir unix.Statfs_t
+	var fsStat unix.Statfs_t
 	var dirStat, parentStat unix.Stat_t
-	if err := errors.Join(unix.Statfs(dir, &fsOfDir), unix.Lstat(dir, &dirStat), unix.Stat(filepath.Dir(dir), &parentStat)); err != nil {
+	fsErr := unix.Statfs(dir, &fsStat)
+	dirErr := unix.Lstat(dir, &dirStat)
+	parentErr := unix.Stat(filepath.Dir(dir), &parentStat)
+	if err := errors.Join(fsErr, dirErr, parentErr); err != nil {
 		return err
 	}
 
-	switch {
-	case fsOfDir.Type != unix.CGROUP2_SUPER_MAGIC && fsOfDir.Type != unix.CGROUP_SUPER_MAGIC, dirStat.Mode&unix.S_IFMT != unix.S_IFDIR:
+	onCgroupFS := fsStat.Type == unix.CGROUP2_SUPER_MAGIC || fsStat.Type == unix.CGROUP_SUPER_MAGIC
+	isDir := dirStat.Mode&unix.S_IFMT == unix.S_IFDIR
+	if !onCgroupFS || !isDir {
 		return fmt.Errorf("%w: %s isn't a cgroup", ErrInvalid, dir)
-	case dirStat.Dev != parentStat.Dev:
+	}
+
+	// Only a root cgroup is on a different filesystem from its parent directory.
+	if dirStat.Dev != parentStat.Dev {
 		return fmt.Errorf("%w: %s is a root cgroup", ErrInvalid, dir)
 	}
 	return nil
@@ -39,28 +46,38 @@ func (hostProcesses) checkCgroup(dir string) error {
 	return ignoreGone(err)
 }
 
-func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) }
+// isGone reports whether err means that a cgroup has been removed.
+func isGone(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV)
+}
 
 func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	var errs []error
 	var existing []string
 	empty := true
 	for _, dir := range dirs {
-		switch pids, err := pidsBelow(dir); {
-		case isGone(err):
-		case err != nil: // the cgroup may have processes
+		pids, err := pidsBelow(dir)
+		if isGone(err) {
+			continue
+		}
+		if err != nil {
+			// Assume that a cgroup that can't be read still has processes.
 			errs = append(errs, err)
 			empty = false
-		default:
-			existing = append(existing, dir)
-			empty = empty && len(pids) == 0
+			continue
+		}
+
+		existing = append(existing, dir)
+		if len(pids) > 0 {
+			empty = false
 		}
 	}
 
-	switch {
-	case !empty:
-		return processesRemain, errors.Join(append(errs, signalAll(existing))...)
-	case len(existing) > 0:
+	if !empty {
+		errs = append(errs, signalAll(existing))
+		return processesRemain, errors.Join(errs...)
+	}
+	if len(existing) > 0 {
 		return cgroupsEmpty, nil
 	}
 	return cgroupsGone, nil
@@ -119,14 +136,16 @@ func freeze(dir string) error {
 		return err
 	}
 
-	for began := time.Now(); time.Since(began) < freezeTimeout; time.Sleep(time.Millisecond) {
-		text, err := os.ReadFile(filepath.Join(dir, freezerState))
-		if err != nil && !isGone(err) {
-			return err
+	start := time.Now()
+	for time.Since(start) < freezeTimeout {
+		state, err := os.ReadFile(filepath.Join(dir, freezerState))
+		if err != nil {
+			return ignoreGone(err)
 		}
-		if err != nil || string(text) == "FROZEN\n" {
-			break
+		if string(state) == "FROZEN\n" {
+			return nil
 		}
+		time.Sleep(time.Millisecond)
 	}
 	return nil
 }
@@ -172,10 +191,12 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 
 	current, err := readPids(dir) // as much as could be read is killed, even after an error
 	for _, pid := range current {
-		if p := opened[pid]; p != nil && pid != os.Getpid() && pid != 1 {
-			killed[pid] = true
-			err = errors.Join(err, sendSignal(p, unix.SIGKILL))
+		p := opened[pid]
+		if p == nil || pid == os.Getpid() || pid == 1 {
+			continue
 		}
+		killed[pid] = true
+		err = errors.Join(err, sendSignal(p, unix.SIGKILL))
 	}
 	return err
 }
@@ -195,8 +216,9 @@ func (hostProcesses) sendTerm(d *Deadline) error {
 	p, _ := os.FindProcess(d.Pid) // never fails on Linux
 	defer p.Release()             //nolint:errcheck // never fails on Linux
 
-	if started, _ := ProcessStart(d.Pid); d.Started != 0 && started != d.Started {
-		return nil // the process has ended, or its pid was reused
+	started, _ := ProcessStart(d.Pid) // 0 if the process is gone
+	if d.Started != 0 && started != d.Started {
+		return nil // the process has exited, and its PID may have been reused
 	}
 
 	for _, dir := range d.Cgroups {
@@ -214,12 +236,16 @@ func (hostProcesses) sendTerm(d *Deadline) error {
 // writeNotice writes a message for a container's processes. It doesn't follow symlinks or block on a named pipe,
 // because the container could have put either at path.
 func (hostProcesses) writeNotice(path, text string) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o644) // #nosec G302 -- users read it
+	const flags = os.O_CREATE | os.O_WRONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK
+	file, err := os.OpenFile(path, flags, 0o644) // #nosec G302 -- users read it
 	if err != nil {
 		return err
 	}
-	if _, err = file.WriteString(text); err == nil {
-		err = file.Truncate(int64(len(text))) // after the write, so that the file needs no new space on a full disk
+
+	// Overwrite the old text before truncating, so that the file needs no new space on a full disk.
+	if _, err := file.WriteString(text); err != nil {
+		return errors.Join(err, file.Close())
 	}
+	err = file.Truncate(int64(len(text)))
 	return errors.Join(err, file.Close())
 }

@@ -26,7 +26,10 @@ func lock(dir string) (unlock func(), err error) {
 		}
 		return nil, fmt.Errorf("lock %s: %w", dir, err)
 	}
-	if err := os.WriteFile(lockFile(dir), []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil { // for LockHolder
+
+	// Record this process's PID for LockHolder.
+	pid := strconv.Itoa(os.Getpid())
+	if err := os.WriteFile(lockFile(dir), []byte(pid), 0o600); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return func() { _ = file.Close() }, nil
@@ -39,10 +42,15 @@ func LockHolder(dir string) int {
 		return 0
 	}
 	defer file.Close()
-	if unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil {
+
+	// If a shared lock succeeds, no guard holds the exclusive one.
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); err == nil {
 		return 0
 	}
-	text, _ := io.ReadAll(io.LimitReader(file, 20))
+
+	// A failed read or parse gives 0.
+	const maxPidBytes = 20
+	text, _ := io.ReadAll(io.LimitReader(file, maxPidBytes))
 	pid, _ := strconv.Atoi(string(text))
 	return pid
 }

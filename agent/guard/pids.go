@@ -27,11 +27,15 @@ func pidsBelow(dir string) (map[int]bool, error) {
 		}
 		return err
 	})
-
-	if err == nil && (all[os.Getpid()] || all[1]) {
-		err = fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1", ErrInvalid, dir)
+	if err != nil {
+		return all, err
 	}
-	return all, err
+
+	if all[os.Getpid()] || all[1] {
+		return all, fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1",
+			ErrInvalid, dir)
+	}
+	return all, nil
 }
 
 // walkCgroups calls do for a cgroup and each of its descendants, parents first. It keeps going after an error and
@@ -60,8 +64,9 @@ func ignoreGone(err error) error {
 // which can't be signaled but still keeps the cgroup from being empty. After an error, readPids also returns the PIDs
 // that it did get.
 func readPids(dir string) ([]int, error) {
-	text, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-	if errors.Is(err, unix.EOPNOTSUPP) { // a threaded cgroup of version 2, whose parent lists the processes
+	text, readErr := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+	if errors.Is(readErr, unix.EOPNOTSUPP) {
+		// This is a threaded v2 cgroup. Its processes are listed in its parent.
 		return nil, nil
 	}
 
@@ -73,5 +78,5 @@ func readPids(dir string) ([]int, error) {
 		}
 		pids = append(pids, pid)
 	}
-	return pids, ignoreGone(err)
+	return pids, ignoreGone(readErr)
 }

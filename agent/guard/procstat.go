@@ -16,22 +16,35 @@ type ProcessStat struct {
 	IsZombie, HasTerminal bool
 }
 
+// Indexes of fields in /proc/PID/stat, counting from the first one after the process name.
+const (
+	stateField    = 0
+	parentField   = 1
+	sessionField  = 3
+	terminalField = 4
+	startField    = 19
+)
+
 // ReadStat reads /proc/PID/stat.
 func ReadStat(pid int) (ProcessStat, error) {
-	const state, parent, session, terminal, start = 0, 1, 3, 4, 19 // indexes of the fields after the name
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return ProcessStat{}, fmt.Errorf("process %d: %w", pid, err)
 	}
 
 	// The name is in parentheses, and may itself contain parentheses and spaces.
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if len(fields) <= start {
+	afterName := text[bytes.LastIndexByte(text, ')')+1:]
+	fields := strings.Fields(string(afterName))
+	if len(fields) <= startField {
 		return ProcessStat{}, fmt.Errorf("process %d: /proc/PID/stat has only %d fields", pid, len(fields))
 	}
 
-	stat := ProcessStat{IsZombie: strings.Contains("ZX", fields[state]), HasTerminal: fields[terminal] != "0"}
-	_, err = fmt.Sscan(fields[parent]+" "+fields[session]+" "+fields[start], &stat.Parent, &stat.Session, &stat.Start)
+	stat := ProcessStat{
+		IsZombie:    strings.Contains("ZX", fields[stateField]), // Z is a zombie, and X is dead
+		HasTerminal: fields[terminalField] != "0",
+	}
+	numbers := fields[parentField] + " " + fields[sessionField] + " " + fields[startField]
+	_, err = fmt.Sscan(numbers, &stat.Parent, &stat.Session, &stat.Start)
 	return stat, err
 }
 

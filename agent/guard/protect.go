@@ -32,9 +32,8 @@ func Protect() Protection {
 		_ = self.Release() // never fails on Linux
 	}
 
-	p := Protection{}
-	// MCL_ONFAULT locks only used pages, not the whole address space that the Go
-	// runtime reserves.
+	// MCL_ONFAULT locks only the pages in use, not the whole address space that the Go runtime reserves.
+	var p Protection
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
 		p.addMissing("memory can be swapped out (mlockall: %v)", err)
 	} else {
@@ -43,10 +42,11 @@ func Protect() Protection {
 
 	// What counts is the value that's read back. The write can fail even though the process is already exempt.
 	const file = "/proc/self/oom_score_adj"
-	err := os.WriteFile(file, []byte(oomExempt), 0)
+	writeErr := os.WriteFile(file, []byte(oomExempt), 0)
 	text, readErr := os.ReadFile(file)
-	if p.OOM = strings.TrimSpace(string(text)) == oomExempt; !p.OOM {
-		p.addMissing("not protected from the OOM killer (oom_score_adj: %w)", errors.Join(err, readErr))
+	p.OOM = strings.TrimSpace(string(text)) == oomExempt
+	if !p.OOM {
+		p.addMissing("not protected from the OOM killer (oom_score_adj: %w)", errors.Join(writeErr, readErr))
 	}
 	return p
 }
@@ -68,35 +68,38 @@ func EnterOwnCgroup() error {
 		if err == nil || errors.Is(err, fs.ErrExist) {
 			err = joinCgroup(own)
 		}
+		if err == nil {
+			return nil
+		}
 
-		// A new cpuset of version 1, for example, accepts no process before its CPUs are set.
-		if err != nil && joinCgroup(root) == nil {
-			_ = unix.Rmdir(own)
+		// Fall back to the root. A new v1 cpuset, for example, accepts no processes until its CPUs are set.
+		if rootErr := joinCgroup(root); rootErr != nil {
+			return err
+		}
+		_ = unix.Rmdir(own) // an empty cgroup that's left behind does no harm
+		return nil
+	})
+}
+
+// LeaveOwnCgroup moves this process to the root cgroups, and removes the guard's cgroup if it's now empty.
+func LeaveOwnCgroup() error {
+	return eachHierarchy(func(root string) error {
+		if err := joinCgroup(root); err != nil {
+			return err
+		}
+
+		err := unix.Rmdir(filepath.Join(root, guardCgroup))
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.EBUSY) {
 			return nil
 		}
 		return err
 	})
 }
 
-// LeaveOwnCgroup moves this process to the root cgroups and removes the guard's
-// cgroup if it is empty.
-func LeaveOwnCgroup() error {
-	return eachHierarchy(func(root string) error {
-		if err := joinCgroup(root); err != nil {
-			return err
-		}
-		if err := unix.Rmdir(filepath.Join(root, guardCgroup)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.EBUSY) {
-			return err
-		}
-		return nil
-	})
-}
-
-// RecordCgroup records in which cgroup this process is. err is the error of
-// EnterOwnCgroup.
-func (p *Protection) RecordCgroup(err error) {
+// RecordCgroup records in p whether this process has its own cgroup. enterErr is the result of EnterOwnCgroup.
+func (p *Protection) RecordCgroup(enterErr error) {
 	text, readErr := os.ReadFile("/proc/self/cgroup")
-	if err = errors.Join(err, readErr); err != nil {
+	if err := errors.Join(enterErr, readErr); err != nil {
 		p.addMissing("failed to move to a dedicated cgroup in one or more hierarchies: %w", err)
 		return
 	}
@@ -123,4 +126,6 @@ func eachHierarchy(do func(root string) error) error {
 }
 
 // joinCgroup moves this process to a cgroup.
-func joinCgroup(dir string) error { return writeCgroupFile(dir, "cgroup.procs", "0") }
+func joinCgroup(dir string) error {
+	return writeCgroupFile(dir, "cgroup.procs", "0") // 0 means the calling process
+}

@@ -94,7 +94,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-func (s *Server) setDefaults() (err error) {
+func (s *Server) setDefaults() error {
 	if s.Log == nil {
 		s.Log = slog.New(slog.DiscardHandler)
 	}
@@ -106,9 +106,11 @@ func (s *Server) setDefaults() (err error) {
 	}
 
 	if s.BootID == "" {
-		if s.BootID, err = hostBootID(); err != nil {
+		id, err := hostBootID()
+		if err != nil {
 			return err
 		}
+		s.BootID = id
 	}
 
 	s.since = s.Now()
@@ -139,7 +141,8 @@ const maxSocketPath = 107
 // lock.
 func listen(socket string) (net.Listener, error) {
 	if len(socket) > maxSocketPath {
-		return nil, fmt.Errorf("%w: socket path %s is too long (%d characters, max %d)", ErrInvalid, socket, len(socket), maxSocketPath)
+		return nil, fmt.Errorf("%w: socket path %s is too long (%d characters, max %d)",
+			ErrInvalid, socket, len(socket), maxSocketPath)
 	}
 	if err := os.MkdirAll(filepath.Dir(socket), 0o700); err != nil {
 		return nil, err
@@ -179,12 +182,19 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 	conns.SetLimit(maxConns)
 	for ctx.Err() == nil {
 		conn, err := l.Accept()
-		if err == nil && !conns.TryGo(func() error { return s.serveConn(ctx, conn, quit) }) {
-			_ = conn.Close()
+		if err != nil {
+			if ctx.Err() == nil {
+				// The process may be out of file descriptors, for example. Keep running, so that deadlines stay in
+				// force.
+				_ = s.deadlines.recordFailure(fmt.Errorf("accept: %w", err))
+				retry.Sleep(ctx, maxKillRetry, nil)
+			}
+			continue
 		}
-		if err != nil && ctx.Err() == nil { // such as too many open files; deadlines stay in force
-			_ = s.deadlines.recordFailure(fmt.Errorf("accept: %w", err))
-			retry.Sleep(ctx, maxKillRetry, nil)
+
+		started := conns.TryGo(func() error { return s.serveConn(ctx, conn, quit) })
+		if !started {
+			_ = conn.Close() // too many connections
 		}
 	}
 	_ = conns.Wait() // a broken connection is the client's problem
@@ -194,12 +204,20 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 // calls quit after a successful opQuit.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) error {
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer stop()
 
-	lines := bufio.NewScanner(conn)
 	out := json.NewEncoder(conn)
+	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxLine)
-	for conn.SetDeadline(time.Now().Add(readTimeout)) == nil && lines.Scan() {
+	for {
+		if err := conn.SetDeadline(time.Now().Add(readTimeout)); err != nil {
+			break // the connection is closed
+		}
+		if !lines.Scan() {
+			break
+		}
+
 		replies, mustQuit := s.handleRequest(lines.Bytes())
 		if mustQuit {
 			// Reply first, because quitting closes the connection.
@@ -223,28 +241,32 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) erro
 // handleRequest executes a request and returns the replies. quit is true after a successful opQuit.
 func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 	var r request
-	var last reply
-	err := json.Unmarshal(line, &r)
-	switch {
-	case err != nil:
+	if err := json.Unmarshal(line, &r); err != nil {
 		err = fmt.Errorf("%w: malformed request: %w", ErrInvalid, err)
-	case r.Op == opSet, r.Op == opStop:
-		if err = r.Deadline.Check(); err == nil {
+		return []reply{errorReply(err)}, false
+	}
+
+	var last reply
+	var err error
+	switch r.Op {
+	case opSet, opStop:
+		err = r.Deadline.Check()
+		if err == nil {
 			err = s.deadlines.setDeadline(&r.Deadline, r.Op == opStop)
 		}
-	case r.Op == opClear:
+	case opClear:
 		err = s.deadlines.remove(r.Run)
-	case r.Op == opThaw:
+	case opThaw:
 		s.thawLater(r.Run, r.Cgroups)
-	case r.Op == opList:
+	case opList:
 		for _, e := range s.deadlines.list() {
 			replies = append(replies, reply{Entry: &e})
 		}
-	case r.Op == opStatus:
+	case opStatus:
 		last.Status = Status{Pid: os.Getpid(), BootID: s.BootID, Since: s.since, Protection: s.Protection}
 		s.deadlines.fillStatus(&last.Status)
-	case r.Op == opQuit:
-		err = s.deadlines.refuseDeadlines() // takes no new ones; fails if any exist
+	case opQuit:
+		err = s.deadlines.refuseDeadlines()
 		quit = err == nil
 	default:
 		err = fmt.Errorf("%w: unknown operation %.50q", ErrInvalid, string(r.Op))

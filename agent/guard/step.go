@@ -19,17 +19,21 @@ const endedRetentionMS = 24 * 3600 * 1000
 // step returns the action that's due for an entry. If nothing is due, it returns actNone and how long to wait. All
 // times are in milliseconds on the boot clock.
 func step(e *Entry, now int64) (due action, wait int64) {
-	switch {
-	case isEnded(e, now) && e.Emptied != 0 && now >= e.Emptied+endedRetentionMS:
-		return actForget, 0
-	case isEnded(e, now):
+	if isEnded(e, now) {
+		if e.Emptied != 0 && now >= e.Emptied+endedRetentionMS {
+			return actForget, 0
+		}
 		return actKill, 0
-	case e.Term != 0 && e.Termed == 0 && now >= e.Term:
-		return actTerm, 0
-	case e.Term != 0 && e.Termed == 0:
+	}
+
+	termPending := e.Term != 0 && e.Termed == 0
+	if !termPending {
+		return actNone, e.Kill - now
+	}
+	if now < e.Term {
 		return actNone, e.Term - now
 	}
-	return actNone, e.Kill - now
+	return actTerm, 0
 }
 
 // isEnded reports whether the entry's SIGKILL has been sent or is due.
@@ -38,12 +42,13 @@ func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 // ReplaceDeadline returns a run's entry with its deadline changed to d. The new deadline may be earlier only if stop
 // is true. If the old deadline has already passed, or there's an error, the entry is returned unchanged.
 func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
-	switch {
-	case d.Kill < old.Kill && !stop:
+	if d.Kill < old.Kill && !stop {
 		return *old, fmt.Errorf("%w for run %s (current %d, requested %d)", ErrEarlier, d.Run, old.Kill, d.Kill)
-	case isEnded(old, now) && d.Kill > old.Kill && !stop:
-		return *old, fmt.Errorf("run %s: %w at %d and can't be moved to %d", d.Run, ErrEnded, old.Kill, d.Kill)
-	case isEnded(old, now):
+	}
+	if isEnded(old, now) {
+		if d.Kill > old.Kill && !stop {
+			return *old, fmt.Errorf("run %s: %w at %d and can't be moved to %d", d.Run, ErrEnded, old.Kill, d.Kill)
+		}
 		return *old, nil
 	}
 

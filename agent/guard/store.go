@@ -23,7 +23,11 @@ type store struct {
 	damaged string // the directory that unreadable files are moved to
 }
 
-const entrySuffix = ".json"
+const (
+	entrySuffix = ".json"
+	// maxEntryBytes limits how much of a file is read, since the guard's memory is locked.
+	maxEntryBytes = 8 * maxLine
+)
 
 // openStore returns the store in dir, creating its subdirectories if necessary.
 func openStore(dir string) (*store, error) {
@@ -65,7 +69,10 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 			entries = append(entries, e)
 		}
 	}
-	return entries, slices.DeleteFunc(problems, func(err error) bool { return err == nil }), nil
+
+	// Drop the nil results of deletions and moves that succeeded.
+	problems = slices.DeleteFunc(problems, func(err error) bool { return err == nil })
+	return entries, problems, nil
 }
 
 // readEntry reads a run's entry from path and validates it.
@@ -76,7 +83,7 @@ func readEntry(path, run string) (e Entry, err error) {
 	}
 	defer file.Close()
 
-	content, err := io.ReadAll(io.LimitReader(file, 8*maxLine))
+	content, err := io.ReadAll(io.LimitReader(file, maxEntryBytes))
 	if err != nil {
 		return e, err
 	}
@@ -103,7 +110,8 @@ func (s *store) write(e *Entry) error {
 	if err != nil {
 		return fmt.Errorf("encode run %s: %w", e.Run, err)
 	}
-	return durablefile.Write(s.path(e.Run), []byte(string(text)+"\n"+checksum(text)))
+	content := string(text) + "\n" + checksum(text)
+	return durablefile.Write(s.path(e.Run), []byte(content))
 }
 
 // remove deletes a run's file, if it has one.

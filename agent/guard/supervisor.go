@@ -44,21 +44,18 @@ func (s *Supervisor) Run(ctx context.Context) error {
 func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	status, err := s.Status(ctx)
 	if err != nil && ctx.Err() == nil {
-		start, cancel := context.WithTimeout(ctx, startTimeout)
-		defer cancel()
-		if err = s.Start(start); err == nil {
-			retry.Poll(start, pollInterval, startTimeout, func() bool {
-				status, err = s.Status(start)
-				return err == nil
-			})
-		}
+		status, err = s.startAndWait(ctx)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		s.Log.Error("berth-guard isn't responding; runs with a time or budget limit can't start", "error", err)
+		return
 	}
 
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		s.Log.Error("berth-guard isn't responding; runs with a time or budget limit can't start", "error", err)
-	case status.Pid != s.pid:
+	// Log the status once for each new guard process.
+	if status.Pid != s.pid {
 		s.pid = status.Pid
 		s.Log.Info("berth-guard is running", "pid", status.Pid, "entries", status.Entries)
 		for _, missing := range status.Missing {
@@ -67,7 +64,23 @@ func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	}
 }
 
-// StartUnit returns a Supervisor.Start that starts the guard's systemd unit.
+// startAndWait starts the guard, and returns its status once it responds.
+func (s *Supervisor) startAndWait(ctx context.Context) (status Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+
+	if err := s.Start(ctx); err != nil {
+		return Status{}, err
+	}
+
+	retry.Poll(ctx, pollInterval, startTimeout, func() bool {
+		status, err = s.Status(ctx)
+		return err == nil
+	})
+	return status, err
+}
+
+// StartUnit returns a function for Supervisor.Start that starts the guard's systemd unit.
 func StartUnit(unit string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := exec.CommandContext(ctx, "systemctl", "start", unit).CombinedOutput()
@@ -105,18 +118,22 @@ func Shutdown(ctx context.Context, client *Client) error {
 		errs = append(errs, client.Clear(ctx, entries[i].Run))
 	}
 
-	old, err := client.Status(ctx)
-	errs = append(errs, err, client.Quit(ctx))
+	old, statusErr := client.Status(ctx)
+	quitErr := client.Quit(ctx)
+	errs = append(errs, statusErr, quitErr)
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("stop berth-guard: %w", err)
 	}
 
-	hasEnded := func() bool {
+	// The old guard is gone once nothing is listening, or a different process responds.
+	exited := retry.Poll(ctx, pollInterval, startTimeout, func() bool {
 		status, err := client.Status(ctx)
-		return isNotListening(err) || err == nil && status.Pid != old.Pid
-	}
-
-	if !retry.Poll(ctx, pollInterval, startTimeout, hasEnded) {
+		if err != nil {
+			return isNotListening(err)
+		}
+		return status.Pid != old.Pid
+	})
+	if !exited {
 		return fmt.Errorf("berth-guard (PID %d) didn't exit within %s", old.Pid, startTimeout)
 	}
 	return nil

@@ -20,8 +20,8 @@ func (s *Server) thawLater(run string, cgroups []string) {
 
 	s.deadlines.goroutines.Go(func() {
 		retry.Sleep(s.deadlines.ctx, ThawDelay, nil)
-		if !s.thaws.CompareAndDelete(run, &cgroups) {
-			return
+		if latest := s.thaws.CompareAndDelete(run, &cgroups); !latest {
+			return // a later call has replaced this one
 		}
 
 		for _, dir := range cgroups {
@@ -36,5 +36,9 @@ func (hostProcesses) thawCgroup(dir string) error {
 	if err := checkCgroupDir(dir); err != nil {
 		return ignoreGone(err)
 	}
-	return errors.Join(ignoreGone(writeCgroupFile(dir, freezerState, "THAWED")), ignoreGone(writeCgroupFile(dir, "cgroup.freeze", "0")))
+
+	// Try the control files for both cgroup versions. A cgroup has at most one of them.
+	v1Err := writeCgroupFile(dir, freezerState, "THAWED")
+	v2Err := writeCgroupFile(dir, "cgroup.freeze", "0")
+	return errors.Join(ignoreGone(v1Err), ignoreGone(v2Err))
 }

@@ -25,10 +25,13 @@ const (
 
 // enforceDeadline enforces one entry's deadline until ctx is done or the entry is removed.
 func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
-	for killDelay := minKillRetry; ctx.Err() == nil; {
-		switch e, due, waitMS := t.nextAction(r); due {
+	killDelay := minKillRetry
+	for ctx.Err() == nil {
+		e, due, waitMS := t.nextAction(r)
+		switch due {
 		case actNone:
-			retry.Sleep(ctx, min(maxTimerSleep, time.Duration(waitMS)*time.Millisecond), r.changed)
+			wait := time.Duration(waitMS) * time.Millisecond
+			retry.Sleep(ctx, min(wait, maxTimerSleep), r.changed)
 		case actTerm:
 			t.terminate(r, &e)
 		case actKill:
@@ -110,7 +113,9 @@ func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause,
 func (t *deadlineTable) setEmptied(r *runTimer, empty bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if empty == (r.entry.Emptied != 0) {
+
+	wasEmpty := r.entry.Emptied != 0
+	if empty == wasEmpty {
 		return
 	}
 

@@ -81,11 +81,12 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 
 	next := guard.Entry{Deadline: d}
 	now := g.boottime().Milliseconds()
-	if held := g.entries[d.Run]; held != nil {
-		var err error
-		if next, err = guard.ReplaceDeadline(held, &d, stop, now); err != nil {
+	if old := g.entries[d.Run]; old != nil {
+		replaced, err := guard.ReplaceDeadline(old, &d, stop, now)
+		if err != nil {
 			return err
 		}
+		next = replaced
 	}
 
 	g.entries[d.Run] = &next
@@ -104,7 +105,8 @@ func (g *Fake) schedule(run string, now int64) {
 	if e.Term != 0 && e.Termed == 0 {
 		due = e.Term
 	}
-	g.timers[run] = time.AfterFunc(time.Duration(max(0, due-now))*time.Millisecond, func() { g.act(run) })
+	wait := time.Duration(max(0, due-now)) * time.Millisecond
+	g.timers[run] = time.AfterFunc(wait, func() { g.act(run) })
 }
 
 // act sends a run the signal that's due, if any.
@@ -112,9 +114,13 @@ func (g *Fake) act(run string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	e, now := g.entries[run], g.boottime().Milliseconds()
+	e := g.entries[run]
+	now := g.boottime().Milliseconds()
+	if e == nil || g.state == Dead {
+		return
+	}
+
 	switch {
-	case e == nil || g.state == Dead:
 	case now >= e.Kill:
 		if e.Killed == 0 {
 			e.Killed = now
@@ -136,9 +142,13 @@ func (g *Fake) act(run string) {
 			// As in the real guard, the signal is sent even if the notice can't be written.
 			_ = os.WriteFile(e.Notice, []byte(e.NoticeText), 0o644)
 		}
-		if id, _ := g.containerOf(e); id != "" && (e.Started == 0 || e.Started == startOf(e.Pid)) {
+
+		id, _ := g.containerOf(e)
+		sameProcess := e.Started == 0 || e.Started == startOf(e.Pid)
+		if id != "" && sameProcess {
 			g.terms++
-			_ = g.containers.Signal(context.Background(), id, cmp.Or(e.Signal, int(unix.SIGTERM)))
+			signal := cmp.Or(e.Signal, int(unix.SIGTERM))
+			_ = g.containers.Signal(context.Background(), id, signal) // the container may have just exited
 		}
 		g.schedule(run, now)
 	}
@@ -165,8 +175,11 @@ func (g *Fake) ThawLater(_ context.Context, run string, cgroups []string) error 
 	defer g.mu.Unlock()
 
 	if g.state == Up && slices.Contains(cgroups, cgroupOf(run)) {
-		g.forget("thaw " + run)
-		g.timers["thaw "+run] = time.AfterFunc(guard.ThawDelay, func() { _ = g.containers.Freeze(context.Background(), run, false) })
+		key := "thaw " + run // distinct from the key of the run's deadline timer
+		g.forget(key)
+		g.timers[key] = time.AfterFunc(guard.ThawDelay, func() {
+			_ = g.containers.Freeze(context.Background(), run, false) // the container may be gone by now
+		})
 	}
 	return g.checkUp()
 }
