@@ -19,39 +19,45 @@ import (
 	"berth/runtime/crilog"
 )
 
-// ContainerID is the id of the only container for tests. The container belongs to no run of the cluster.
+// ContainerID is the ID of the health check container. There's only one at a time, and it isn't part of any run.
 const ContainerID = "check-gpus-compute"
 
 const (
-	resultInterval = 5 * time.Second  // between two reads of the results of a running test
-	startTimeout   = 8 * time.Minute  // of a test, plus its stress time; the test program times out earlier
-	removeTimeout  = 30 * time.Second // of the container
-	cpuMilli       = 1000             // for each GPU
-	memoryMiB      = 2048             // for each GPU: the driver's library needs about 500 MiB
+	// resultInterval is how often a running test's log is checked for results.
+	resultInterval = 5 * time.Second
+	// startTimeout limits a whole test, not counting its stress time. The test program's own timeout is shorter.
+	startTimeout = 8 * time.Minute
+	// removeTimeout limits removing the container or its image.
+	removeTimeout = 30 * time.Second
+
+	cpuMilli  = 1000 // per GPU
+	memoryMiB = 2048 // per GPU; the driver's library needs about 500 MiB
 )
 
 // Config configures a Checker.
 type Config struct {
 	Runtime runtime.Runtime
-	Program []string // path and first arguments of the program that tests the GPUs
-	LogPath string   // of the output of the program
+	Program []string // the path and leading arguments of the GPU test program
+	LogPath string   // where the program's output is written
 }
 
 // Checker runs one test at a time.
 type Checker struct {
 	cfg  Config
 	busy atomic.Bool
-	// stuck reports that the container couldn't be removed, as when a process hangs in the driver. Only the next test
-	// tries again.
+	// stuck is set if the container couldn't be removed, for example because a process is hung in the driver. Removal
+	// isn't tried again until the next test.
 	stuck atomic.Bool
 }
 
 // New returns a Checker.
 func New(cfg Config) *Checker { return &Checker{cfg: cfg} }
 
-// Run tests devices that nobody else uses, and returns a result for each UUID. load is the duration of the stress test;
-// 0: none. numaNodes has the NUMA nodes of the devices. After an error the devices weren't tested. The container is gone
-// when Run returns, unless a process hangs in the driver. The results are valid in that case too.
+// Run tests devices that nothing else is using, and returns the results keyed by UUID. numaNodes lists the devices'
+// NUMA nodes. load is how long to run the stress test, or 0 to skip it. An error means that the devices weren't tested.
+//
+// The container is gone by the time Run returns, unless a process is hung in the driver. The results are valid even
+// then.
 func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (results map[string]gpu.HealthCheck, err error) {
 	if !v.busy.CompareAndSwap(false, true) {
 		return nil, errors.New("another health check is already running")
@@ -77,7 +83,7 @@ func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, lo
 	return results, nil
 }
 
-// runContainer runs the program until the program has ended, or has written its results.
+// runContainer starts the test program, and waits until it exits or writes its results.
 func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes []int, load time.Duration) error {
 	archive, err := EmptyImage()
 	if err != nil {
@@ -110,8 +116,8 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 	return v.awaitResults(ctx, devices)
 }
 
-// awaitResults waits for the end of the container or for the results. A container never ends while one of its processes
-// hangs in the driver. The test goes on during a restart of the runtime.
+// awaitResults waits until the container exits or the results appear in the log. It has to watch for both, because a
+// container never exits while one of its processes is hung in the driver. It keeps waiting if the runtime restarts.
 func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 	for {
 		waitCtx, cancel := context.WithTimeout(ctx, resultInterval)
@@ -131,7 +137,7 @@ func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 	}
 }
 
-// assignment describes the test as if it were a run, so that the test gets the same kind of container as a run.
+// assignment describes the test as if it were a run, so that it gets the same kind of container.
 func assignment(devices []string, load time.Duration, program []string) *model.Assignment {
 	count := int64(len(devices))
 	a := &model.Assignment{
@@ -148,14 +154,16 @@ func assignment(devices []string, load time.Duration, program []string) *model.A
 	return a
 }
 
-// readResults reads the last line of the log.
+// readResults parses the results, which the program writes as its last line of output.
 func (v *Checker) readResults(devices []string) (map[string]gpu.HealthCheck, error) {
 	log, err := crilog.ReadFile(v.cfg.LogPath)
 	if err != nil {
 		return nil, fmt.Errorf("read health check output: %w", err)
 	}
+
 	lines := bytes.Split(bytes.TrimSpace(log), []byte("\n"))
 	last := lines[len(lines)-1]
+
 	var results map[string]gpu.HealthCheck
 	if err := json.Unmarshal(last, &results); err != nil || len(results) != len(devices) {
 		return nil, fmt.Errorf("health check exited without a result: %.300q", last)
@@ -163,12 +171,14 @@ func (v *Checker) readResults(devices []string) (map[string]gpu.HealthCheck, err
 	return results, nil
 }
 
-// RemoveLeftover removes the container of an earlier daemon's test, and returns all other containers of the list.
+// RemoveLeftover removes the health check container if an earlier berthd left it behind. It returns list without that
+// container.
 func (v *Checker) RemoveLeftover(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
 	at := slices.IndexFunc(list, func(found runtime.Container) bool { return found.ID == ContainerID })
 	if at < 0 {
 		return list, nil
 	}
+
 	if !v.busy.Load() && !v.stuck.Load() {
 		if err := errors.Join(v.remove(ctx), v.removeImage(ctx)); err != nil {
 			return nil, err
@@ -177,11 +187,12 @@ func (v *Checker) RemoveLeftover(ctx context.Context, list []runtime.Container) 
 	return slices.Delete(slices.Clone(list), at, at+1), nil
 }
 
-// remove ends and deletes the container. A missing container is no error.
+// remove kills and deletes the container, and updates v.stuck. It returns nil if the container doesn't exist.
 func (v *Checker) remove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	defer func() { v.stuck.Store(err != nil) }()
+
 	if _, err := v.cfg.Runtime.Inspect(ctx, ContainerID); errors.Is(err, runtime.ErrNotFound) {
 		return nil
 	}

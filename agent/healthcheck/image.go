@@ -17,11 +17,11 @@ import (
 	"berth/runtime"
 )
 
-// Image is the name of the image of the container that tests GPUs. The image exists only during a test.
+// Image is the name of the health check container's image, which exists only during a test.
 const Image = "berth.invalid/check-gpus-compute:latest"
 
-// EmptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
-// program and its libraries are mounted, so they always match the host.
+// EmptyImage returns an image that contains nothing but /tmp, as an archive in "docker save" format. The test program
+// and its libraries are mounted in, so that they always match the host.
 func EmptyImage() ([]byte, error) {
 	var layer, archive bytes.Buffer
 	files := tar.NewWriter(&layer)
@@ -49,16 +49,16 @@ func EmptyImage() ([]byte, error) {
 	return archive.Bytes(), err
 }
 
-// libraries are the parts of the C library that the program and the driver's libraries need. New versions
-// of the C library have fewer files.
+// libraries lists the parts of the C library that the test program and the driver's libraries need. Newer versions of
+// the C library don't have all of these files.
 var libraries = []string{"libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "librt.so.1", "libgcc_s.so.1"}
 
-// cLibraryPath finds the folder of the C library in /proc/self/maps. Before version 2.34 the name of the file has the
-// version. After an upgrade of the library, the kernel marks the old file as deleted.
+// cLibraryPath matches the C library in /proc/self/maps, and captures its directory. Before glibc 2.34, the file name
+// included the version. If the library has been upgraded, the kernel marks the old file as deleted.
 var cLibraryPath = regexp.MustCompile(`(?m) (/\S*)/libc(\.so\.6|-[0-9.]+\.so)( \(deleted\))?$`)
 
-// programMounts returns the mounts of a program, its dynamic linker and this host's C library. Each file has the
-// same path in the container as on the host, where the dynamic linker finds the libraries.
+// programMounts returns the mounts for a program, its dynamic linker and the host's C library. Each file gets the same
+// path in the container as on the host, because that's where the dynamic linker looks for it.
 func programMounts(program string) ([]runtime.Mount, error) {
 	linker, err := linkerOf(program)
 	if err != nil {
@@ -91,7 +91,7 @@ func programMounts(program string) ([]runtime.Mount, error) {
 	return mounts, nil
 }
 
-// linkerOf returns the path of the dynamic linker that a program names; empty: the program is static.
+// linkerOf returns the path of a program's dynamic linker, or "" if the program is statically linked.
 func linkerOf(program string) (string, error) {
 	file, err := elf.Open(program)
 	if err != nil {
