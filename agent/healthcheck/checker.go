@@ -58,7 +58,9 @@ func New(cfg Config) *Checker { return &Checker{cfg: cfg} }
 //
 // The container is gone by the time Run returns, unless a process is hung in the driver. The results are valid even
 // then.
-func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (results map[string]gpu.HealthCheck, err error) {
+func (v *Checker) Run(
+	ctx context.Context, devices []string, numaNodes []int, load time.Duration,
+) (map[string]gpu.HealthCheck, error) {
 	if !v.busy.CompareAndSwap(false, true) {
 		return nil, errors.New("another health check is already running")
 	}
@@ -71,14 +73,19 @@ func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, lo
 		return nil, err
 	}
 
-	err = v.runContainer(ctx, devices, numaNodes, load)
-	cleanUp := context.WithoutCancel(ctx)
-	failed := errors.Join(v.remove(cleanUp), v.removeImage(cleanUp)) // the log is complete after the removal
-	if err == nil {
-		results, err = v.readResults(devices)
+	runErr := v.runContainer(ctx, devices, numaNodes, load)
+
+	// Clean up before reading the results, because the log isn't complete until the container is removed. A failed
+	// cleanup doesn't invalidate the results, so it's reported only along with another error.
+	cleanupCtx := context.WithoutCancel(ctx)
+	cleanupErr := errors.Join(v.remove(cleanupCtx), v.removeImage(cleanupCtx))
+	if runErr != nil {
+		return nil, errors.Join(runErr, cleanupErr)
 	}
+
+	results, err := v.readResults(devices)
 	if err != nil {
-		return nil, errors.Join(err, failed)
+		return nil, errors.Join(err, cleanupErr)
 	}
 	return results, nil
 }
@@ -101,8 +108,10 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 		return err
 	}
 
-	spec := containerspec.New("", Image, v.cfg.LogPath, assignment(devices, load, v.cfg.Program), &containerspec.Resources{Shares: mounts})
-	if len(numaNodes) == 1 { // copies from the memory of another NUMA node may have less than half the speed
+	a := assignment(devices, load, v.cfg.Program)
+	spec := containerspec.New("", Image, v.cfg.LogPath, a, &containerspec.Resources{Shares: mounts})
+	if len(numaNodes) == 1 {
+		// Stay on the GPUs' NUMA node. Copies from another node's memory can run at less than half the speed.
 		spec.OwnCores = true
 		spec.NUMANodes = numaNodes
 	}
@@ -126,9 +135,10 @@ func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 		if mayBeRunning {
 			<-waitCtx.Done()
 		}
-
 		cancel()
-		if _, missing := v.readResults(devices); err == nil || missing == nil {
+
+		_, readErr := v.readResults(devices)
+		if err == nil || readErr == nil {
 			return nil
 		}
 		if !mayBeRunning || ctx.Err() != nil {
@@ -196,7 +206,11 @@ func (v *Checker) remove(ctx context.Context) (err error) {
 	if _, err := v.cfg.Runtime.Inspect(ctx, ContainerID); errors.Is(err, runtime.ErrNotFound) {
 		return nil
 	}
-	if err := errors.Join(v.cfg.Runtime.Kill(ctx, ContainerID), v.cfg.Runtime.Delete(ctx, ContainerID)); err != nil {
+
+	// Try to delete the container even if the kill fails.
+	killErr := v.cfg.Runtime.Kill(ctx, ContainerID)
+	deleteErr := v.cfg.Runtime.Delete(ctx, ContainerID)
+	if err := errors.Join(killErr, deleteErr); err != nil {
 		return fmt.Errorf("remove health check container: %w", err)
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"debug/elf"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -23,21 +22,34 @@ const Image = "berth.invalid/check-gpus-compute:latest"
 // EmptyImage returns an image that contains nothing but /tmp, as an archive in "docker save" format. The test program
 // and its libraries are mounted in, so that they always match the host.
 func EmptyImage() ([]byte, error) {
-	var layer, archive bytes.Buffer
-	files := tar.NewWriter(&layer)
-	if err := errors.Join(files.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}), files.Close()); err != nil {
+	var layer bytes.Buffer
+	layerTar := tar.NewWriter(&layer)
+	if err := layerTar.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}); err != nil {
+		return nil, err
+	}
+	if err := layerTar.Close(); err != nil {
 		return nil, err
 	}
 
 	sum := fmt.Sprintf("%x", sha256.Sum256(layer.Bytes()))
-	config := fmt.Appendf(nil, `{"architecture":%q,"config":{},"os":"linux","rootfs":{"diff_ids":["sha256:%s"],"type":"layers"}}`, goruntime.GOARCH, sum)
+	config := fmt.Appendf(nil,
+		`{"architecture":%q,"config":{},"os":"linux","rootfs":{"diff_ids":["sha256:%s"],"type":"layers"}}`,
+		goruntime.GOARCH, sum)
 	manifest := fmt.Appendf(nil, `[{"Config":"config.json","Layers":["%s.tar"],"RepoTags":[%q]}]`, sum, Image)
-	out := tar.NewWriter(&archive)
-	for _, f := range []struct {
+	files := []struct {
 		name    string
 		content []byte
-	}{{"config.json", config}, {sum + ".tar", layer.Bytes()}, {"manifest.json", manifest}} {
-		if err := out.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: 0o644, Size: int64(len(f.content))}); err != nil {
+	}{
+		{"config.json", config},
+		{sum + ".tar", layer.Bytes()},
+		{"manifest.json", manifest},
+	}
+
+	var archive bytes.Buffer
+	out := tar.NewWriter(&archive)
+	for _, f := range files {
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: 0o644, Size: int64(len(f.content))}
+		if err := out.WriteHeader(header); err != nil {
 			return nil, err
 		}
 		if _, err := out.Write(f.content); err != nil {
