@@ -14,73 +14,90 @@ import (
 	"berth/model"
 )
 
-// DiskSpace is the space, in bytes, of the disk that stores the volumes.
+// DiskSpace describes the disk that stores the volumes. Its sizes are in bytes.
 type DiskSpace struct {
-	Free  int64 // without the data of containers that the kernel hasn't written to the disk yet
+	// Free is the free space, minus the data that containers have written but the kernel hasn't flushed yet.
+	Free  int64
 	Total int64
 }
 
 const (
-	diskInterval = 250 * time.Millisecond // between checks; containers may write some GB/s
-	thawInterval = 5 * time.Second        // between attempts to thaw, if no space is checked
-	maxDiskMark  = 1 << 30                // diskMark of a disk of 20 GiB or more
+	// diskInterval is how often free space is checked. It's short because containers can write several GB/s.
+	diskInterval = 250 * time.Millisecond
+	// thawInterval is how often thawing is retried when free space isn't being checked.
+	thawInterval = 5 * time.Second
+	// maxDiskMark is the diskMark for disks of 20 GiB or more.
+	maxDiskMark = 1 << 30
 )
 
-// diskLevel says how full the disk is. The levels have hysteresis (see next), so that the level doesn't flap.
+// diskLevel says how full the disk is.
 type diskLevel int
 
 const (
 	diskOK        diskLevel = iota
-	diskLow                 // the node accepts no runs
-	diskFull                // the containers are frozen too, except for those that must stop
+	diskLow                 // the node accepts no new runs
+	diskFull                // containers are also frozen, except for the ones that are being stopped
 	diskExhausted           // all containers are frozen
 )
 
-// next returns the level for the current space. The limits are multiples of diskMark: the disk gets low
-// below 2, full below 1, and exhausted below 0.5. A level ends only when there is more space: exhausted
-// ends at 1, full at 2, and low at 3.
+// next returns the level that follows l, given the current space. To keep the level from flapping, leaving a level
+// takes more free space than entering it. In multiples of diskMark:
+//
+//	level      entered below  left at
+//	low        2              3
+//	full       1              2
+//	exhausted  0.5            1
 func (l diskLevel) next(s DiskSpace) diskLevel {
 	switch mark := diskMark(s); {
 	case s.Free < mark/2:
 		return diskExhausted
-	case s.Free < mark:
+	case s.Free < mark: // at least full
 		return max(l, diskFull)
-	case s.Free < 2*mark:
+	case s.Free < 2*mark: // low or full
 		return min(max(l, diskLow), diskFull)
-	case s.Free < 3*mark:
+	case s.Free < 3*mark: // low at worst
 		return min(l, diskLow)
 	}
 	return diskOK
 }
 
-// diskMark returns the unit for the limits of the levels: 1 GiB, or a twentieth of a disk below 20 GiB.
+// diskMark returns the unit for the level thresholds, in bytes. It's 1 GiB, or 5% of a disk smaller than 20 GiB.
 func diskMark(s DiskSpace) int64 { return min(maxDiskMark, s.Total/20) }
 
-// DiskConfig configures a Disk. All fields are required unless their comment names a default.
+// DiskConfig configures a Disk. All fields are required except Space.
 type DiskConfig struct {
-	Space   func() (DiskSpace, error) // nil: containers can always write to their volumes, so that nothing is checked
-	Freeze  func(ctx context.Context, container string, freeze bool) error
-	Running func() (mustStop map[string]bool) // returns the running containers, and which of them must stop
-	Changed func()                            // is called when the diskLevel changes
-	Full    func()                            // is called at each check while the disk is full
-	Log     *slog.Logger
+	// Space measures the disk. Leave it nil if containers can always write to their volumes, and nothing is checked.
+	Space func() (DiskSpace, error)
+	// Freeze freezes or thaws a container.
+	Freeze func(ctx context.Context, container string, freeze bool) error
+	// Running returns the IDs of the running containers, each mapped to whether it's being stopped.
+	Running func() (mustStop map[string]bool)
+	// Changed is called when free space crosses a threshold.
+	Changed func()
+	// Full is called after every check that finds the disk full.
+	Full func()
+	Log  *slog.Logger
 }
 
-// Disk protects the data of containers on a disk that can't reserve space for volumes: before
-// their writes would fail, the node accepts no more runs, and then the containers are frozen. They
-// continue when the disk has space again. Only Disk freezes containers, also for backups (Pause), so that no reason
-// to freeze ends the other. All methods are safe for concurrent use.
+// Disk protects containers' data on a disk that can't reserve space for volumes. As the disk fills up, the node first
+// stops accepting runs, and then freezes its containers before their writes start to fail. They resume once there's
+// space again.
+//
+// Backups also freeze containers through Disk (see Pause), so that the end of a backup can't thaw a container on a full
+// disk, or the other way around. Disk is safe for concurrent use.
 type Disk struct {
 	cfg  DiskConfig
 	wake chan struct{}
 
 	mu     sync.Mutex
 	level  diskLevel
-	mark   int64                    // bytes, see diskMark
-	paused map[string]chan struct{} // by container; closed at the end of its pause
+	mark   int64                    // the latest result of diskMark
+	paused map[string]chan struct{} // keyed by container ID; closed when the pause ends
 
-	freezeMu sync.Mutex      // is held while containers are frozen or thawed; lock it before mu
-	thawed   map[string]bool // containers that are known to run; an earlier agent may have frozen the others
+	// freezeMu is held while freezing or thawing containers, and must be locked before mu.
+	freezeMu sync.Mutex
+	// thawed holds the containers that are known not to be frozen. An earlier agent may have frozen any of the others.
+	thawed map[string]bool
 }
 
 // NewDisk returns a Disk.
@@ -88,10 +105,10 @@ func NewDisk(cfg DiskConfig) *Disk {
 	return &Disk{cfg: cfg, wake: make(chan struct{}, 1), paused: map[string]chan struct{}{}, thawed: map[string]bool{}}
 }
 
-// Wake must be called when the running containers change.
+// Wake tells d that the set of running containers has changed. Call it after every such change.
 func (d *Disk) Wake() { retry.Notify(d.wake) }
 
-// Run checks the disk until ctx ends.
+// Run monitors the disk, and freezes and thaws containers, until ctx is done.
 func (d *Disk) Run(ctx context.Context) {
 	for d.cfg.Space == nil && retry.Sleep(ctx, thawInterval, d.wake) {
 		d.freezeContainers(ctx)
@@ -122,10 +139,9 @@ func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 	return before, d.level
 }
 
-// freezeContainers freezes the running containers while the disk is full, and lets them continue when
-// the disk has space again. A run that must stop isn't frozen on a full disk, so that it can save its
-// work. On an exhausted disk all containers are frozen, because one container could make the writes of all
-// others fail.
+// freezeContainers freezes the running containers while the disk is full, and thaws them once it has space again. A
+// run that's being stopped isn't frozen on a full disk, so that it can save its work. On an exhausted disk even those
+// are frozen, because one container could make everyone else's writes fail.
 func (d *Disk) freezeContainers(ctx context.Context) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
@@ -142,6 +158,7 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) { // a freeze is repeated, because the guard thaws after a pause
 			continue
 		}
+
 		if err := d.cfg.Freeze(ctx, id, freeze); err != nil {
 			retry.Warn(d.cfg.Log, "failed to freeze or resume container; will retry", err, "container", id)
 			continue
@@ -159,8 +176,8 @@ func (d *Disk) current() diskLevel {
 	return d.level
 }
 
-// Readiness returns why the disk keeps this node from accepting runs. The message omits the current free space, because
-// the cluster records each changed message as an event.
+// Readiness says whether the disk has enough space for the node to accept runs, and if not, why. The message leaves
+// out the current free space, because the cluster records an event every time the message changes.
 func (d *Disk) Readiness() model.Readiness {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -183,13 +200,13 @@ func (d *Disk) Readiness() model.Readiness {
 	return model.Readiness{Ready: true}
 }
 
-// SpaceWatch warns early that a disk gets full, on every kind of file system. The warning must be early, because the
-// cluster can't record a notification on a full disk. The zero value has no warning. SpaceWatch isn't safe for concurrent
-// use.
+// SpaceWatch gives early warning that a disk is filling up, whatever its filesystem. The warning has to come early,
+// because the cluster can't record a notification once the disk is full. The zero value is ready to use. It isn't safe
+// for concurrent use.
 type SpaceWatch struct{ isLow bool }
 
-// Problem returns the warning about the disk of a directory; empty: none. The warning begins below 4 GiB, or below a
-// twentieth of a smaller disk, and ends at twice that space. The text doesn't change with the space.
+// Problem returns a warning if the disk that holds dir is low on space, and "" otherwise. The warning appears below
+// 4 GiB or 5% of the disk, whichever is less, and clears at twice that. Its text doesn't vary with the free space.
 func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	limit := min(4*maxDiskMark, s.Total/20)
 	w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit

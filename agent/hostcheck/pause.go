@@ -7,7 +7,8 @@ import (
 	"berth/runtime"
 )
 
-// Pause freezes a container for a backup of its disk. resume must be called once; on a full disk the container stays frozen.
+// Pause freezes a container so that its disk can be backed up. The caller must call resume exactly once. If the disk is
+// full at that point, the container stays frozen.
 func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
@@ -32,7 +33,8 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 	}, nil
 }
 
-// endPause thaws even after the end of ctx. After a failure, Run tries again. The caller holds freezeMu.
+// endPause ends a container's pause and thaws it, unless the disk is full. It does so even if ctx is done. The caller
+// must hold d.freezeMu.
 func (d *Disk) endPause(ctx context.Context, id string) {
 	d.thawed[id] = !d.IsFull() && d.cfg.Freeze(context.WithoutCancel(ctx), id, false) == nil
 	d.mu.Lock()
@@ -41,7 +43,7 @@ func (d *Disk) endPause(ctx context.Context, id string) {
 	delete(d.paused, id)
 }
 
-// WaitUntilResumed waits for the end of a container's present pause.
+// WaitUntilResumed waits for a container's current pause to end. It returns immediately if the container isn't paused.
 func (d *Disk) WaitUntilResumed(ctx context.Context, id string) error {
 	if ended := d.pauseOf(id); ended != nil {
 		select {
@@ -53,6 +55,7 @@ func (d *Disk) WaitUntilResumed(ctx context.Context, id string) error {
 	return nil
 }
 
+// pauseOf returns a channel that's closed when a container's pause ends, or nil if the container isn't paused.
 func (d *Disk) pauseOf(id string) <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()

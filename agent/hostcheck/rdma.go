@@ -10,17 +10,20 @@ import (
 	"berth/runtime"
 )
 
-// RDMA decides which runs get the InfiniBand or RoCE devices of this host.
+// RDMA decides which runs get this node's InfiniBand or RoCE devices.
 type RDMA struct {
-	Workspaces []string                     // ids or slugs of the workspaces whose gangs get the devices
-	Find       func() (runtime.RDMA, error) // may be nil without Workspaces
+	// Workspaces lists the IDs or slugs of the workspaces whose gangs get the devices.
+	Workspaces []string
+	// Find looks up the devices. It may be nil if Workspaces is empty.
+	Find func() (runtime.RDMA, error)
 }
 
-// Facts returns what the cluster learns about the devices.
+// Facts describes the devices for the node's report to the cluster.
 func (r RDMA) Facts() model.RDMAFacts {
 	if len(r.Workspaces) == 0 {
 		return model.RDMAFacts{}
 	}
+
 	devices, err := r.Find()
 	if err != nil {
 		return model.RDMAFacts{Problem: "RDMA is unavailable for gangs: " + err.Error()}
@@ -28,9 +31,10 @@ func (r RDMA) Facts() model.RDMAFacts {
 	return model.RDMAFacts{Link: linkOf(devices), Devices: strings.Join(devices.Names, ", ")}
 }
 
-// DevicesFor returns the devices for a rank of a gang; gang may be nil. When the cluster placed the gang, it decided
-// that all members get RDMA, or none, because NCCL fails in a mixed gang. The error says what has changed on this host
-// since the placement.
+// DevicesFor returns the RDMA devices for one rank of a gang, or none if gang is nil or doesn't use RDMA.
+//
+// NCCL fails if only some ranks have RDMA, so the cluster decides for the whole gang when it places it. If this node
+// can no longer provide the devices, DevicesFor returns an error that says what has changed.
 func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	if gang == nil || gang.RDMA == "" {
 		return runtime.RDMA{}, nil
@@ -38,6 +42,7 @@ func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	if !slices.ContainsFunc(gang.WorkspaceNames, func(name string) bool { return slices.Contains(r.Workspaces, name) }) {
 		return runtime.RDMA{}, errors.New("workspace is no longer listed in [rdma] workspaces")
 	}
+
 	devices, err := r.Find()
 	if err == nil && linkOf(devices) != gang.RDMA {
 		return runtime.RDMA{}, fmt.Errorf("no active %s port", gang.RDMA)

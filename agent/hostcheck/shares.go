@@ -17,16 +17,18 @@ import (
 )
 
 const (
-	shareInterval = 30 * time.Second // between checks of the shared directories ("shares")
-	// shareTimeout is the time after which a share counts as unavailable until its file server answers.
+	// shareInterval is how often the shares are checked.
+	shareInterval = 30 * time.Second
+	// shareTimeout is how long a check can take before the share is marked unavailable. It stays that way until its
+	// file server responds.
 	shareTimeout = 5 * time.Second
-	// shareSteps limits the number of reports: the free space of a share is rounded down to a multiple of
-	// 1/64 of its size, because each reported change is an entry in the Raft log.
+	// A share's free space is rounded down to a multiple of 1/shareSteps of its size. That limits the number of
+	// reports, each of which becomes an entry in the Raft log.
 	shareSteps = 64
 )
 
-// Shares checks the directories of this host that containers share, and reports their state. All methods are safe for
-// concurrent use.
+// Shares checks the host directories that are shared with containers, and reports their state to the cluster. It's
+// safe for concurrent use.
 type Shares struct {
 	runtime runtime.Sharer
 	reports *reports.Queue
@@ -35,16 +37,16 @@ type Shares struct {
 
 	mu         sync.Mutex
 	configured []model.Share
-	current    []model.Share // the configured shares at the latest check, with their state
+	current    []model.Share // the shares and their state as of the latest check
 }
 
-// NewShares returns the shares of the configuration.
+// NewShares returns a Shares for the configured directories.
 func NewShares(configured []model.Share, sharer runtime.Sharer, queue *reports.Queue, log *slog.Logger) *Shares {
 	return &Shares{configured: configured, runtime: sharer, reports: queue, log: log, changed: make(chan struct{}, 1)}
 }
 
-// Configure replaces the shares. The earlier shares apply until the new shares are checked, so that the runs of an
-// unchanged share never wait.
+// Configure replaces the list of shares. The old list stays in effect until the new one has been checked, so that runs
+// that use an unchanged share never have to wait.
 func (s *Shares) Configure(shares []model.Share) {
 	s.mu.Lock()
 	s.configured = shares
@@ -52,14 +54,14 @@ func (s *Shares) Configure(shares []model.Share) {
 	retry.Notify(s.changed)
 }
 
-// copyConfigured never returns nil: in a report, nil means "no change".
+// copyConfigured returns a copy of the configured shares. It never returns nil, which in a report means "no change".
 func (s *Shares) copyConfigured() []model.Share {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]model.Share{}, s.configured...)
 }
 
-// checkKey has all that the result of a check depends on, and the name of the share.
+// checkKey identifies a check. It holds the share's name and every setting that affects the result.
 type checkKey struct {
 	name, path string
 	readOnly   bool
@@ -67,7 +69,7 @@ type checkKey struct {
 
 func keyOf(share model.Share) checkKey { return checkKey{share.Name, share.Path, share.ReadOnly} }
 
-// Find returns a share with its state. The Problem of a share says why containers can't use the share.
+// Find returns the named share with its latest state. If containers can't use it, its Problem field says why.
 func (s *Shares) Find(name string) model.Share {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,12 +81,14 @@ func (s *Shares) Find(name string) model.Share {
 	return model.Share{Problem: "no longer configured on the node"}
 }
 
-// Run checks the shares at every interval and reports changes, until ctx ends. If a file server doesn't answer, the
-// goroutine of its check blocks without a time limit. So Run waits only for shareTimeout, and begins no other check of
-// the share until the goroutine has ended.
+// Run checks the shares every shareInterval and reports changes, until ctx is done.
+//
+// A check can block indefinitely if a file server doesn't respond. So each one runs in its own goroutine, Run waits
+// only shareTimeout for it, and the share isn't checked again until that goroutine has finished.
 func (s *Shares) Run(ctx context.Context) {
 	checks := map[checkKey]chan model.Share{} // in progress
 	for ctx.Err() == nil {
+		// Start a check for each share that doesn't have one in progress.
 		current := s.copyConfigured()
 		for _, share := range current {
 			if checks[keyOf(share)] == nil {
@@ -94,6 +98,7 @@ func (s *Shares) Run(ctx context.Context) {
 			}
 		}
 
+		// Collect the results that arrive in time.
 		deadline, cancel := context.WithTimeout(ctx, shareTimeout)
 		for i, share := range current {
 			result := checks[keyOf(share)]
@@ -119,7 +124,7 @@ func (s *Shares) Run(ctx context.Context) {
 	}
 }
 
-// check returns a share with its state.
+// check examines a share's directory, and returns the share with its state filled in.
 func (s *Shares) check(share model.Share) model.Share {
 	info, err := s.runtime.CheckShare(share.Path, share.ReadOnly)
 	if err != nil {
@@ -143,7 +148,7 @@ func (s *Shares) check(share model.Share) model.Share {
 	return share
 }
 
-// set stores the state of the shares, and reports a change.
+// set stores the shares' state, and reports it if it has changed.
 func (s *Shares) set(current []model.Share) {
 	s.mu.Lock()
 	same := slices.EqualFunc(s.current, current, func(x, y model.Share) bool { return reflect.DeepEqual(x, y) })
@@ -162,15 +167,17 @@ func (s *Shares) set(current []model.Share) {
 	s.reports.Add(model.Report{Shares: &current})
 }
 
-// Announce reports the shares before their first check, so that the node's first report already tells the cluster which
-// shares the node has.
+// Announce reports the shares before they've been checked, so that the cluster learns about them from the node's very
+// first report.
 func (s *Shares) Announce() {
 	unchecked := s.copyConfigured()
 	for i := range unchecked {
 		unchecked[i].Problem = "not checked yet"
 	}
+
 	s.mu.Lock()
 	s.current = unchecked
 	s.mu.Unlock()
+
 	s.reports.Add(model.Report{Shares: &unchecked})
 }

@@ -15,27 +15,27 @@ import (
 	"berth/runtime"
 )
 
-// startTestID is the id of the network and of the disk with which the agent tests this host. No run has the id.
+// startTestID names the test network and disk. It's never the ID of a real run.
 const startTestID = "start-test"
 
-// startTestTimeout limits Run.
+// startTestTimeout limits one call to StartTest.Run.
 const startTestTimeout = 30 * time.Second
 
-// startTestMiB is the smallest size of a disk.
+// startTestMiB is the size of the test disk, which is the smallest size a disk can have.
 const startTestMiB = 8
 
-// Reasons of a host on which no container can start.
+// Reasons that a node reports when it can't start any containers.
 const (
 	ReasonNetworkFailed = "network_failed"
 	ReasonVolumeFailed  = "volume_failed"
 )
 
-// StartTest tests whether a container could start on this host. All methods are safe for concurrent use.
+// StartTest tests whether containers can start on this node. It's safe for concurrent use.
 type StartTest struct {
 	networks runtime.Networks
 	volumes  runtime.Volumes
 	needed   atomic.Bool
-	fault    atomic.Pointer[model.Readiness] // nil: containers can start
+	fault    atomic.Pointer[model.Readiness] // nil if containers can start
 }
 
 // NewStartTest returns a StartTest whose first Run tests the host.
@@ -48,12 +48,14 @@ func NewStartTest(networks runtime.Networks, volumes runtime.Volumes) *StartTest
 // Require makes the next Run test the host.
 func (t *StartTest) Require() { t.needed.Store(true) }
 
-// Fault returns why no container can start on this host, as reported to the cluster; nil: containers can start.
+// Fault returns why containers can't start on this node, as reported to the cluster, or nil if they can.
 func (t *StartTest) Fault() *model.Readiness { return t.fault.Load() }
 
-// Run makes and removes a network and a disk, as for a container. Run tests only at the first call, after a failed
-// test, and after Require. Without this test, a host on which no container can start would always look free, and the
-// scheduler would place most runs there.
+// Run creates and removes a disk and a network, as starting a container would. It does so only on the first call, after
+// a failed test, and after Require, and otherwise reports the node as ready.
+//
+// Without this test, a node that can't start containers would always look idle, so the scheduler would place most runs
+// there.
 func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	if !t.needed.Swap(false) {
 		return model.Readiness{Ready: true}
@@ -83,7 +85,7 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	return readiness
 }
 
-// SetFault stores why no container can start on this host, if the readiness says so.
+// SetFault makes r the result of Fault if it says that containers can't start. Any other readiness clears the fault.
 func (t *StartTest) SetFault(r *model.Readiness) {
 	if r.Reason != ReasonNetworkFailed && r.Reason != ReasonVolumeFailed {
 		r = nil
@@ -93,8 +95,8 @@ func (t *StartTest) SetFault(r *model.Readiness) {
 
 func (t *StartTest) testNetwork(ctx context.Context) error {
 	_, err := t.networks.Attach(ctx, runtime.NetworkSpec{ID: startTestID, Hostname: startTestID})
-	if errors.Is(err, runtime.ErrNoAddress) { // the runs of this host use all addresses
-		return nil
+	if errors.Is(err, runtime.ErrNoAddress) {
+		return nil // the node's runs are using every address, which isn't a fault
 	}
 	if err != nil { // a failed Attach leaves nothing to detach
 		return cmp.Or(errors.Unwrap(err), err) // unwrapped, so that the message doesn't name startTestID
@@ -105,7 +107,7 @@ func (t *StartTest) testNetwork(ctx context.Context) error {
 func (t *StartTest) testDisk(ctx context.Context) error {
 	id := containerspec.DiskID(startTestID, "")
 	_, err := t.volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: startTestMiB})
-	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // a separate check (Disk) reports a full disk
+	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // a full disk is reported by Disk instead
 		return err
 	}
 	return t.volumes.Remove(ctx, id)
