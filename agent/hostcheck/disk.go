@@ -48,7 +48,8 @@ const (
 //	full       1              2
 //	exhausted  0.5            1
 func (l diskLevel) next(s DiskSpace) diskLevel {
-	switch mark := diskMark(s); {
+	mark := diskMark(s)
+	switch {
 	case s.Free < mark/2:
 		return diskExhausted
 	case s.Free < mark: // at least full
@@ -110,19 +111,16 @@ func (d *Disk) Wake() { retry.Notify(d.wake) }
 
 // Run monitors the disk, and freezes and thaws containers, until ctx is done.
 func (d *Disk) Run(ctx context.Context) {
-	for d.cfg.Space == nil && retry.Sleep(ctx, thawInterval, d.wake) {
-		d.freezeContainers(ctx)
+	if d.cfg.Space == nil {
+		// There's nothing to measure, but a backup or an earlier agent may still have left containers frozen.
+		for retry.Sleep(ctx, thawInterval, d.wake) {
+			d.freezeContainers(ctx)
+		}
+		return
 	}
 
 	for ctx.Err() == nil {
-		space, err := d.cfg.Space()
-		if err != nil {
-			retry.Warn(d.cfg.Log, "failed to read free space on volume disk", err)
-		} else if before, now := d.update(space); before != now {
-			d.cfg.Log.Warn("free space on volume disk crossed a threshold", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
-			d.cfg.Changed()
-		}
-
+		d.checkSpace()
 		d.freezeContainers(ctx)
 		if d.IsFull() {
 			d.cfg.Full()
@@ -131,11 +129,29 @@ func (d *Disk) Run(ctx context.Context) {
 	}
 }
 
+// checkSpace measures the disk and updates the level. If the measurement fails, the level stays as it is.
+func (d *Disk) checkSpace() {
+	space, err := d.cfg.Space()
+	if err != nil {
+		retry.Warn(d.cfg.Log, "failed to read free space on volume disk", err)
+		return
+	}
+
+	before, now := d.update(space)
+	if before != now {
+		d.cfg.Log.Warn("free space on volume disk crossed a threshold",
+			"free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
+		d.cfg.Changed()
+	}
+}
+
+// update sets the level from a measurement, and returns the old and new levels.
 func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before = d.level
-	d.level, d.mark = before.next(space), diskMark(space)
+	d.level = before.next(space)
+	d.mark = diskMark(space)
 	return before, d.level
 }
 
@@ -154,8 +170,11 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 	})
 
 	for id, mustStop := range running {
-		freeze := level == diskExhausted || level == diskFull && !mustStop
-		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) { // a freeze is repeated, because the guard thaws after a pause
+		freeze := level == diskExhausted || (level == diskFull && !mustStop)
+
+		// Thaw only once, and never during a backup's pause. Freezing is repeated every time, because the guard thaws
+		// containers after a pause.
+		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) {
 			continue
 		}
 
@@ -209,9 +228,11 @@ type SpaceWatch struct{ isLow bool }
 // 4 GiB or 5% of the disk, whichever is less, and clears at twice that. Its text doesn't vary with the free space.
 func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	limit := min(4*maxDiskMark, s.Total/20)
-	w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit
+	stillLow := w.isLow && s.Free < 2*limit
+	w.isLow = s.Free < limit || stillLow
 	if !w.isLow {
 		return ""
 	}
-	return fmt.Sprintf("disk for %s has less than %s free. Delete files or unused images and volumes", dir, words.Bytes(limit))
+	return fmt.Sprintf("disk for %s has less than %s free. Delete files or unused images and volumes",
+		dir, words.Bytes(limit))
 }

@@ -36,7 +36,13 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 // endPause ends a container's pause and thaws it, unless the disk is full. It does so even if ctx is done. The caller
 // must hold d.freezeMu.
 func (d *Disk) endPause(ctx context.Context, id string) {
-	d.thawed[id] = !d.IsFull() && d.cfg.Freeze(context.WithoutCancel(ctx), id, false) == nil
+	thawed := false
+	if !d.IsFull() {
+		err := d.cfg.Freeze(context.WithoutCancel(ctx), id, false)
+		thawed = err == nil // if not, Run tries again
+	}
+	d.thawed[id] = thawed
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	close(d.paused[id])
@@ -45,14 +51,17 @@ func (d *Disk) endPause(ctx context.Context, id string) {
 
 // WaitUntilResumed waits for a container's current pause to end. It returns immediately if the container isn't paused.
 func (d *Disk) WaitUntilResumed(ctx context.Context, id string) error {
-	if ended := d.pauseOf(id); ended != nil {
-		select {
-		case <-ended:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	ended := d.pauseOf(id)
+	if ended == nil {
+		return nil
 	}
-	return nil
+
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // pauseOf returns a channel that's closed when a container's pause ends, or nil if the container isn't paused.

@@ -39,15 +39,22 @@ func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	if gang == nil || gang.RDMA == "" {
 		return runtime.RDMA{}, nil
 	}
-	if !slices.ContainsFunc(gang.WorkspaceNames, func(name string) bool { return slices.Contains(r.Workspaces, name) }) {
+
+	allowed := slices.ContainsFunc(gang.WorkspaceNames, func(name string) bool {
+		return slices.Contains(r.Workspaces, name)
+	})
+	if !allowed {
 		return runtime.RDMA{}, errors.New("workspace is no longer listed in [rdma] workspaces")
 	}
 
 	devices, err := r.Find()
-	if err == nil && linkOf(devices) != gang.RDMA {
+	if err != nil {
+		return devices, err
+	}
+	if linkOf(devices) != gang.RDMA {
 		return runtime.RDMA{}, fmt.Errorf("no active %s port", gang.RDMA)
 	}
-	return devices, err
+	return devices, nil
 }
 
 func linkOf(devices runtime.RDMA) model.RDMALink {

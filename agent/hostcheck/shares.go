@@ -86,14 +86,14 @@ func (s *Shares) Find(name string) model.Share {
 // A check can block indefinitely if a file server doesn't respond. So each one runs in its own goroutine, Run waits
 // only shareTimeout for it, and the share isn't checked again until that goroutine has finished.
 func (s *Shares) Run(ctx context.Context) {
-	checks := map[checkKey]chan model.Share{} // in progress
+	pending := map[checkKey]chan model.Share{}
 	for ctx.Err() == nil {
 		// Start a check for each share that doesn't have one in progress.
 		current := s.copyConfigured()
 		for _, share := range current {
-			if checks[keyOf(share)] == nil {
+			if pending[keyOf(share)] == nil {
 				result := make(chan model.Share, 1)
-				checks[keyOf(share)] = result
+				pending[keyOf(share)] = result
 				go func() { result <- s.check(share) }()
 			}
 		}
@@ -101,26 +101,28 @@ func (s *Shares) Run(ctx context.Context) {
 		// Collect the results that arrive in time.
 		deadline, cancel := context.WithTimeout(ctx, shareTimeout)
 		for i, share := range current {
-			result := checks[keyOf(share)]
+			result := pending[keyOf(share)]
 			timeout := deadline.Done()
 			if len(result) > 0 { // prefer a finished check, even if the timeout has expired
 				timeout = nil
 			}
 
 			select {
-			case current[i] = <-result:
-				current[i].Workspaces = share.Workspaces // the check may be older than the configuration
-				delete(checks, keyOf(share))
+			case checked := <-result:
+				checked.Workspaces = share.Workspaces // the configuration may have changed since the check started
+				current[i] = checked
+				delete(pending, keyOf(share))
 			case <-timeout:
 				current[i].Problem = "filesystem isn't responding"
 			}
 		}
-
 		cancel()
-		if ctx.Err() == nil {
-			s.set(current)
-			retry.Sleep(ctx, shareInterval, s.changed)
+
+		if ctx.Err() != nil {
+			return
 		}
+		s.set(current)
+		retry.Sleep(ctx, shareInterval, s.changed)
 	}
 }
 
@@ -139,12 +141,15 @@ func (s *Shares) check(share model.Share) model.Share {
 	}
 
 	if info.OpenSockets != "" {
-		share.Note = strings.TrimPrefix(share.Note+"; containers can access some host sockets and named pipes in this share because "+info.OpenSockets, "; ")
+		note := share.Note + "; containers can access some host sockets and named pipes in this share because " +
+			info.OpenSockets
+		share.Note = strings.TrimPrefix(note, "; ") // in case there was no earlier note
 	}
 
 	share.SizeMiB = info.Total >> 20
+	freeMiB := info.Free >> 20
 	step := max(1, share.SizeMiB/shareSteps)
-	share.FreeMiB = info.Free >> 20 / step * step
+	share.FreeMiB = freeMiB - freeMiB%step
 	return share
 }
 
@@ -161,7 +166,8 @@ func (s *Shares) set(current []model.Share) {
 
 	for _, share := range current {
 		if share.Problem != "" {
-			s.log.Warn("share is unavailable to containers", "share", share.Name, "path", share.Path, "problem", share.Problem)
+			s.log.Warn("share is unavailable to containers",
+				"share", share.Name, "path", share.Path, "problem", share.Problem)
 		}
 	}
 	s.reports.Add(model.Report{Shares: &current})

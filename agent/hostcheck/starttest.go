@@ -3,7 +3,6 @@
 package hostcheck
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -68,14 +67,16 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	if err := t.testDisk(ctx); err != nil {
 		readiness = model.Readiness{
 			Reason: ReasonVolumeFailed,
-			Text:   message.New("can't create container volumes: %v", err).Advise("New containers will start once this is fixed"),
+			Text: message.New("can't create container volumes: %v", err).
+				Advise("New containers will start once this is fixed"),
 		}
 	}
 
 	if err := t.testNetwork(ctx); err != nil {
 		readiness = model.Readiness{
 			Reason: ReasonNetworkFailed,
-			Text:   message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed"),
+			Text: message.New("can't set up container networking: %v", err).
+				Advise("New containers will start once this is fixed"),
 		}
 	}
 
@@ -98,8 +99,12 @@ func (t *StartTest) testNetwork(ctx context.Context) error {
 	if errors.Is(err, runtime.ErrNoAddress) {
 		return nil // the node's runs are using every address, which isn't a fault
 	}
-	if err != nil { // a failed Attach leaves nothing to detach
-		return cmp.Or(errors.Unwrap(err), err) // unwrapped, so that the message doesn't name startTestID
+	if err != nil {
+		// A failed Attach leaves nothing to detach. Unwrap the error, so that the message doesn't mention startTestID.
+		if cause := errors.Unwrap(err); cause != nil {
+			return cause
+		}
+		return err
 	}
 	return t.networks.Detach(ctx, startTestID)
 }
