@@ -10,7 +10,7 @@ import (
 	"berth/runtime"
 )
 
-// scrubInterval is the minimum time between two scrubs of an image. A scrub is a full check in the background.
+// scrubInterval is the minimum time between scrubs of the same image. A scrub is a full check, run in the background.
 const scrubInterval = 24 * time.Hour
 
 // IsChecked reports whether an image can be used without calling Check.
@@ -19,14 +19,14 @@ func (s *Store) IsChecked(digest string) bool {
 	return ok
 }
 
-// Suspect makes the next use of an image check it again.
+// Suspect marks an image as possibly corrupted. It's checked again before its next use, and queued for a scrub.
 func (s *Store) Suspect(digest string) {
 	s.checked.Delete(digest)
 	s.requestScrub(digest)
 }
 
-// Check looks for damage in a local image and repairs it, which can take minutes. The error is ErrMissing if the repair
-// needs a pull.
+// Check looks for corruption in a local image and repairs it, which can take minutes. It returns ErrMissing if the
+// image has to be pulled again.
 func (s *Store) Check(ctx context.Context, reference, digest string) error {
 	unlock, err := s.checkLocks.Lock(ctx, digest)
 	if err != nil {
@@ -62,13 +62,13 @@ func (s *Store) findIntact(ctx context.Context, owner oci.Scope, reference, dige
 func (s *Store) requestScrub(digest string) {
 	select {
 	case s.scrubs <- digest:
-	default: // a later use asks again
+	default: // the queue is full; the image's next use will ask again
 	}
 }
 
-// Run scrubs images, one at a time, until ctx ends.
+// Run scrubs the queued images one at a time, until ctx is done.
 func (s *Store) Run(ctx context.Context) {
-	scrubbedAt := map[string]time.Time{} // by digest
+	scrubbedAt := map[string]time.Time{} // keyed by digest
 	for {
 		select {
 		case <-ctx.Done():
@@ -81,13 +81,14 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
-// scrub reports whether it got a result.
+// scrub runs a full check of an image. It reports whether the check completed, whatever it found.
 func (s *Store) scrub(ctx context.Context, digest string) bool {
 	images := s.known()
 	at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Digest == digest })
 	if at < 0 {
 		return false
 	}
+
 	err := s.cfg.Runtime.CheckImage(ctx, images[at].Reference, runtime.CheckFull)
 	if err != nil {
 		s.checked.Clear() // other images may share a damaged layer

@@ -9,16 +9,16 @@ import (
 	"berth/runtime"
 )
 
-// Failure explains to the users of a run why its image can't be pulled.
+// Failure tells a run's users why its image can't be pulled.
 type Failure struct {
-	Reason      string // as reported for the run
-	IsPermanent bool   // another try would fail too
+	Reason      string // the reason code to report for the run
+	IsPermanent bool   // whether retrying is pointless
 	Message     string
-	Err         error // the cause, without the context that callers have added
+	Err         error // the underlying cause, without the context that callers added
 	code        model.Code
 }
 
-// kinds has the reasons of failures by the error of the runtime.
+// kinds maps the runtime's errors to failures. The first match wins.
 var kinds = []struct {
 	cause error
 	Failure
@@ -31,7 +31,7 @@ var kinds = []struct {
 	{runtime.ErrRegistry, Failure{Reason: "registry_unavailable", code: model.CodeUnavailable}},
 }
 
-// explain returns the Failure for an error of a pull. The message names the node unless the registry is the cause.
+// explain returns the Failure for a pull error. Its message names the node, unless the registry is at fault.
 func explain(image, node string, err error) Failure {
 	f := Failure{Reason: "pull_failed", code: model.CodeInternal}
 	for _, kind := range kinds {
@@ -52,17 +52,18 @@ func explain(image, node string, err error) Failure {
 	return f
 }
 
-// isOfRegistry reports whether the registry doesn't have the image, or refuses to send the image.
+// isOfRegistry reports whether the pull failed because the registry doesn't have the image or denied access to it.
 func (f *Failure) isOfRegistry() bool {
 	return f.code == model.CodeDenied || f.code == model.CodeNotFound
 }
 
-// Explain returns the Failure for an error of PullForRun.
+// Explain returns the Failure for an error from PullForRun.
 func (s *Store) Explain(image, digest string, err error) Failure {
 	f := explain(image, s.cfg.Node, err)
 	if !f.isOfRegistry() {
 		return f
 	}
+
 	f.Message = fmt.Sprintf("image %s isn't on node %s", image, s.cfg.Node)
 	for _, other := range s.known() {
 		if other.Reference == image && other.Digest != digest {
@@ -72,15 +73,18 @@ func (s *Store) Explain(image, digest string, err error) Failure {
 	return f
 }
 
-// explainError converts an error of a registry to an API error.
+// explainError converts an error from pulling or resolving an image to an API error, with the registry password
+// redacted.
 func (s *Store) explainError(source model.ImageSource, err error) error {
 	secrets := map[string]model.Secret{}
 	if source.Login != nil {
 		secrets[""] = source.Login.Password
 	}
+
 	if runtime.IsUnavailable(err) {
 		return s.cfg.Unavailable(redact.Error(err, secrets))
 	}
+
 	f := explain(source.Reference, s.cfg.Node, err)
 	return model.Errorf(f.code, "%s: %v", f.Message, redact.Error(f.Err, secrets))
 }

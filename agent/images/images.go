@@ -17,7 +17,7 @@ import (
 	"berth/runtime"
 )
 
-// ErrMissing reports that no local image has the digest.
+// ErrMissing means that no local image has the requested digest.
 var ErrMissing = errors.New("image isn't on this node")
 
 // Config configures a Store. All fields are required.
@@ -26,32 +26,37 @@ type Config struct {
 	Runtime runtime.Runtime
 	Peers   Peers
 	Reports *reports.Queue
-	// Unavailable returns the API error for a runtime that didn't answer.
+	// Unavailable converts an error from an unresponsive runtime to an API error.
 	Unavailable func(err error) error
-	Pulled      func() // is called after each pull
+	// Pulled is called after each successful pull.
+	Pulled func()
 }
 
-// Peers are the other nodes of the cluster.
+// Peers gives access to the images on the cluster's other nodes.
 type Peers interface {
-	// ReadBlob returns a part of a blob of an image that this node needs. The error is CodeNotFound if no other node can
-	// send the blob.
+	// ReadBlob returns part of a blob from an image that this node needs. The error has CodeNotFound if no other node
+	// can send the blob.
 	ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error)
 }
 
-// Store has the images of one host. All methods are safe for concurrent use.
+// Store manages one node's images. It's safe for concurrent use.
 type Store struct {
-	cfg   Config
-	slots sync.Map // oci.Scope (a user in a workspace) → *semaphore.Weighted with maxMemberPulls slots
+	cfg Config
+	// slots limits concurrent pulls. It maps each workspace member's oci.Scope to a *semaphore.Weighted of size
+	// maxMemberPulls.
+	slots sync.Map
 
-	checked    sync.Map      // set of digests; see IsChecked
-	checkLocks keylock.Locks // by digest
-	scrubs     chan string   // digests
+	checked    sync.Map      // the set of digests that don't need a Check
+	checkLocks keylock.Locks // keyed by digest
+	scrubs     chan string   // digests of the images waiting for a scrub
 
-	listMu sync.Mutex // held while the images are read and reported; locked before mu
+	// listMu is held while listing and reporting the images, so that the reports stay in order. It must be locked
+	// before mu.
+	listMu sync.Mutex
 
 	mu     sync.Mutex
-	images []runtime.Image             // the latest list; nil: unknown
-	pulls  map[string]oci.PullProgress // by run
+	images []runtime.Image             // the latest list, or nil if it isn't known
+	pulls  map[string]oci.PullProgress // keyed by run ID
 }
 
 // New returns a Store.
@@ -67,20 +72,22 @@ func (s *Store) Reset() {
 	s.pulls = map[string]oci.PullProgress{}
 }
 
-// Forget makes the next Find read the images again.
+// Forget drops the cached list of images, so that the next Find asks the runtime.
 func (s *Store) Forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.images = nil
 }
 
-// Find returns the local reference of the image with the digest, preferably the given reference, or ErrMissing. Only
-// the digest decides, because the reference may name another image on this host. Images of other workspaces are
-// ignored. owner is the workspace and the user of the instance that needs the image.
+// Find returns a local reference for the image with this digest, or ErrMissing. It prefers the given reference, but
+// matches only by digest, because that reference may name a different image on this node. owner is the workspace and
+// user of the instance that needs the image. Other workspaces' images are ignored.
 func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest string) (string, error) {
 	if found, ok := matchImage(s.known(), owner, reference, digest); ok {
 		return found, nil
 	}
+
+	// The cached list may be out of date.
 	images, err := s.Refresh(ctx)
 	if err != nil {
 		return "", err
@@ -91,9 +98,8 @@ func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest str
 	return "", ErrMissing
 }
 
-// matchImage returns the image with the digest. If no image has the exact reference, matchImage prefers the image that
-// is least likely to be deleted: first a cluster-wide image, then an image of the owner, then an image of another
-// member of the workspace.
+// matchImage returns the reference of an image with this digest. If none has exactly the given reference, it picks the
+// one that's least likely to be deleted.
 func matchImage(images []runtime.Image, owner oci.Scope, reference, digest string) (found string, ok bool) {
 	best := 0
 	for _, image := range images {
@@ -119,6 +125,7 @@ func matchImage(images []runtime.Image, owner oci.Scope, reference, digest strin
 	return found, ok
 }
 
+// known returns the cached list of images, or nil if there isn't one.
 func (s *Store) known() []runtime.Image {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +134,7 @@ func (s *Store) known() []runtime.Image {
 
 // Refresh lists the local images and reports them if they have changed.
 func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
-	s.listMu.Lock() // reports keep the order of the lists
+	s.listMu.Lock()
 	defer s.listMu.Unlock()
 
 	listed, err := s.cfg.Runtime.Images(ctx)
@@ -135,7 +142,7 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 		return nil, fmt.Errorf("list images: %w", err)
 	}
 
-	// Leave out berth's internal images: the image of the GPU test, and the empty image.
+	// Leave out berth's internal images. The copy is never nil, because a nil s.images means that the list is unknown.
 	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
 		return i.Reference == healthcheck.Image || i.Reference == emptyImage
 	})

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// maxImages is the largest number of images on a host: runs can't pull more. Unused
-	// images are removed long before.
+	// maxImages is the number of images on a node beyond which runs can't pull more. Unused images are removed long
+	// before it's reached.
 	maxImages = 1000
-	// maxMemberPulls is how many images are pulled at a time for one member of a workspace.
+	// maxMemberPulls limits the concurrent pulls for one workspace member.
 	maxMemberPulls = 2
 )
 
-// PullForRun pulls the image of a run from its registry or from another node, and returns the local reference.
-// doneBytes is how far the pull got, also after an error.
+// PullForRun pulls a run's image from its registry or from another node, and returns the local reference. doneBytes
+// says how far the pull got, and is valid even after an error.
 func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference string, doneBytes int64, err error) {
 	source := imageSource(model.ImageSource{
 		Reference: a.Spec.Image,
@@ -35,18 +35,17 @@ func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference 
 
 	source.Peers = s.readBlobsWith(model.BlobRequest{Run: a.Run})
 	defer s.setProgress(a.Run, nil)
-
 	image, err := s.pullForMember(ctx, OwnerOf(a), source, func(p oci.PullProgress) { s.setProgress(a.Run, &p) })
 	if doneBytes = s.RunPulls()[a.Run].DoneBytes; err != nil {
 		return "", doneBytes, err
 	}
 
 	s.checked.Store(image.Digest, nil)
-	_, _ = s.Refresh(ctx) // the next check of the host reports the image if this fails
+	_, _ = s.Refresh(ctx) // if this fails, the next periodic host check reports the image
 	return image.Reference, doneBytes, nil
 }
 
-// setProgress stores the progress of a run's pull; nil: no pull.
+// setProgress records the progress of a run's pull, or removes the record if p is nil.
 func (s *Store) setProgress(run string, p *oci.PullProgress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,20 +56,20 @@ func (s *Store) setProgress(run string, p *oci.PullProgress) {
 	s.pulls[run] = *p
 }
 
-// RunPulls returns the progress of the pulls by run.
+// RunPulls returns the progress of the current pulls, keyed by run ID.
 func (s *Store) RunPulls() map[string]oci.PullProgress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.pulls)
 }
 
-// OwnerOf returns the workspace and the owner of a run's instance as an image scope.
+// OwnerOf returns the image scope for a run: its instance's workspace and owner.
 func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
 
-// FindForDisk returns the image for the container that shows the files of a disk: that of the disk's last run, or an
-// empty image if the host doesn't have it. It never pulls.
+// FindForDisk returns the image for a disk's file container. That's the image of the disk's last run if this node has
+// it, and an empty image otherwise. It never pulls.
 func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	image.Digest = disk.ImageDigest
 	image.Reference, err = s.findIntact(ctx, oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}, "", disk.ImageDigest)
@@ -83,7 +82,7 @@ func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image 
 	return image, nil
 }
 
-// findOrPull returns the local reference of an image, which it pulls if necessary. Errors are API errors.
+// findOrPull returns an image's local reference, pulling the image if necessary. It returns API errors.
 func (s *Store) findOrPull(ctx context.Context, owner oci.Scope, source model.ImageSource) (string, error) {
 	reference, err := s.findIntact(ctx, owner, source.Reference, source.Digest)
 	if errors.Is(err, ErrMissing) {
@@ -97,7 +96,7 @@ func (s *Store) findOrPull(ctx context.Context, owner oci.Scope, source model.Im
 	return reference, nil
 }
 
-// emptyImage is the name of an image without programs. Lists of images leave it out.
+// emptyImage is the name of an internal image that contains no programs. It's left out of image lists.
 const emptyImage = "berth.invalid/empty:latest"
 
 func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
@@ -112,7 +111,8 @@ func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
 	return stored[0], nil
 }
 
-// sourceWithPeers is imageSource for a source that may have a pass: a server's permission to copy the image from other nodes.
+// sourceWithPeers is like imageSource, but also allows copying the image from other nodes if source has an image pass,
+// which is a server's permission to do so.
 func (s *Store) sourceWithPeers(source model.ImageSource) runtime.ImageSource {
 	from := imageSource(source)
 	if source.Pass != nil {
@@ -121,14 +121,15 @@ func (s *Store) sourceWithPeers(source model.ImageSource) runtime.ImageSource {
 	return from
 }
 
-// readBlobsWith returns a function that reads the blobs of an image from other nodes. request has the permission to
-// read: the id of a run with this image, or a model.ImagePass.
+// readBlobsWith returns a function that reads an image's blobs from other nodes. request must carry the authorization:
+// either the ID of a run that uses the image, or a model.ImagePass.
 func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 	return func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error) {
-		request := request
+		request := request // each call fills in its own copy
 		request.Digest = digest
 		request.Offset = offset
 		request.Source = source
+
 		part, err := s.cfg.Peers.ReadBlob(ctx, request)
 		if model.CodeOf(err) == model.CodeNotFound {
 			err = fmt.Errorf("%w: %w", runtime.ErrNotFound, err)
@@ -137,8 +138,8 @@ func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 	}
 }
 
-// pullForMember pulls an image for a member of a workspace, or for a run of the member. pullForMember first
-// waits for other pulls of this member, so that other members aren't delayed by many images or by a slow registry.
+// pullForMember pulls an image for a workspace member or one of their runs. It first waits for one of that member's
+// pull slots, so that one person's many images or slow registry can't hold up everyone else.
 func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
 	stored, _ := s.slots.LoadOrStore(member, semaphore.NewWeighted(maxMemberPulls))
 	slots := stored.(*semaphore.Weighted)
@@ -146,13 +147,14 @@ func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runt
 		return runtime.Image{}, err
 	}
 	defer slots.Release(1)
+
 	if count := len(s.known()); count >= maxImages {
 		return runtime.Image{}, fmt.Errorf("%w: node has %d images (max %d)", runtime.ErrNoSpace, count, maxImages)
 	}
 	return s.pull(ctx, source, progress)
 }
 
-// pull pulls an image, and then calls Config.Pulled.
+// pull pulls an image, and calls Config.Pulled if that succeeds.
 func (s *Store) pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
 	image, err := s.cfg.Runtime.Pull(ctx, source, progress)
 	if err == nil {
@@ -161,8 +163,8 @@ func (s *Store) pull(ctx context.Context, source runtime.ImageSource, progress f
 	return image, err
 }
 
-// imageSource returns the runtime's description of an image. Only the registry of the
-// image gets the login.
+// imageSource converts s to the runtime's type. It includes the login only if it's for the image's own registry, so
+// that no other registry sees the password.
 func imageSource(s model.ImageSource) runtime.ImageSource {
 	source := runtime.ImageSource{
 		Reference:      s.Reference,

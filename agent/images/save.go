@@ -13,7 +13,7 @@ import (
 	"berth/runtime"
 )
 
-// SaveContainer saves a running container as an image, and returns after the cluster has recorded the image.
+// SaveContainer saves a running container as an image, and returns once the cluster has recorded it.
 func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
 	unlock, err := s.saves.Lock(ctx, order.Name)
 	if err != nil {
@@ -45,7 +45,6 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 		Search:    order.Search,
 		Env:       order.Env,
 	})
-
 	if err != nil {
 		return model.SavedImage{}, s.saveError(order.Name, err)
 	}
@@ -63,7 +62,7 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 	}, s.report(reporting)
 }
 
-// saveReportTimeout limits the wait until the cluster has recorded a saved image.
+// saveReportTimeout limits the wait for the cluster to record a saved image.
 const saveReportTimeout = time.Minute
 
 // PublishImage implements model.NodeService.
@@ -75,6 +74,7 @@ func (s *Service) PublishImage(ctx context.Context, reference, name string, need
 	return nodeImages([]runtime.Image{image})[0], s.report(ctx)
 }
 
+// saveError converts an error from saving or publishing an image to an API error.
 func (s *Service) saveError(name string, err error) error {
 	_, name = oci.CutScope(name)
 	reason := func(kind error) string { return strings.TrimPrefix(err.Error(), kind.Error()+": ") }

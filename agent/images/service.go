@@ -13,19 +13,18 @@ import (
 	"berth/runtime"
 )
 
-// Service answers the requests of the cluster for the images of one host; it implements a part of model.NodeService. All
-// methods return API errors and are safe for concurrent use.
+// Service handles the cluster's requests for one node's images. It implements part of model.NodeService. Its methods
+// return API errors, and are safe for concurrent use.
 type Service struct {
 	store *Store
-	saves keylock.Locks // by image name
-	reads atomic.Int64  // running calls of ReadBlob
+	saves keylock.Locks // keyed by image name
+	reads atomic.Int64  // number of ReadBlob calls in progress
 }
 
 // NewService returns a Service.
 func NewService(store *Store) *Service { return &Service{store: store} }
 
-// PullImage pulls an image from its registry. PullImage returns after the cluster
-// has recorded the image.
+// PullImage pulls an image from its registry, and returns once the cluster has recorded it.
 func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
 	pull := s.store.pull
 	if source.Workspace != "" {
@@ -38,13 +37,14 @@ func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progr
 	if err != nil {
 		return model.NodeImage{}, s.store.explainError(source, err)
 	}
+
 	if err := s.report(ctx); err != nil {
 		return model.NodeImage{}, err
 	}
 	return nodeImages([]runtime.Image{image})[0], nil
 }
 
-// ResolveImage returns the digest that a reference has at its registry now.
+// ResolveImage asks an image's registry which digest its reference currently points to.
 func (s *Service) ResolveImage(ctx context.Context, source model.ImageSource) (string, error) {
 	digest, err := s.store.cfg.Runtime.Resolve(ctx, imageSource(source))
 	switch {
@@ -56,7 +56,7 @@ func (s *Service) ResolveImage(ctx context.Context, source model.ImageSource) (s
 	return digest, nil
 }
 
-// Pulling returns the progress of a run's pull, and false if there is none.
+// Pulling returns the progress of a run's pull, or false if the run isn't pulling an image.
 func (s *Service) Pulling(run string) (oci.PullProgress, bool) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -64,8 +64,8 @@ func (s *Service) Pulling(run string) (oci.PullProgress, bool) {
 	return progress, ok
 }
 
-// ImportImage stores the images of an archive, and returns after the cluster
-// has recorded them. Then a run can start from the images.
+// ImportImage stores the images in an archive. It returns once the cluster has recorded them, so runs can use them
+// right away.
 func (s *Service) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {
 	stored, err := s.store.cfg.Runtime.Import(ctx, archive, name, needed...)
 	if err != nil {
@@ -77,7 +77,7 @@ func (s *Service) ImportImage(ctx context.Context, archive io.Reader, name strin
 	return nodeImages(stored), nil
 }
 
-// maxBlobReads is how many parts of images the node sends to other nodes at a time, so that its runs aren't disturbed.
+// maxBlobReads limits how many blob parts the node sends to other nodes at once, so that its own runs don't slow down.
 const maxBlobReads = 4
 
 // ReadBlob implements model.NodeService.
@@ -117,8 +117,7 @@ func (s *Service) importError(err error) error {
 	return model.Errorf(model.CodeInternal, "node %s can't store the archive: %v", s.store.cfg.Node, err)
 }
 
-// RemoveImage removes an image reference. RemoveImage returns after the cluster has
-// recorded the removal.
+// RemoveImage removes an image reference, and returns once the cluster has recorded the removal.
 func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...string) error {
 	err := s.store.cfg.Runtime.RemoveImage(ctx, reference, needed...)
 	_, shown := oci.CutScope(reference)
@@ -139,8 +138,8 @@ func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...s
 	return model.Errorf(model.CodeInternal, "node %s can't remove image %s: %v", s.store.cfg.Node, shown, err)
 }
 
-// runsUsing names the runs whose containers use an image, for an error
-// message.
+// runsUsing describes the runs whose containers use an image, for an error message. If it can't tell which they are,
+// it returns "a run".
 func (s *Service) runsUsing(ctx context.Context, reference string) string {
 	list, err := s.store.cfg.Runtime.List(ctx)
 	var runs []string
@@ -155,6 +154,7 @@ func (s *Service) runsUsing(ctx context.Context, reference string) string {
 	return "run " + strings.Join(runs, ", ")
 }
 
+// report sends the node's current list of images to the cluster, and waits for it to be recorded.
 func (s *Service) report(ctx context.Context) error {
 	if _, err := s.store.Refresh(ctx); err != nil {
 		return s.store.cfg.Unavailable(err)
