@@ -42,12 +42,13 @@ func (s *Store) Check(ctx context.Context, reference, digest string) error {
 	if errors.Is(err, runtime.ErrNotFound) {
 		return ErrMissing
 	}
-
-	if err == nil {
-		s.checked.Store(digest, nil)
-		s.requestScrub(digest)
+	if err != nil {
+		return err
 	}
-	return err
+
+	s.checked.Store(digest, nil)
+	s.requestScrub(digest)
+	return nil
 }
 
 // findIntact is Find followed by Check.
@@ -74,7 +75,10 @@ func (s *Store) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case digest := <-s.scrubs:
-			if time.Since(scrubbedAt[digest]) >= scrubInterval && s.scrub(ctx, digest) {
+			if time.Since(scrubbedAt[digest]) < scrubInterval {
+				continue
+			}
+			if completed := s.scrub(ctx, digest); completed {
 				scrubbedAt[digest] = time.Now()
 			}
 		}

@@ -41,13 +41,14 @@ func explain(image, node string, err error) Failure {
 		}
 	}
 
-	f.Err = err
 	f.Message = fmt.Sprintf("node %s can't pull image %s", node, image)
 	if f.isOfRegistry() {
 		f.Message = "image " + image
 	}
-	if explained := (*runtime.PullError)(nil); errors.As(err, &explained) {
-		f.Err = explained
+
+	f.Err = err
+	if pullErr, ok := errors.AsType[*runtime.PullError](err); ok {
+		f.Err = pullErr
 	}
 	return f
 }

@@ -101,19 +101,30 @@ func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest str
 // matchImage returns the reference of an image with this digest. If none has exactly the given reference, it picks the
 // one that's least likely to be deleted.
 func matchImage(images []runtime.Image, owner oci.Scope, reference, digest string) (found string, ok bool) {
+	// Ranks, from least to most preferred.
+	const (
+		rankOtherMember = iota + 1
+		rankOwner
+		rankCluster
+	)
+
 	best := 0
 	for _, image := range images {
-		rank := 1
 		workspace := oci.WorkspaceOf(image.Reference)
-		switch {
-		case image.Digest != digest || workspace != "" && workspace != owner.Workspace:
+		visible := workspace == "" || workspace == owner.Workspace
+		if image.Digest != digest || !visible {
 			continue
-		case image.Reference == reference:
+		}
+		if image.Reference == reference {
 			return reference, true
+		}
+
+		rank := rankOtherMember
+		switch {
 		case workspace == "":
-			rank = 3
+			rank = rankCluster
 		case owner.Has(image.Reference):
-			rank = 2
+			rank = rankOwner
 		}
 
 		if rank >= best {
@@ -143,11 +154,12 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	}
 
 	// Leave out berth's internal images. The copy is never nil, because a nil s.images means that the list is unknown.
-	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
+	images := append([]runtime.Image{}, listed...)
+	images = slices.DeleteFunc(images, func(i runtime.Image) bool {
 		return i.Reference == healthcheck.Image || i.Reference == emptyImage
 	})
-
 	slices.SortFunc(images, func(x, y runtime.Image) int { return strings.Compare(x.Reference, y.Reference) })
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -160,15 +172,20 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	return images, nil
 }
 
+// nodeImage converts an image to the form that's reported to the cluster.
+func nodeImage(image runtime.Image) model.NodeImage {
+	return model.NodeImage{
+		Reference: image.Reference,
+		Digest:    image.Digest,
+		Size:      image.Size,
+		Pulled:    !image.Pulled.IsZero(),
+	}
+}
+
 func nodeImages(images []runtime.Image) []model.NodeImage {
 	list := make([]model.NodeImage, len(images))
 	for i, image := range images {
-		list[i] = model.NodeImage{
-			Reference: image.Reference,
-			Digest:    image.Digest,
-			Size:      image.Size,
-			Pulled:    !image.Pulled.IsZero(),
-		}
+		list[i] = nodeImage(image)
 	}
 	return list
 }

@@ -32,11 +32,12 @@ func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference 
 		Login:     a.Login,
 		Scope:     a.ImageScope,
 	})
-
 	source.Peers = s.readBlobsWith(model.BlobRequest{Run: a.Run})
+
 	defer s.setProgress(a.Run, nil)
 	image, err := s.pullForMember(ctx, OwnerOf(a), source, func(p oci.PullProgress) { s.setProgress(a.Run, &p) })
-	if doneBytes = s.RunPulls()[a.Run].DoneBytes; err != nil {
+	doneBytes = s.RunPulls()[a.Run].DoneBytes
+	if err != nil {
 		return "", doneBytes, err
 	}
 
@@ -71,8 +72,9 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 // FindForDisk returns the image for a disk's file container. That's the image of the disk's last run if this node has
 // it, and an empty image otherwise. It never pulls.
 func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
+	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
 	image.Digest = disk.ImageDigest
-	image.Reference, err = s.findIntact(ctx, oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}, "", disk.ImageDigest)
+	image.Reference, err = s.findIntact(ctx, owner, "", disk.ImageDigest)
 	if errors.Is(err, ErrMissing) {
 		image, err = s.importEmptyImage(ctx)
 	}
@@ -140,7 +142,9 @@ func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 
 // pullForMember pulls an image for a workspace member or one of their runs. It first waits for one of that member's
 // pull slots, so that one person's many images or slow registry can't hold up everyone else.
-func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
+func (s *Store) pullForMember(
+	ctx context.Context, member oci.Scope, source runtime.ImageSource, progress func(oci.PullProgress),
+) (runtime.Image, error) {
 	stored, _ := s.slots.LoadOrStore(member, semaphore.NewWeighted(maxMemberPulls))
 	slots := stored.(*semaphore.Weighted)
 	if err := slots.Acquire(ctx, 1); err != nil {
@@ -155,12 +159,15 @@ func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runt
 }
 
 // pull pulls an image, and calls Config.Pulled if that succeeds.
-func (s *Store) pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
+func (s *Store) pull(
+	ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress),
+) (runtime.Image, error) {
 	image, err := s.cfg.Runtime.Pull(ctx, source, progress)
-	if err == nil {
-		s.cfg.Pulled()
+	if err != nil {
+		return image, err
 	}
-	return image, err
+	s.cfg.Pulled()
+	return image, nil
 }
 
 // imageSource converts s to the runtime's type. It includes the login only if it's for the image's own registry, so
@@ -172,8 +179,11 @@ func imageSource(s model.ImageSource) runtime.ImageSource {
 		Scope:          s.Scope,
 		StaysUntilUsed: s.StaysUntilUsed,
 	}
-	if reference, err := oci.ParseReference(s.Reference); err == nil && s.Login != nil && s.Login.Host == reference.Registry() {
-		source.Username, source.Password = s.Login.Username, s.Login.Password.Reveal()
+
+	reference, err := oci.ParseReference(s.Reference)
+	if err == nil && s.Login != nil && s.Login.Host == reference.Registry() {
+		source.Username = s.Login.Username
+		source.Password = s.Login.Password.Reveal()
 	}
 	return source
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/model"
@@ -21,13 +20,16 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 	}
 	defer unlock()
 
-	if _, name := oci.CutScope(order.Name); setupcache.IsImage(name) { // several clients may have waited for this setup
+	// Several clients may have been waiting for the same setup. If another has already saved its image, return that.
+	_, name := oci.CutScope(order.Name)
+	if setupcache.IsImage(name) {
 		images, err := s.store.cfg.Runtime.Images(ctx)
 		if err != nil {
 			return model.SavedImage{}, s.saveError(order.Name, err)
 		}
-		if i := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == order.Name }); i >= 0 {
-			return model.SavedImage{Image: nodeImages(images[i : i+1])[0]}, s.report(ctx)
+		at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == order.Name })
+		if at >= 0 {
+			return model.SavedImage{Image: nodeImage(images[at])}, s.report(ctx)
 		}
 	}
 
@@ -49,17 +51,17 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 		return model.SavedImage{}, s.saveError(order.Name, err)
 	}
 
-	// The image exists now, so the end of the container must not fail the call.
-	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
-	defer cancel()
-
-	image := nodeImages([]runtime.Image{saved.Image})[0]
-	return model.SavedImage{
-		Image:    image,
+	result := model.SavedImage{
+		Image:    nodeImage(saved.Image),
 		Logins:   saved.Logins,
 		Packages: saved.Packages,
 		Secrets:  saved.Secrets,
-	}, s.report(reporting)
+	}
+
+	// The image exists now, so the call must not fail just because the container stops and ctx is canceled.
+	reportCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
+	defer cancel()
+	return result, s.report(reportCtx)
 }
 
 // saveReportTimeout limits the wait for the cluster to record a saved image.
@@ -71,21 +73,20 @@ func (s *Service) PublishImage(ctx context.Context, reference, name string, need
 	if err != nil {
 		return model.NodeImage{}, s.saveError(name, err)
 	}
-	return nodeImages([]runtime.Image{image})[0], s.report(ctx)
+	return nodeImage(image), s.report(ctx)
 }
 
 // saveError converts an error from saving or publishing an image to an API error.
 func (s *Service) saveError(name string, err error) error {
 	_, name = oci.CutScope(name)
-	reason := func(kind error) string { return strings.TrimPrefix(err.Error(), kind.Error()+": ") }
 	switch {
 	case errors.Is(err, runtime.ErrNotRunning):
 		return model.Errorf(model.CodeConflict, "image %s wasn't saved: the instance stopped during the save", name).
 			Advise("Try again")
 	case errors.Is(err, runtime.ErrInvalid):
-		return model.Errorf(model.CodeConflict, "can't create image %s: %s", name, reason(runtime.ErrInvalid))
+		return model.Errorf(model.CodeConflict, "can't create image %s: %s", name, errorDetail(err, runtime.ErrInvalid))
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.NewImageSpaceError(s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
+		return model.NewImageSpaceError(s.store.cfg.Node, name, errorDetail(err, runtime.ErrNoSpace))
 	case errors.Is(err, runtime.ErrNotFound):
 		return model.Errorf(model.CodeConflict, "node %s can't store image %s: %v", s.store.cfg.Node, name, err).
 			Advise("Try again")

@@ -25,15 +25,19 @@ type Service struct {
 func NewService(store *Store) *Service { return &Service{store: store} }
 
 // PullImage pulls an image from its registry, and returns once the cluster has recorded it.
-func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
-	pull := s.store.pull
-	if source.Workspace != "" {
-		pull = func(ctx context.Context, from runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
-			return s.store.pullForMember(ctx, oci.Scope{Workspace: source.Workspace, Owner: source.User}, from, progress)
-		}
-	}
+func (s *Service) PullImage(
+	ctx context.Context, source model.ImageSource, progress func(oci.PullProgress),
+) (model.NodeImage, error) {
+	from := s.store.sourceWithPeers(source)
 
-	image, err := pull(ctx, s.store.sourceWithPeers(source), progress)
+	var image runtime.Image
+	var err error
+	if source.Workspace != "" {
+		member := oci.Scope{Workspace: source.Workspace, Owner: source.User}
+		image, err = s.store.pullForMember(ctx, member, from, progress)
+	} else {
+		image, err = s.store.pull(ctx, from, progress)
+	}
 	if err != nil {
 		return model.NodeImage{}, s.store.explainError(source, err)
 	}
@@ -41,16 +45,16 @@ func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progr
 	if err := s.report(ctx); err != nil {
 		return model.NodeImage{}, err
 	}
-	return nodeImages([]runtime.Image{image})[0], nil
+	return nodeImage(image), nil
 }
 
 // ResolveImage asks an image's registry which digest its reference currently points to.
 func (s *Service) ResolveImage(ctx context.Context, source model.ImageSource) (string, error) {
 	digest, err := s.store.cfg.Runtime.Resolve(ctx, imageSource(source))
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return "", ctx.Err()
-	case err != nil:
+	}
+	if err != nil {
 		return "", s.store.explainError(source, err)
 	}
 	return digest, nil
@@ -66,7 +70,9 @@ func (s *Service) Pulling(run string) (oci.PullProgress, bool) {
 
 // ImportImage stores the images in an archive. It returns once the cluster has recorded them, so runs can use them
 // right away.
-func (s *Service) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {
+func (s *Service) ImportImage(
+	ctx context.Context, archive io.Reader, name string, needed ...string,
+) ([]model.NodeImage, error) {
 	stored, err := s.store.cfg.Runtime.Import(ctx, archive, name, needed...)
 	if err != nil {
 		return nil, s.importError(err)
@@ -82,9 +88,11 @@ const maxBlobReads = 4
 
 // ReadBlob implements model.NodeService.
 func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
+	reads := s.reads.Add(1)
 	defer s.reads.Add(-1)
-	if s.reads.Add(1) > maxBlobReads {
-		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy sending images to other nodes", s.store.cfg.Node).
+	if reads > maxBlobReads {
+		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable,
+			"node %s is busy sending images to other nodes", s.store.cfg.Node).
 			Advise("Pull the image from its registry instead")
 	}
 
@@ -93,24 +101,30 @@ func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oc
 	}
 
 	part, err := s.store.cfg.Runtime.ReadBlob(ctx, blob, offset)
-	switch {
-	case errors.Is(err, runtime.ErrNotFound):
-		return part, model.Errorf(model.CodeNotFound, "blob %.80q for image %.80q not found on node %s", blob.Digest, blob.Image, s.store.cfg.Node)
-	case err != nil:
+	if errors.Is(err, runtime.ErrNotFound) {
+		return part, model.Errorf(model.CodeNotFound, "blob %.80q for image %.80q not found on node %s",
+			blob.Digest, blob.Image, s.store.cfg.Node)
+	}
+	if err != nil {
 		return part, s.store.cfg.Unavailable(err)
 	}
 	return part, nil
 }
 
+// errorDetail returns err's message without the leading message of kind, the sentinel error that it wraps.
+func errorDetail(err, kind error) string {
+	return strings.TrimPrefix(err.Error(), kind.Error()+": ")
+}
+
+// importError converts an error from importing an archive to an API error.
 func (s *Service) importError(err error) error {
 	switch {
 	case errors.Is(err, runtime.ErrInvalid):
-		return model.Errorf(model.CodeInvalid,
-			"%s", strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": ")).
+		return model.Errorf(model.CodeInvalid, "%s", errorDetail(err, runtime.ErrInvalid)).
 			Advise("Create the archive with docker save or podman save")
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict,
-			"not enough disk space on node %s for the archive: %s", s.store.cfg.Node, strings.TrimPrefix(err.Error(), runtime.ErrNoSpace.Error()+": "))
+		return model.Errorf(model.CodeConflict, "not enough disk space on node %s for the archive: %s",
+			s.store.cfg.Node, errorDetail(err, runtime.ErrNoSpace))
 	case runtime.IsUnavailable(err):
 		return s.store.cfg.Unavailable(err)
 	}
@@ -119,8 +133,9 @@ func (s *Service) importError(err error) error {
 
 // RemoveImage removes an image reference, and returns once the cluster has recorded the removal.
 func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...string) error {
+	_, shown := oci.CutScope(reference) // the name as users see it
+
 	err := s.store.cfg.Runtime.RemoveImage(ctx, reference, needed...)
-	_, shown := oci.CutScope(reference)
 	switch {
 	case err == nil:
 		return s.report(ctx)
@@ -142,13 +157,17 @@ func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...s
 // it returns "a run".
 func (s *Service) runsUsing(ctx context.Context, reference string) string {
 	list, err := s.store.cfg.Runtime.List(ctx)
+	if err != nil {
+		return "a run"
+	}
+
 	var runs []string
 	for _, c := range list {
 		if c.Image == reference {
 			runs = append(runs, c.ID)
 		}
 	}
-	if err != nil || len(runs) == 0 {
+	if len(runs) == 0 {
 		return "a run"
 	}
 	return "run " + strings.Join(runs, ", ")
