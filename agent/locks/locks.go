@@ -4,33 +4,34 @@ package locks
 
 import "sync"
 
-// Volume names a volume.
+// Volume returns the resource name for a volume.
 func Volume(id string) string { return "volume " + id }
 
-// Cache names a cache. Runs share it, so they take it with Adopt.
+// Cache returns the resource name for a job cache. Runs share caches, so they lock them with Adopt.
 func Cache(id string) string { return "cache " + id }
 
-// Instance names the host ports of an instance.
+// Instance returns the resource name for an instance's host ports.
 func Instance(id string) string { return "instance " + id }
 
-// Network names the network attachment of a run.
+// Network returns the resource name for a run's network attachment.
 func Network(run string) string { return "network " + run }
 
-// Table has the owners of each resource. Owners are ids of runs, or, for other work, names that can be shown in messages.
-// Table is safe for concurrent use.
+// Table records who holds each resource. An owner is a run ID or, for other work, a name that's fit to show in
+// messages. It's safe for concurrent use.
 type Table struct {
 	mu     sync.Mutex
-	owners map[string]map[string]bool // resource → owner
+	owners map[string]map[string]bool // the set of owners for each resource
 }
 
-// New returns a table without owners.
+// New returns an empty Table.
 func New() *Table { return &Table{owners: map[string]map[string]bool{}} }
 
-// TryLock locks all resources for owner, or none. TryLock returns another owner of
-// one of them, or "" on success.
+// TryLock locks all the resources for owner and returns "". If another owner holds any of them, it locks nothing and
+// returns that owner. It's fine to lock a resource that owner already holds.
 func (t *Table) TryLock(owner string, resources ...string) (other string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, resource := range resources {
 		for user := range t.owners[resource] {
 			if user != owner {
@@ -42,8 +43,8 @@ func (t *Table) TryLock(owner string, resources ...string) (other string) {
 	return ""
 }
 
-// Adopt adds an owner to resources that may have other owners. Adopt is for containers that the agent finds on the host:
-// they use their resources already, so they can't wait for a lock.
+// Adopt adds owner to the resources even if they have other owners. It's for shared resources, and for containers that
+// the agent finds on the host, which are already using their resources and can't wait for a lock.
 func (t *Table) Adopt(owner string, resources ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,7 +60,7 @@ func (t *Table) add(owner string, resources []string) {
 	}
 }
 
-// Unlock releases all resources of an owner.
+// Unlock releases every resource that owner holds.
 func (t *Table) Unlock(owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,7 +83,7 @@ func (t *Table) IsLocked(resources ...string) bool {
 	return false
 }
 
-// Reset releases all resources of all owners.
+// Reset releases every resource, whoever holds it.
 func (t *Table) Reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
