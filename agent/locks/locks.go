@@ -33,9 +33,9 @@ func (t *Table) TryLock(owner string, resources ...string) (other string) {
 	defer t.mu.Unlock()
 
 	for _, resource := range resources {
-		for user := range t.owners[resource] {
-			if user != owner {
-				return user
+		for holder := range t.owners[resource] {
+			if holder != owner {
+				return holder
 			}
 		}
 	}
@@ -65,7 +65,8 @@ func (t *Table) Unlock(owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for resource, owners := range t.owners {
-		if delete(owners, owner); len(owners) == 0 {
+		delete(owners, owner)
+		if len(owners) == 0 {
 			delete(t.owners, resource)
 		}
 	}
