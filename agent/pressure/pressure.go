@@ -18,13 +18,12 @@ import (
 )
 
 const (
-	// Interval is the time between two measurements.
+	// Interval is the time between measurements.
 	Interval = 2 * time.Second
-	// ShownFor is how long the pressure is reported after the kernel has killed or refused a process.
+	// ShownFor is how long pressure is still reported after the kernel has killed a process or refused to create one.
 	ShownFor = time.Hour
-	// MaxPause limits the pause after a report about a run, during which further changes aren't reported. The pause
-	// doubles with each report, because each report is an entry in the Raft log, and a program can cause changes without
-	// end.
+	// MaxPause is the longest wait between a report about a run and the next one. The wait doubles with each report,
+	// because every report becomes a Raft log entry, and a process could otherwise cause an endless stream of them.
 	MaxPause = time.Minute
 )
 
@@ -36,14 +35,15 @@ type Config struct {
 	Boottime func() time.Duration
 }
 
-// Watch measures the runs at each Interval until ctx ends, and reports changes.
+// Watch measures the runs every Interval and reports changes, until ctx is done.
 func Watch(ctx context.Context, cfg Config) {
 	runs := map[string]*runState{}
 	for ctx.Err() == nil {
-		current := map[string]*runState{}
+		current := map[string]*runState{} // replaces runs, which drops the ones that are gone
 		for _, a := range cfg.Runs() {
 			s := cmp.Or(runs[a.Run], &runState{})
 			current[a.Run] = s
+
 			measured, err := cfg.Measure(ctx, a.Run)
 			if err != nil {
 				continue // another part of the agent reports an unavailable container runtime
@@ -58,7 +58,7 @@ func Watch(ctx context.Context, cfg Config) {
 	}
 }
 
-// runState is what Watch remembers of a run. Times are on the boot clock.
+// runState is what Watch remembers about a run.
 type runState struct {
 	measured           bool
 	oomKills, refusals counter
@@ -66,14 +66,14 @@ type runState struct {
 	pause, nextReport  time.Duration // length and end of the pause after the latest report
 }
 
-// counter follows a counter of the kernel.
+// counter tracks one of the kernel's event counters.
 type counter struct {
 	value      int64
-	when       string // time of the latest increase, as text for the message
-	shownUntil time.Duration
+	when       string        // when the counter last increased, worded for the message
+	shownUntil time.Duration // on the boot clock
 }
 
-// set stores the present value, and reports whether the counter has increased within ShownFor.
+// set records the counter's current value, and reports whether it has increased within the last ShownFor.
 func (c *counter) set(value int64, when string, now time.Duration) bool {
 	if value > c.value {
 		*c = counter{value, when, now + ShownFor}
@@ -81,10 +81,13 @@ func (c *counter) set(value int64, when string, now time.Duration) bool {
 	return now < c.shownUntil
 }
 
-// update returns the report that follows from a measurement; nil: the cluster is up to date, or the report must wait.
+// update records a measurement and returns the report to send. It returns nil if the cluster is already up to date, or
+// if it's too soon for another report.
 func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) *model.RunReport {
 	reason, message := s.describe(a, measured, now)
-	if !s.measured && reason == a.ResourcePressure { // an earlier daemon has reported the pressure, with the right time
+	if !s.measured && reason == a.ResourcePressure {
+		// An earlier berthd already reported this. Treat the message as sent, because only the earlier one has the
+		// right time in it.
 		s.message = message
 	}
 
@@ -93,6 +96,7 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 		return nil
 	}
 
+	// Double the pause, or start over if the run has been quiet for a while.
 	if now > s.nextReport+MaxPause {
 		s.pause = 0
 	}
@@ -109,8 +113,8 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	}
 }
 
-// describe returns the reason for a run's most urgent resource pressure, and a message that covers all of it. Both are empty
-// without pressure.
+// describe updates the counters, and returns the reason for a run's most urgent resource pressure and a message that
+// covers all of it. Both are empty if there's no pressure.
 func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) (reason, message string) {
 	var parts []string
 	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }
@@ -118,6 +122,7 @@ func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressu
 	if s.measured {
 		when = "at " + words.ExactTime(time.Now())
 	}
+
 	if measured.Disk != runtime.DiskHasSpace {
 		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))
 	}
@@ -139,7 +144,7 @@ func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressu
 	return reason, strings.Join(parts, "; ")
 }
 
-// DescribeDisk says what the disk of a run lacks, and what to do.
+// DescribeDisk returns a message that says whether a run's disk is out of space or inodes, and what to do about it.
 func DescribeDisk(a *model.Assignment, disk runtime.DiskPressure) string {
 	problem := "is full"
 	if disk == runtime.DiskOutOfInodes {
