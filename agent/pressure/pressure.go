@@ -41,7 +41,10 @@ func Watch(ctx context.Context, cfg Config) {
 	for ctx.Err() == nil {
 		current := map[string]*runState{} // replaces runs, which drops the ones that are gone
 		for _, a := range cfg.Runs() {
-			s := cmp.Or(runs[a.Run], &runState{})
+			s := runs[a.Run]
+			if s == nil {
+				s = &runState{}
+			}
 			current[a.Run] = s
 
 			measured, err := cfg.Measure(ctx, a.Run)
@@ -60,10 +63,13 @@ func Watch(ctx context.Context, cfg Config) {
 
 // runState is what Watch remembers about a run.
 type runState struct {
-	measured           bool
-	oomKills, refusals counter
-	message            string        // of the latest report; empty: no pressure
-	pause, nextReport  time.Duration // length and end of the pause after the latest report
+	measured bool    // whether the run has been measured before
+	oomKills counter // processes killed for lack of memory
+	refusals counter // processes that couldn't be created because of the PID limit
+	// message is the latest report's message, or empty if there was no pressure.
+	message string
+	// pause is the minimum wait after the latest report, and nextReport is when it ends, on the boot clock.
+	pause, nextReport time.Duration
 }
 
 // counter tracks one of the kernel's event counters.
@@ -76,7 +82,7 @@ type counter struct {
 // set records the counter's current value, and reports whether it has increased within the last ShownFor.
 func (c *counter) set(value int64, when string, now time.Duration) bool {
 	if value > c.value {
-		*c = counter{value, when, now + ShownFor}
+		*c = counter{value: value, when: when, shownUntil: now + ShownFor}
 	}
 	return now < c.shownUntil
 }
@@ -90,9 +96,10 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 		// right time in it.
 		s.message = message
 	}
-
 	s.measured = true
-	if reason == a.ResourcePressure && message == s.message || now < s.nextReport {
+
+	upToDate := reason == a.ResourcePressure && message == s.message
+	if upToDate || now < s.nextReport {
 		return nil
 	}
 
@@ -100,10 +107,10 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	if now > s.nextReport+MaxPause {
 		s.pause = 0
 	}
-
-	s.message = message
 	s.pause = min(max(2*s.pause, Interval), MaxPause)
 	s.nextReport = now + s.pause
+
+	s.message = message
 	return &model.RunReport{
 		Run:     a.Run,
 		Epoch:   a.Epoch,
@@ -115,10 +122,17 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 
 // describe updates the counters, and returns the reason for a run's most urgent resource pressure and a message that
 // covers all of it. Both are empty if there's no pressure.
-func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) (reason, message string) {
+func (s *runState) describe(
+	a *model.Assignment, measured runtime.ResourcePressure, now time.Duration,
+) (reason, message string) {
+	// The checks below are in order of urgency, so the first reason wins.
 	var parts []string
-	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }
-	when := "earlier" // the counters may be older than this daemon
+	add := func(partReason, text string) {
+		reason = cmp.Or(reason, partReason)
+		parts = append(parts, text)
+	}
+
+	when := "earlier" // on the first measurement, the events may predate this berthd
 	if s.measured {
 		when = "at " + words.ExactTime(time.Now())
 	}
@@ -128,17 +142,20 @@ func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressu
 	}
 
 	if measured.IsShmFull {
-		add(model.ReasonShmFull, fmt.Sprintf("/dev/shm is full (%s), which causes bus errors. Delete files there or raise --shm-size",
+		add(model.ReasonShmFull, fmt.Sprintf(
+			"/dev/shm is full (%s), which causes bus errors. Delete files there or raise --shm-size",
 			words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB))))
 	}
 
-	if s.oomKills.set(measured.OOMKills, when, now) {
-		add(model.ReasonChildOOM, fmt.Sprintf("a process ran out of memory %s (limit %s, %d killed so far). Request more with --memory",
+	if recent := s.oomKills.set(measured.OOMKills, when, now); recent {
+		add(model.ReasonChildOOM, fmt.Sprintf(
+			"a process ran out of memory %s (limit %s, %d killed so far). Request more with --memory",
 			s.oomKills.when, words.Size(a.Resources.MemoryMiB), s.oomKills.value))
 	}
 
-	if s.refusals.set(measured.RefusedProcesses, when, now) {
-		add(model.ReasonPidsLimit, fmt.Sprintf("hit the process and thread limit (%d) %s. Raise it with --pids-limit",
+	if recent := s.refusals.set(measured.RefusedProcesses, when, now); recent {
+		add(model.ReasonPidsLimit, fmt.Sprintf(
+			"hit the process and thread limit (%d) %s. Raise it with --pids-limit",
 			a.Spec.MaxPids(a.Resources.CPUMilli), s.refusals.when))
 	}
 	return reason, strings.Join(parts, "; ")
@@ -150,5 +167,6 @@ func DescribeDisk(a *model.Assignment, disk runtime.DiskPressure) string {
 	if disk == runtime.DiskOutOfInodes {
 		problem = "is out of inodes (too many files)"
 	}
-	return fmt.Sprintf("%s volume %s. Delete files or request more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
+	size := words.Size(containerspec.DiskMiB(a))
+	return fmt.Sprintf("%s volume %s. Delete files or request more with --storage", size, problem)
 }
