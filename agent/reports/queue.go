@@ -10,15 +10,15 @@ import (
 	"berth/model"
 )
 
-// Queue sends reports in order and without loss. Waiting reports are merged: lists of changes are joined, and of the
-// parts that describe the present state of the host, such as its devices and images, only the latest version is sent.
-// Queue is safe for concurrent use.
+// Queue sends reports in order, without losing any. It merges the reports that are waiting: lists of changes are
+// concatenated, and for snapshots of the node's state, such as its devices and images, only the latest is kept. It's
+// safe for concurrent use.
 type Queue struct {
 	wake chan struct{}
 
 	mu           sync.Mutex
 	waiting      model.Report
-	lastAdded    uint64        // number of the latest report
+	lastAdded    uint64        // sequence number of the latest report
 	lastRecorded uint64        // the cluster has recorded all reports up to this number
 	recorded     chan struct{} // closed when lastRecorded changes
 }
@@ -44,6 +44,7 @@ func (q *Queue) Flush(ctx context.Context) error {
 	for q.lastRecorded < target {
 		recorded := q.recorded
 		q.mu.Unlock()
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -55,9 +56,9 @@ func (q *Queue) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Run passes batches to send until ctx ends. A failed batch is sent again, together
-// with newer reports; send must limit how often that happens. A batch that the cluster
-// refuses (IsRefusal) is never sent again unchanged.
+// Run passes batches of reports to send until ctx is done. If send fails, the batch is retried immediately along with
+// any newer reports, so send must do its own backoff. A batch that the cluster rejects (see IsRefusal) is never sent
+// again as is.
 func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report) error) {
 	var refused refusals
 	for ctx.Err() == nil {
@@ -79,6 +80,7 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			err = sendParts(ctx, replaceRefused(batch), &refused, send)
 		}
 
+		// A rejection marks the node as not ready, so restore its readiness afterward.
 		if err == nil {
 			if ready := refused.takeReadiness(); ready != nil {
 				err = sendParts(ctx, []model.Report{{Ready: ready}}, &refused, send)
@@ -95,8 +97,8 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 	}
 }
 
-// sendParts sends reports one by one, each until the cluster has recorded or refused the report. The only error is the end
-// of ctx.
+// sendParts sends reports one at a time, retrying each until the cluster records or rejects it. It fails only if ctx is
+// done.
 func sendParts(ctx context.Context, parts []model.Report, refused *refusals, send func(context.Context, model.Report) error) error {
 	for len(parts) > 0 {
 		switch err := send(ctx, parts[0]); {
@@ -113,7 +115,7 @@ func sendParts(ctx context.Context, parts []model.Report, refused *refusals, sen
 	return nil
 }
 
-// Reset drops all reports that aren't sent yet.
+// Reset drops all reports that haven't been sent yet.
 func (q *Queue) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -121,41 +123,42 @@ func (q *Queue) Reset() {
 	q.setRecorded(q.lastAdded)
 }
 
-// takeBatch returns as many changes as fit into one report, and the value that lastRecorded gets when the cluster has
-// recorded the batch. ok is false when the queue is empty.
+// takeBatch removes and returns as many waiting changes as fit in one report. last is what lastRecorded should be set
+// to once the cluster has recorded the batch. ok is false if the queue is empty.
 func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.lastRecorded == q.lastAdded {
 		return model.Report{}, 0, false
 	}
+
 	var complete bool
 	batch, q.waiting, complete = model.DivideReport(q.waiting)
 	if !complete {
+		// The merged reports can't be told apart, so none counts as recorded until the rest has been sent.
 		return batch, q.lastRecorded, true
 	}
 	return batch, q.lastAdded, true
 }
 
-// setRecorded wakes the callers of Flush. The caller holds mu.
+// setRecorded updates lastRecorded and wakes the callers of Flush. The caller must hold q.mu.
 func (q *Queue) setRecorded(last uint64) {
 	q.lastRecorded = last
 	close(q.recorded)
 	q.recorded = make(chan struct{})
 }
 
-// merge appends later to earlier. Of consecutive reports of one run in the same phase
-// merge keeps only the latest.
+// merge combines two reports into one that has the same effect as sending them in order.
 func merge(earlier, later model.Report) model.Report {
+	// A newer snapshot replaces an older one.
 	if later.Facts != nil {
 		earlier.Facts = later.Facts
 		earlier.RDMAWorkspaces = later.RDMAWorkspaces
 	}
-
 	if later.Lifetimes != nil {
 		earlier.Lifetimes = later.Lifetimes
 	}
-
 	earlier.Devices = cmp.Or(later.Devices, earlier.Devices)
 	earlier.Images = cmp.Or(later.Images, earlier.Images)
 	earlier.Ready = cmp.Or(later.Ready, earlier.Ready)
@@ -164,10 +167,11 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.BasicFacts = cmp.Or(later.BasicFacts, earlier.BasicFacts)
 	earlier.Idle = cmp.Or(later.Idle, earlier.Idle)
 	earlier.GPUMemory = cmp.Or(later.GPUMemory, earlier.GPUMemory)
+
+	// Changes accumulate.
 	for _, run := range later.Runs {
 		earlier.Runs = appendRun(earlier.Runs, run)
 	}
-
 	earlier.Released = append(earlier.Released, later.Released...)
 	earlier.Health = append(earlier.Health, later.Health...)
 	earlier.Volumes = append(earlier.Volumes, later.Volumes...)
@@ -176,6 +180,7 @@ func merge(earlier, later model.Report) model.Report {
 	return earlier
 }
 
+// appendRun adds next to runs. If that run's most recent report is for the same phase, next replaces it instead.
 func appendRun(runs []model.RunReport, next model.RunReport) []model.RunReport {
 	for i := len(runs) - 1; i >= 0; i-- {
 		if runs[i].Run != next.Run {

@@ -8,24 +8,25 @@ import (
 	"berth/model"
 )
 
-// The cluster refuses a whole report if one part is invalid, and marks the node as not ready. The queue then sends the
-// parts one by one, so that only the invalid part is lost, and finally reports again whether the node is ready. The parts
-// are, for example, the facts (the host's capacity and versions), the list of devices, and each change of a run.
+// If any part of a report is invalid, the cluster rejects the whole report and marks the node as not ready. The queue
+// then sends the parts one at a time, so that only the invalid one is lost, and finally reports the node's readiness
+// again. Examples of parts are the node's facts (its capacity and versions), its list of devices, and each change to a
+// run.
 
-// IsRefusal reports whether the cluster would answer the same report with the same error again.
+// IsRefusal reports whether err means that the cluster rejected a report, and would reject it again.
 func IsRefusal(err error) bool {
 	e, ok := errors.AsType[*model.Error](err)
 	return ok && (e.Code == model.CodeInvalid || e.Code == model.CodeRuleFailed)
 }
 
-// refusals tracks which parts of the node's state the cluster has refused.
+// refusals tracks which parts of the node's state the cluster has rejected.
 type refusals struct {
 	ready                    *model.Readiness // the latest readiness that the cluster has accepted
 	nodeNotReady             bool             // the cluster has made the node not ready because of a refusal
 	lacksFacts, lacksDevices bool             // the cluster has refused the latest facts, or the latest devices
 }
 
-// note stores the outcome of a report.
+// note records whether the cluster accepted or rejected a report.
 func (r *refusals) note(report *model.Report, refused bool) {
 	if report.Facts != nil {
 		r.lacksFacts = refused
@@ -40,21 +41,21 @@ func (r *refusals) note(report *model.Report, refused bool) {
 	r.nodeNotReady = r.nodeNotReady || refused
 }
 
-// takeReadiness returns the readiness to send again after a refusal has marked the node as not ready; nil: nothing is to
-// be sent. While the cluster lacks the facts or the devices, the node must stay not ready, because the cluster can't
-// place runs there correctly.
+// takeReadiness returns the readiness to resend after a rejection has marked the node as not ready, or nil if there's
+// nothing to send. The node must stay not ready as long as the cluster is missing its facts or devices, because runs
+// can't be placed correctly without them.
 func (r *refusals) takeReadiness() *model.Readiness {
 	if !r.nodeNotReady || r.lacksFacts || r.lacksDevices {
 		return nil
 	}
 	ready := r.ready
-	r.ready = nil // so that a refused readiness isn't sent again
+	r.ready = nil // if this readiness is rejected too, don't keep sending it
 	return ready
 }
 
-// replaceRefused returns the reports that take the place of a refused report, so that the cluster gets all that is valid.
-// A report with several parts is divided. The change of a run or of a device's health is sent without
-// its details. Other parts are dropped.
+// replaceRefused returns the reports to send in place of a rejected one, so that the cluster still gets everything
+// that's valid. A report with several parts is split up. A single change to a run or to a device's health is stripped
+// of its details. Any other single part is dropped.
 func replaceRefused(report model.Report) []model.Report {
 	if parts := divide(report); len(parts) > 1 {
 		return parts
@@ -85,32 +86,33 @@ func replaceRefused(report model.Report) []model.Report {
 			Severity: h.Severity,
 			Repair:   h.Repair,
 		}
-
 		if h.Message != "" {
 			short.Text = message.New(refused)
 		}
 
-		if reflect.DeepEqual(short, h) { // refused even without details: an older server may not know these two values
+		if reflect.DeepEqual(short, h) {
+			// It was rejected even without details. An older server may not know its severity or repair.
 			short.Severity = ""
 			short.Repair = ""
 		}
 		plain.Health = append(plain.Health, short)
 	}
 
-	// No detail is left to remove, so the report is dropped.
+	// If there was nothing left to strip, give up on the report.
 	if reflect.DeepEqual(plain, report) {
 		return nil
 	}
 	return divide(plain)
 }
 
-// divide returns a report for each part of a report, and for each entry of a list of changes. The parts have the order in
-// which the cluster applies the parts of one report.
+// divide splits a report into one report per part, with each entry in a list of changes counting as a part. They're
+// returned in the order in which the cluster would have applied them.
 func divide(report model.Report) (parts []model.Report) {
 	if report.Facts != nil {
 		parts = append(parts, model.Report{Facts: report.Facts, RDMAWorkspaces: report.RDMAWorkspaces})
 	}
 
+	// rest holds the fields that have no particular place in the order.
 	rest := report
 	rest.Facts = nil
 	rest.RDMAWorkspaces = nil
