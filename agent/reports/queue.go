@@ -99,9 +99,12 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 
 // sendParts sends reports one at a time, retrying each until the cluster records or rejects it. It fails only if ctx is
 // done.
-func sendParts(ctx context.Context, parts []model.Report, refused *refusals, send func(context.Context, model.Report) error) error {
+func sendParts(
+	ctx context.Context, parts []model.Report, refused *refusals, send func(context.Context, model.Report) error,
+) error {
 	for len(parts) > 0 {
-		switch err := send(ctx, parts[0]); {
+		err := send(ctx, parts[0])
+		switch {
 		case err == nil:
 			refused.note(&parts[0], false /* refused */)
 			parts = parts[1:]

@@ -21,9 +21,10 @@ func IsRefusal(err error) bool {
 
 // refusals tracks which parts of the node's state the cluster has rejected.
 type refusals struct {
-	ready                    *model.Readiness // the latest readiness that the cluster has accepted
-	nodeNotReady             bool             // the cluster has made the node not ready because of a refusal
-	lacksFacts, lacksDevices bool             // the cluster has refused the latest facts, or the latest devices
+	ready        *model.Readiness // the latest readiness that the cluster accepted
+	nodeNotReady bool             // a rejection has marked the node as not ready
+	lacksFacts   bool             // the latest facts were rejected
+	lacksDevices bool             // the latest list of devices was rejected
 }
 
 // note records whether the cluster accepted or rejected a report.
@@ -34,11 +35,13 @@ func (r *refusals) note(report *model.Report, refused bool) {
 	if report.Devices != nil {
 		r.lacksDevices = refused
 	}
-	if report.Ready != nil && !refused {
+
+	if refused {
+		r.nodeNotReady = true
+	} else if report.Ready != nil {
 		r.ready = report.Ready
 		r.nodeNotReady = false
 	}
-	r.nodeNotReady = r.nodeNotReady || refused
 }
 
 // takeReadiness returns the readiness to resend after a rejection has marked the node as not ready, or nil if there's
@@ -120,24 +123,39 @@ func divide(report model.Report) (parts []model.Report) {
 	rest.Health = nil
 	rest.ProgramErrors = nil
 	rest.Ready = nil
-	groups := []model.Report{{Devices: report.Devices}, {Health: report.Health}, {ProgramErrors: report.ProgramErrors}, rest, {Ready: report.Ready}}
-	for _, group := range groups {
-		all := reflect.ValueOf(group)
-		for i := range all.NumField() {
-			add := func(value reflect.Value) {
-				var part model.Report
-				reflect.ValueOf(&part).Elem().Field(i).Set(value)
-				parts = append(parts, part)
-			}
 
-			switch field := all.Field(i); {
-			case field.Kind() == reflect.Slice:
-				for at := range field.Len() {
-					add(field.Slice3(at, at+1, at+1))
-				}
-			case field.Kind() == reflect.Pointer && !field.IsNil():
-				add(field)
+	groups := []model.Report{
+		{Devices: report.Devices},
+		{Health: report.Health},
+		{ProgramErrors: report.ProgramErrors},
+		rest,
+		{Ready: report.Ready},
+	}
+	for _, group := range groups {
+		parts = append(parts, splitFields(group)...)
+	}
+	return parts
+}
+
+// splitFields returns one report for each non-nil pointer field in report, and one for each element of a slice field.
+// It uses reflection so that a new field in model.Report can't be forgotten.
+func splitFields(report model.Report) (parts []model.Report) {
+	add := func(fieldIndex int, value reflect.Value) {
+		var part model.Report
+		reflect.ValueOf(&part).Elem().Field(fieldIndex).Set(value)
+		parts = append(parts, part)
+	}
+
+	fields := reflect.ValueOf(report)
+	for i := range fields.NumField() {
+		field := fields.Field(i)
+		switch {
+		case field.Kind() == reflect.Slice:
+			for at := range field.Len() {
+				add(i, field.Slice3(at, at+1, at+1))
 			}
+		case field.Kind() == reflect.Pointer && !field.IsNil():
+			add(i, field)
 		}
 	}
 	return parts
