@@ -9,15 +9,19 @@ import (
 )
 
 const (
-	firstConnectTimeout = 10 * time.Millisecond // on loopback, a connection is either immediate or its SYN was dropped
-	maxBacklogWait      = 5 * time.Second       // less than the proxy's dial timeout, so that it learns the cause
+	// firstConnectTimeout is short because a loopback connection is immediate, unless its SYN was dropped.
+	firstConnectTimeout = 10 * time.Millisecond
+	// maxBacklogWait is shorter than the proxy's dial timeout, so that the proxy learns why the connection failed.
+	maxBacklogWait = 5 * time.Second
 )
 
 var errBacklogFull = model.Errorf(model.CodeTooManyRequests, "service is too busy to accept connections")
 
-// connect opens the connections for a service's requests one at a time. A wake releases all held requests at once, and
-// concurrent handshakes can overrun the listen backlog: they succeed, but the kernel resets them after the request is
-// sent, when it's too late to retry. A single handshake succeeds only if the backlog has room.
+// connect opens a connection to a port in a run's container.
+//
+// Connections for a service's requests are opened one at a time. When a service wakes up, all its held requests are
+// released at once, and concurrent handshakes can overrun the listen backlog: they succeed, but the kernel resets them
+// after the request is sent, when it's too late to retry. A single handshake succeeds only if the backlog has space.
 func (s *Server) connect(ctx context.Context, run string, port int, use model.PortUse) (net.Conn, error) {
 	if !use.IsRequest() {
 		return s.cfg.Networks.Dial(ctx, run, port)
@@ -32,7 +36,8 @@ func (s *Server) connect(ctx context.Context, run string, port int, use model.Po
 	}
 	defer unlock()
 
-	for timeout := firstConnectTimeout; ctx.Err() == nil; timeout *= 2 { // the kernel would wait a second to retry
+	// Retry with short timeouts, because the kernel would wait a full second before resending a dropped SYN.
+	for timeout := firstConnectTimeout; ctx.Err() == nil; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		conn, err := s.cfg.Networks.Dial(attempt, run, port)
 		hasTimedOut := err != nil && attempt.Err() != nil

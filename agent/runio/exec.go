@@ -15,16 +15,15 @@ import (
 	"berth/runtime"
 )
 
-// maxHelperError limits the error text of a helper in a container, in bytes.
+// maxHelperError is how many bytes of berth-helper's error output are kept.
 const maxHelperError = 4 << 10
 
-// Exec runs a command in a run's container until it exits or ctx ends, and returns
-// the exit code.
+// Exec runs a command in a run's container until it exits or ctx is done, and returns its exit code.
 func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	return s.exec(ctx, run, run, spec, streams)
 }
 
-// exec is Exec for a command whose limits and traffic are counted under a key.
+// exec is like Exec, but counts the command's limits and traffic under key instead of the run's ID.
 func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if spec.SSH {
 		if len(spec.Command) > 0 || spec.Terminal {
@@ -76,12 +75,14 @@ func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpe
 	return 0, model.Errorf(model.CodeInternal, "command failed: %v", redacted)
 }
 
-// countTraffic returns streams that add to the traffic of a run. The start of a command is a use too, except for a kept
-// terminal (a terminal of the web page that outlives its connection): a forgotten window connects again and again.
+// countTraffic wraps streams so that they count toward a run's traffic. Starting a command also counts as using the
+// run, except for a kept terminal, which is a web UI terminal that outlives its connection. A forgotten browser window
+// reconnects to those over and over.
 func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStreams) process.ExecStreams {
 	if !spec.IsKeptTerminal() {
 		t.noteUse()
 	}
+
 	if streams.Stdin != nil {
 		streams.Stdin = countedInput{streams.Stdin, t, spec.Terminal || spec.IsKeptTerminal()}
 	}
@@ -91,8 +92,9 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 	return streams
 }
 
-// CopyFrom writes a file or directory of a run's container to w as a tar archive. An empty path means $BERTH_RESULTS.
-// Colleagues may read the results, so these copies have limits of their own, and don't keep an idle run alive.
+// CopyFrom writes a file or directory in a run's container to w, as a tar archive. An empty path means $BERTH_RESULTS.
+// Other workspace members can read the results too, so those copies have separate limits and don't keep an idle run
+// alive.
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	key := run
 	if path == "" {
@@ -102,16 +104,16 @@ func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) er
 	return s.runHelper(ctx, run, key, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
 }
 
-// CopyTo unpacks a tar archive into a directory of a run's container.
+// CopyTo unpacks a tar archive into a directory in a run's container.
 func (s *Server) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
 	return s.runHelper(ctx, run, run, []string{"tar-in", dir}, process.ExecStreams{Stdin: r})
 }
 
-// maxListing limits the answer of berth-helper to ListFiles, in bytes.
+// maxListing is how many bytes of berth-helper's output ListFiles accepts.
 const maxListing = 4 << 20
 
-// ListFiles describes a file or directory of a run's container. Programs of the container can change the
-// answer of berth-helper, so ListFiles checks its form.
+// ListFiles describes a file or directory in a run's container. It validates berth-helper's output, because the
+// container's processes could tamper with it.
 func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.Listing, error) {
 	out := &limitedBuffer{limit: maxListing}
 	if err := s.runHelper(ctx, run, run, []string{"list", path}, process.ExecStreams{Stdout: out}); err != nil {
@@ -124,8 +126,8 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 	return l, nil
 }
 
-// runHelper runs berth-helper in a container. An error contains what the helper
-// wrote to stderr.
+// runHelper runs berth-helper in a run's container. args are its subcommand and path. If the helper fails, the error
+// includes what it wrote to stderr.
 func (s *Server) runHelper(ctx context.Context, run, key string, args []string, streams process.ExecStreams) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr
@@ -140,8 +142,7 @@ func (s *Server) runHelper(ctx context.Context, run, key string, args []string, 
 	return model.Errorf(model.CodeInvalid, "in the container: %v", s.cfg.Runs.Redact(run, errors.New(text)))
 }
 
-// limitedBuffer keeps the first limit bytes that are written to it. limitedBuffer
-// is safe for concurrent use.
+// limitedBuffer keeps the first limit bytes written to it, and discards the rest. It's safe for concurrent use.
 type limitedBuffer struct {
 	limit int
 	mu    sync.Mutex

@@ -12,15 +12,15 @@ import (
 	"berth/model"
 )
 
-// Starting a command needs about 0.1 s of a core of the host, outside of the limits of the container. Therefore the
-// rate of starts is limited for each run. The limit is a token bucket.
+// Each run's commands are rate limited with a token bucket, because starting one takes about 0.1s of host CPU time
+// that the container's limits don't cover.
 const (
 	execInterval = 500 * time.Millisecond
 	execBurst    = 60
 )
 
-// requestKind is a kind of requests with a limit for each run. Each open request needs processes, open
-// files or memory of the host.
+// requestKind is a kind of request with its own per-run limit. The limits exist because every open request uses
+// processes, file descriptors or memory on the host.
 type requestKind struct {
 	name string // plural, for messages
 	max  int
@@ -34,20 +34,21 @@ var (
 	logRequests     = requestKind{"log streams", 64}
 )
 
-// limiter limits the requests of users to each run. The zero value is ready.
+// limiter limits users' requests to each run. The zero value is ready to use.
 type limiter struct {
 	mu   sync.Mutex
 	runs map[string]*runRequests
 }
 
+// runRequests is the limiter's state for one run.
 type runRequests struct {
 	open    map[requestKind]int
 	starts  *rate.Limiter
 	traffic traffic
 }
 
-// open counts a request until end is called. The error is an API error if the run has too many requests of
-// the kind.
+// open counts a request as open until end is called, which is safe to do more than once. It returns an API error if
+// the run already has too many requests of this kind.
 func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,6 +69,7 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	}), nil
 }
 
+// count returns how many requests of a kind are open for a run.
 func (l *limiter) count(run string, kind requestKind) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,14 +79,14 @@ func (l *limiter) count(run string, kind requestKind) int {
 	return 0
 }
 
-// trafficOf returns the traffic of a run. The result stays valid while the run has an open request.
+// trafficOf returns a run's traffic record. The pointer stays valid as long as the run has an open request.
 func (l *limiter) trafficOf(run string) *traffic {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return &l.find(run).traffic
 }
 
-// hasTraffic reports whether users have used the connections of a run lately.
+// hasTraffic reports whether anyone has used a run's connections recently.
 func (l *limiter) hasTraffic(run string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,18 +94,20 @@ func (l *limiter) hasTraffic(run string) bool {
 	return r != nil && r.traffic.isRecent()
 }
 
-// waitForStart waits until the run may start another command.
+// waitForStart waits until the rate limit allows the run to start another command.
 func (l *limiter) waitForStart(ctx context.Context, run string) error {
 	l.mu.Lock()
 	starts := l.find(run).starts
 	l.mu.Unlock()
+
 	if err := starts.Wait(ctx); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil
 }
 
-// find returns the requests of a run, and forgets the runs without requests. The caller holds mu.
+// find returns a run's state, creating it if necessary. It also drops the state of other runs that have gone quiet.
+// The caller must hold l.mu.
 func (l *limiter) find(run string) *runRequests {
 	maps.DeleteFunc(l.runs, func(other string, r *runRequests) bool {
 		return other != run && len(r.open) == 0 && r.starts.Tokens() >= execBurst && !r.traffic.isRecent()
@@ -112,7 +116,6 @@ func (l *limiter) find(run string) *runRequests {
 	if l.runs == nil {
 		l.runs = map[string]*runRequests{}
 	}
-
 	if l.runs[run] == nil {
 		l.runs[run] = &runRequests{
 			open:   map[requestKind]int{},

@@ -10,28 +10,30 @@ import (
 	"berth/runtime/crilog"
 )
 
-// lineWriter gets a log in pieces of any size, and writes the output in the log to w.
-// The log has the format of CRI: each record has a time, and a line of output or a part of a line.
+// lineWriter decodes a log that's written to it in chunks of any size, and writes the run's output to w. The log is in
+// CRI format, where each record has a timestamp and all or part of a line.
 type lineWriter struct {
 	w           io.Writer
-	showNumbers bool      // write the number before each line
-	showTimes   bool      // write the time before each line
-	since       time.Time // leave out the lines that were written earlier
+	showNumbers bool      // prefix each line with its number
+	showTimes   bool      // prefix each line with its timestamp
+	since       time.Time // skip lines written before this time
 
-	number    int    // of the current line, from 1
-	rest      []byte // a record that isn't complete
-	isMidLine bool   // the last record was partial
+	number    int    // the current line's number, starting at 1
+	rest      []byte // the start of a record whose end hasn't been written yet
+	isMidLine bool   // the last record held only part of a line
 	skipped   bool   // the current line is older than since
 }
 
 func (l *lineWriter) Write(p []byte) (int, error) {
 	l.rest = append(l.rest, p...)
-	end := bytes.LastIndexByte(l.rest, '\n') + 1
+	end := bytes.LastIndexByte(l.rest, '\n') + 1 // just past the last complete record
+
 	var out bytes.Buffer
 	for line := range bytes.Lines(l.rest[:end]) {
 		record := crilog.Parse(line)
 		if !l.isMidLine {
-			written := record.Time.Truncate(time.Millisecond) // as in the output
+			// This record starts a new line. Compare its time at the precision that users see.
+			written := record.Time.Truncate(time.Millisecond)
 			l.skipped = written.Before(l.since)
 			l.number++
 			if l.showNumbers && !l.skipped {
@@ -57,7 +59,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// endLine ends the current line, if it isn't complete.
+// endLine writes a newline if the output is in the middle of a line.
 func (l *lineWriter) endLine() error {
 	wasShown := l.isMidLine && !l.skipped
 	l.isMidLine = false

@@ -12,14 +12,15 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// Parameters for following a log.
+// While following a log, the pause between reads grows from firstPause to PollInterval. It starts small so that a
+// short job's output doesn't wait a whole interval.
 const (
 	PollInterval = 100 * time.Millisecond // longest pause between reads of the file
 	firstPause   = 4 * time.Millisecond   // a short job doesn't wait a whole interval
 )
 
-// Logs writes the part of a run's output that spec selects to w. With spec.Follow, Logs continues until
-// the container has ended.
+// Logs writes the part of a run's output that spec selects to w. If spec.Follow is set, it keeps going until the
+// container has exited.
 func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	if s.isUnknownRun(run) {
 		return model.Errorf(model.CodeNotFound, "no logs for this run on node %s", s.cfg.Node).
@@ -79,6 +80,7 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 	}
 }
 
+// logError converts an error from reading a log to an API error. If ctx is done, it returns ctx's error instead.
 func (s *Server) logError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -86,7 +88,7 @@ func (s *Server) logError(ctx context.Context, err error) error {
 	return model.Errorf(model.CodeInternal, "can't read the run's logs on node %s: %v", s.cfg.Node, err)
 }
 
-// isUnknownRun reports whether this host has neither the run nor its output.
+// isUnknownRun reports whether this node has neither the run nor its log.
 func (s *Server) isUnknownRun(run string) bool {
 	if s.cfg.Runs.IsManaged(run) {
 		return false

@@ -13,7 +13,7 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// tailWindow is the size of a read from the end of a file.
+// tailWindow is how many bytes are read at a time from the end of a log. It's larger than any one record.
 const tailWindow = 64 << 10
 
 // logReader copies the output of one run, which `berth-helper log` writes to a file of
@@ -21,26 +21,28 @@ const tailWindow = 64 << 10
 type logReader struct {
 	path string
 	out  lineWriter
-	file *os.File // nil: not created yet
-	// readUntil is the time of the last record before file, or zero if there is none.
+	// file is the log file being read, or nil if it hasn't been created yet.
+	file *os.File
+	// readUntil is the time of the last record in the file that came before file, or zero if there is none.
 	readUntil time.Time
 }
 
-func (r *logReader) close() { r.file.Close() } // harmless for nil
+func (r *logReader) close() { r.file.Close() } // safe if file is nil
 
-// copyTail writes the last lines of the rotated and the current log; a negative
-// number means all lines.
+// copyTail writes the given number of lines from the end of the log, including the rotated file if necessary. If lines
+// is negative, it writes them all.
 func (r *logReader) copyTail(lines int) error {
 	rotated, current, err := logwriter.Open(r.path)
 	if err != nil {
 		return err
 	}
-	defer rotated.Close() // harmless for nil
+	defer rotated.Close() // safe if rotated is nil
 	r.file = current
 	if r.readUntil, err = lastRecordTime(rotated); err != nil {
 		return err
 	}
 
+	// Take as many lines as possible from the current file, and the rest from the rotated one.
 	start, missing, err := tailStart(r.file, lines)
 	if err != nil {
 		return err
@@ -49,13 +51,15 @@ func (r *logReader) copyTail(lines int) error {
 	if err != nil {
 		return err
 	}
+
 	if err := r.copyFrom(rotated, rotatedStart); err != nil {
 		return err
 	}
 	return r.copyFrom(r.file, start)
 }
 
-// copyFrom writes a file from an offset on. A nil file is empty. The lines before the offset count for the numbers of the lines.
+// copyFrom writes the contents of file, starting at offset. The lines before offset still count toward the line
+// numbers. A nil file is treated as empty.
 func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	if file == nil {
 		return nil
@@ -76,7 +80,7 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	return err
 }
 
-// copyNew writes the output since the last call. copyNew follows rotations.
+// copyNew writes the output that has been logged since the last call, following the log across rotations.
 func (r *logReader) copyNew() (written int64, err error) {
 	for {
 		if r.file == nil {
@@ -85,7 +89,8 @@ func (r *logReader) copyNew() (written int64, err error) {
 			}
 		}
 
-		rotated, err := r.isRotated() // checked before the read: a rotated file doesn't grow
+		// Check for rotation before reading. A rotated file no longer grows, so the read then gets all of it.
+		rotated, err := r.isRotated()
 		if err != nil {
 			return written, err
 		}
@@ -98,21 +103,21 @@ func (r *logReader) copyNew() (written int64, err error) {
 		if r.readUntil, err = lastRecordTime(r.file); err != nil {
 			return written, err
 		}
-
 		r.file.Close()
 		r.file = nil
 		r.out.rest = nil
 	}
 }
 
-// openNext opens the current file, if there is one. A slow client may have missed whole files since the previous one, so
-// openNext first writes what's left of them in the rotated file, including the note about dropped output.
+// openNext opens the current log file, if there is one. A slow client may have missed entire files since the previous
+// one, so it first writes what's left of them in the rotated file, including the note about dropped output.
 func (r *logReader) openNext() error {
 	rotated, current, err := logwriter.Open(r.path)
 	if err != nil {
 		return err
 	}
-	defer rotated.Close() // harmless for nil
+	defer rotated.Close() // safe if rotated is nil
+
 	r.file = current
 	if current == nil || rotated == nil {
 		return nil
@@ -129,9 +134,9 @@ func (r *logReader) openNext() error {
 	return err
 }
 
-// findRecordsAfter returns the offsets of the records at the end of a file that were written after a time.
+// findRecordsAfter returns the byte range of the records at the end of file that were written after the given time.
 func findRecordsAfter(file *os.File, after time.Time) (start, end int64, err error) {
-	records := bufio.NewReaderSize(file, tailWindow) // larger than a record
+	records := bufio.NewReaderSize(file, tailWindow)
 	for {
 		record, err := records.ReadSlice('\n')
 		if errors.Is(err, io.EOF) {
@@ -148,11 +153,12 @@ func findRecordsAfter(file *os.File, after time.Time) (start, end int64, err err
 	}
 }
 
-// lastRecordTime returns when the last record of a file was written. A nil file is empty.
+// lastRecordTime returns when a file's last record was written. It returns the zero time for a nil file.
 func lastRecordTime(file *os.File) (time.Time, error) {
 	if file == nil {
 		return time.Time{}, nil
 	}
+
 	info, err := file.Stat()
 	if err != nil {
 		return time.Time{}, err
@@ -162,6 +168,7 @@ func lastRecordTime(file *os.File) (time.Time, error) {
 	if _, err := file.ReadAt(tail, info.Size()-int64(len(tail))); err != nil {
 		return time.Time{}, err
 	}
+
 	var last []byte
 	for record := range bytes.Lines(tail) {
 		last = record
@@ -169,8 +176,8 @@ func lastRecordTime(file *os.File) (time.Time, error) {
 	return crilog.Parse(last).Time, nil
 }
 
-// isRotated reports whether the open file was rotated. If the file was truncated,
-// isRotated seeks to its beginning.
+// isRotated reports whether the open file has been rotated. If it has been truncated instead, isRotated seeks back to
+// its start.
 func (r *logReader) isRotated() (bool, error) {
 	open, err := r.file.Stat()
 	if err != nil {
@@ -191,13 +198,13 @@ func (r *logReader) isRotated() (bool, error) {
 
 	current, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil // the new file isn't created yet, or the log was deleted
+		return false, nil // the new file hasn't been created yet, or the log was deleted
 	}
 	return err == nil && !os.SameFile(open, current), err
 }
 
-// tailStart returns the offset of the last lines of a file, and how many of the requested lines the file lacks. A
-// negative value of lines means all lines.
+// tailStart returns the offset at which the given number of lines at the end of file begin. If the file has fewer
+// lines, missing is how many it's short by. A negative number asks for all lines, and is returned as missing.
 func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	if file == nil || lines < 0 {
 		return 0, lines, nil
@@ -208,6 +215,7 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 		return end, 0, err
 	}
 
+	// Search larger and larger windows at the end of the file, until one has enough lines or covers the whole file.
 	for window := int64(tailWindow); ; window *= 4 {
 		begin := max(0, end-window)
 		found, _, err := findLine(file, begin, end, -1)
@@ -221,9 +229,10 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	}
 }
 
-// findLine returns how many lines begin in a part of a file, or stops at the line with the given index (from 0) and
-// returns its offset. With index -1, findLine only counts. The file has records in the CRI log format: each record ends
-// with \n, and one line of output can span several records.
+// findLine scans the lines that start between the offsets begin and end, and returns the offset of the one with the
+// given zero-based index. If index is countOnly, it scans them all and returns how many there are.
+//
+// The file is in CRI log format: each record ends with a newline, and one line of output can span several records.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
 	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow) // larger than a record
 	isStart := begin == 0
@@ -243,7 +252,7 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 			lines++
 		}
 
-		// The part may begin within a record, so it is unknown whether that first record ends a line.
+		// The range may begin in the middle of a record. There's no telling whether that first record ends a line.
 		isStart = (begin == 0 || offset > begin) && !crilog.Parse(record).IsPartial
 		offset += int64(len(record))
 	}

@@ -12,21 +12,22 @@ import (
 	"berth/runtime"
 )
 
-// Runs has the state of the runs of this host. Errors are API errors.
+// Runs provides the state of this node's runs. Its methods return API errors.
 type Runs interface {
-	// WaitUntilSynced waits until an agent that has just started knows its runs.
+	// WaitUntilSynced waits for a newly started agent to load its runs.
 	WaitUntilSynced(ctx context.Context) error
-	// CheckRunning returns an error unless the container of the run is running.
+	// CheckRunning returns an error unless the run's container is running.
 	CheckRunning(ctx context.Context, run string) error
-	// AdmitRequest is called for each request to a service, once OpenRequests counts it. It fails if the run is stopping.
+	// AdmitRequest is called for each request to a service, after it's been counted in OpenRequests. It fails if the
+	// run is stopping.
 	AdmitRequest(run string) error
 	// HasEnded reports whether the run's process has exited, or will never start.
 	HasEnded(run string) bool
 	// HasLogWriter reports whether the run's log may still get more output.
 	HasLogWriter(run string) bool
-	// IsManaged reports whether a run or a container has this id.
+	// IsManaged reports whether the agent knows of a run or container with this ID.
 	IsManaged(id string) bool
-	// Redact removes the secrets of the run from an error.
+	// Redact removes the run's secrets from an error message.
 	Redact(run string, err error) error
 }
 
@@ -37,23 +38,22 @@ type Config struct {
 	Runtime  runtime.Runtime
 	Networks runtime.Networks
 	LogPath  func(run string) string
-	// Unavailable returns the API error for a runtime that didn't answer.
+	// Unavailable converts an error from an unresponsive runtime to an API error.
 	Unavailable func(err error) error
 }
 
-// Server serves the requests of users for the runs of one host. All methods return
-// API errors and are safe for concurrent use.
+// Server handles users' requests for one node's runs. Its methods return API errors, and are safe for concurrent use.
 type Server struct {
 	cfg    Config
 	limits limiter
 
-	connecting keylock.Locks // by run
+	connecting keylock.Locks // keyed by run ID
 }
 
 // New returns a Server.
 func New(cfg Config) *Server { return &Server{cfg: cfg} }
 
-// Dial connects to a port on the loopback address of a run's container.
+// Dial connects to a port on the loopback address inside a run's container.
 func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error) {
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return nil, err
@@ -86,6 +86,7 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 		return endStream, err
 	}
 
+	// An event stream can stay open indefinitely, so it counts as a request only at first.
 	endRequest, err := s.openRequest(run)
 	if err != nil {
 		endStream()
@@ -96,6 +97,8 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 	return func() { timer.Stop(); endRequest(); endStream() }, nil
 }
 
+// openRequest admits a request to a service, and counts it as open until end is called. It's safe to call end more
+// than once.
 func (s *Server) openRequest(run string) (end func(), err error) {
 	uncount, err := s.limits.open(run, serviceRequests)
 	if err != nil {
@@ -105,6 +108,7 @@ func (s *Server) openRequest(run string) (end func(), err error) {
 		uncount()
 		return nil, err
 	}
+
 	traffic := s.limits.trafficOf(run)
 	return sync.OnceFunc(func() { traffic.noteUse(); uncount() }), nil
 }
@@ -112,9 +116,9 @@ func (s *Server) openRequest(run string) (end func(), err error) {
 // OpenRequests returns the number of requests that a service is working on.
 func (s *Server) OpenRequests(run string) int { return s.limits.count(run, serviceRequests) }
 
-// LastUse returns the time of the latest activity that HasTraffic reports. It may be zero if HasTraffic is false.
+// LastUse returns the time of the latest activity that counts for HasTraffic. It may be zero if HasTraffic is false.
 func (s *Server) LastUse(run string) time.Time { return s.limits.trafficOf(run).lastUse() }
 
-// HasTraffic reports whether a user has started a command in the container of a run within the last minute, has typed in
-// a terminal, or has sent or fetched data.
+// HasTraffic reports whether a user has started a command, typed in a terminal, or transferred data to or from a run's
+// container within the last minute.
 func (s *Server) HasTraffic(run string) bool { return s.limits.hasTraffic(run) }

@@ -8,7 +8,8 @@ import (
 	"berth/model"
 )
 
-// countedStream is a connection to a port. It records activity as its model.PortUse says, and calls end when it's closed.
+// countedStream is a connection to a container's port that records its activity in traffic. What counts as activity
+// depends on use. Closing it calls end.
 type countedStream struct {
 	net.Conn
 	use     model.PortUse
@@ -46,7 +47,8 @@ func (s *countedStream) Close() error {
 	return s.Conn.Close()
 }
 
-// CloseWrite does nothing if the connection can't close its sending side alone: Close would cut off the answer.
+// CloseWrite closes the sending side of the connection. If the connection doesn't support that, it does nothing,
+// because a full Close would cut off the response.
 func (s *countedStream) CloseWrite() error {
 	if stream, ok := s.Conn.(model.Stream); ok {
 		return stream.CloseWrite()

@@ -6,25 +6,26 @@ import (
 	"time"
 )
 
-// An open connection alone is no use of a run, because people forget shells and forwarded ports. Only traffic is a use.
-
-// The bytes of a run within trafficWindow that count as a use. The keep-alive messages of SSH have less than 300 bytes a
-// minute, and each key has at least 36. The output of a forgotten top or watch has some KiB a minute.
+// An open connection doesn't mean that a run is in use, because people forget about shells and forwarded ports. A run
+// counts as used once it gets usedInput bytes or sends usedOutput bytes within trafficWindow.
 const (
 	trafficWindow = time.Minute
-	usedInput     = 512
-	usedOutput    = 1 << 20
+	// SSH keepalives add up to less than 300 bytes a minute, while each keystroke takes at least 36.
+	usedInput = 512
+	// A forgotten top or watch produces a few KiB a minute.
+	usedOutput = 1 << 20
 )
 
-// traffic records when users have last used the connections of a run. The zero value is ready, and all methods are safe
-// for concurrent use.
+// traffic records when a run's connections were last used. The zero value is ready to use, and it's safe for
+// concurrent use.
 type traffic struct {
 	mu            sync.Mutex
 	windowStart   time.Time
-	input, output int // bytes since windowStart
+	input, output int // bytes since windowStart or the last use
 	usedAt        time.Time
 }
 
+// add counts bytes sent to and from the run, and records a use if either total reaches its threshold.
 func (t *traffic) add(input, output int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,11 +46,11 @@ func (t *traffic) add(input, output int) {
 	}
 }
 
-// noteUse records a use whatever its size, such as a key in a terminal.
+// noteUse records activity that counts however small it is, such as a keystroke in a terminal.
 func (t *traffic) noteUse() { t.add(usedInput, 0) }
 
-// isRecent reports whether the last use was within trafficWindow, which is longer than the interval of the checks for idle
-// runs.
+// isRecent reports whether the last use was within trafficWindow. That's longer than the interval between checks for
+// idle runs, so no use is missed.
 func (t *traffic) isRecent() bool { return time.Since(t.lastUse()) < trafficWindow }
 
 func (t *traffic) lastUse() time.Time {
@@ -58,7 +59,7 @@ func (t *traffic) lastUse() time.Time {
 	return t.usedAt
 }
 
-// countedInput counts the input of a command.
+// countedInput counts a command's input as traffic. In a terminal, any input at all is a use.
 type countedInput struct {
 	io.Reader
 	traffic    *traffic
@@ -75,7 +76,7 @@ func (i countedInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// countedOutput counts the output of a command.
+// countedOutput counts a command's output as traffic.
 type countedOutput struct {
 	io.Writer
 	traffic *traffic
