@@ -40,9 +40,9 @@ func (s *Server) connect(ctx context.Context, run string, port int, use model.Po
 	for timeout := firstConnectTimeout; ctx.Err() == nil; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		conn, err := s.cfg.Networks.Dial(attempt, run, port)
-		hasTimedOut := err != nil && attempt.Err() != nil
+		timedOut := err != nil && attempt.Err() != nil
 		cancel()
-		if !hasTimedOut {
+		if !timedOut {
 			return conn, err
 		}
 	}

@@ -19,15 +19,20 @@ import (
 const maxHelperError = 4 << 10
 
 // Exec runs a command in a run's container until it exits or ctx is done, and returns its exit code.
-func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+func (s *Server) Exec(
+	ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams,
+) (int, error) {
 	return s.exec(ctx, run, run, spec, streams)
 }
 
 // exec is like Exec, but counts the command's limits and traffic under key instead of the run's ID.
-func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+func (s *Server) exec(
+	ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams,
+) (int, error) {
 	if spec.SSH {
 		if len(spec.Command) > 0 || spec.Terminal {
-			return 0, model.InvalidField("ssh", "can't be combined with a command or terminal (the SSH client requests those)")
+			return 0, model.InvalidField("ssh",
+				"can't be combined with a command or terminal (the SSH client requests those)")
 		}
 		spec.Command = []string{runtime.HelperPath, "ssh"}
 		spec.SSH = false
@@ -84,7 +89,8 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 	}
 
 	if streams.Stdin != nil {
-		streams.Stdin = countedInput{streams.Stdin, t, spec.Terminal || spec.IsKeptTerminal()}
+		terminal := spec.Terminal || spec.IsKeptTerminal()
+		streams.Stdin = countedInput{streams.Stdin, t, terminal}
 	}
 	if streams.Stdout != nil {
 		streams.Stdout = countedOutput{streams.Stdout, t}
@@ -119,11 +125,13 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 	if err := s.runHelper(ctx, run, run, []string{"list", path}, process.ExecStreams{Stdout: out}); err != nil {
 		return nil, err
 	}
-	l := new(listing.Listing)
-	if err := json.Unmarshal([]byte(out.String()), l); err != nil || len(l.Entries) > listing.MaxEntries {
+
+	var files listing.Listing
+	err := json.Unmarshal([]byte(out.String()), &files)
+	if err != nil || len(files.Entries) > listing.MaxEntries {
 		return nil, model.Errorf(model.CodeInternal, "berth-helper returned an invalid file list")
 	}
-	return l, nil
+	return &files, nil
 }
 
 // runHelper runs berth-helper in a run's container. args are its subcommand and path. If the helper fails, the error
@@ -131,13 +139,19 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 func (s *Server) runHelper(ctx context.Context, run, key string, args []string, streams process.ExecStreams) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr
-	code, err := s.exec(ctx, run, key, process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}, streams)
-	if err != nil || code == 0 {
+	spec := process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}
+	code, err := s.exec(ctx, run, key, spec, streams)
+	if err != nil {
 		return err
 	}
+	if code == 0 {
+		return nil
+	}
+
 	text := stderr.String()
 	if text == "" {
-		return model.Errorf(model.CodeInternal, "berth-helper %s %s exited with code %d and no error message", args[0], args[1], code)
+		return model.Errorf(model.CodeInternal, "berth-helper %s %s exited with code %d and no error message",
+			args[0], args[1], code)
 	}
 	return model.Errorf(model.CodeInvalid, "in the container: %v", s.cfg.Runs.Redact(run, errors.New(text)))
 }
@@ -152,7 +166,8 @@ type limitedBuffer struct {
 func (s *limitedBuffer) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.text = append(s.text, p[:min(len(p), s.limit-len(s.text))]...)
+	keep := min(len(p), s.limit-len(s.text))
+	s.text = append(s.text, p[:keep]...)
 	return len(p), nil
 }
 

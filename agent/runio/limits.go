@@ -1,7 +1,6 @@
 package runio
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"sync"
@@ -63,7 +62,8 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	return sync.OnceFunc(func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if r.open[kind]--; r.open[kind] == 0 {
+		r.open[kind]--
+		if r.open[kind] == 0 {
 			delete(r.open, kind)
 		}
 	}), nil
@@ -101,7 +101,10 @@ func (l *limiter) waitForStart(ctx context.Context, run string) error {
 	l.mu.Unlock()
 
 	if err := starts.Wait(ctx); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+		if cause := context.Cause(ctx); cause != nil {
+			return cause
+		}
+		return err
 	}
 	return nil
 }
@@ -110,7 +113,11 @@ func (l *limiter) waitForStart(ctx context.Context, run string) error {
 // The caller must hold l.mu.
 func (l *limiter) find(run string) *runRequests {
 	maps.DeleteFunc(l.runs, func(other string, r *runRequests) bool {
-		return other != run && len(r.open) == 0 && r.starts.Tokens() >= execBurst && !r.traffic.isRecent()
+		if other == run || len(r.open) > 0 {
+			return false
+		}
+		bucketFull := r.starts.Tokens() >= execBurst
+		return bucketFull && !r.traffic.isRecent()
 	})
 
 	if l.runs == nil {

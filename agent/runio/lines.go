@@ -49,8 +49,8 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 		}
 		l.isMidLine = record.IsPartial
 	}
-
 	l.rest = append(l.rest[:0], l.rest[end:]...)
+
 	if out.Len() > 0 {
 		if _, err := l.w.Write(out.Bytes()); err != nil {
 			return 0, err

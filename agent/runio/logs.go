@@ -15,8 +15,10 @@ import (
 // While following a log, the pause between reads grows from firstPause to PollInterval. It starts small so that a
 // short job's output doesn't wait a whole interval.
 const (
-	PollInterval = 100 * time.Millisecond // longest pause between reads of the file
-	firstPause   = 4 * time.Millisecond   // a short job doesn't wait a whole interval
+	PollInterval = 100 * time.Millisecond
+	firstPause   = 4 * time.Millisecond
+	// The pause grows by 1/pauseGrowthDivisor of the time spent following.
+	pauseGrowthDivisor = 16
 )
 
 // Logs writes the part of a run's output that spec selects to w. If spec.Follow is set, it keeps going until the
@@ -56,26 +58,33 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 
 // follow copies new output until the log is complete. The last lines may arrive after the process has exited.
 func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
-	began := time.Now()
-	for lastActive := began; ; {
-		hasEnded := s.cfg.Runs.HasEnded(run) // checked before the read, so that the read includes the last output
-		complete := hasEnded && !s.cfg.Runs.HasLogWriter(run)
+	backoffStart := time.Now()
+	lastActive := backoffStart
+	for {
+		// Check the run's state before reading, so that the read is sure to include its last output.
+		ended := s.cfg.Runs.HasEnded(run)
+		complete := ended && !s.cfg.Runs.HasLogWriter(run)
+
 		n, err := log.copyNew()
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
 
-		if n > 0 || !hasEnded {
+		// Stop once the run has ended and there's nothing new. If its log writer is still around, give that
+		// DrainTime to finish.
+		if n > 0 || !ended {
 			lastActive = time.Now()
 		} else if complete || time.Since(lastActive) > logwriter.DrainTime {
 			return nil
 		}
 
-		if hasEnded {
-			began = lastActive
+		// Once the run has ended, go back to short pauses, since the rest of the log is about to arrive.
+		if ended {
+			backoffStart = lastActive
 		}
 		if !complete {
-			retry.Sleep(ctx, min(firstPause+time.Since(began)/16, PollInterval), nil)
+			pause := firstPause + time.Since(backoffStart)/pauseGrowthDivisor
+			retry.Sleep(ctx, min(pause, PollInterval), nil)
 		}
 	}
 }

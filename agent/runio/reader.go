@@ -16,8 +16,11 @@ import (
 // tailWindow is how many bytes are read at a time from the end of a log. It's larger than any one record.
 const tailWindow = 64 << 10
 
-// logReader copies the output of one run, which `berth-helper log` writes to a file of
-// limited size with one rotated file. The log needn't exist yet.
+// countOnly is the index to pass to findLine to count lines without looking for one.
+const countOnly = -1
+
+// logReader copies one run's output from its log. `berth-helper log` writes the log to a file of limited size, and
+// keeps one older, rotated file. The log doesn't have to exist yet.
 type logReader struct {
 	path string
 	out  lineWriter
@@ -38,7 +41,9 @@ func (r *logReader) copyTail(lines int) error {
 	}
 	defer rotated.Close() // safe if rotated is nil
 	r.file = current
-	if r.readUntil, err = lastRecordTime(rotated); err != nil {
+
+	r.readUntil, err = lastRecordTime(rotated)
+	if err != nil {
 		return err
 	}
 
@@ -66,17 +71,17 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	}
 
 	if r.out.showNumbers {
-		skipped, _, err := findLine(file, 0, offset, -1)
+		skipped, _, err := findLine(file, 0, offset, countOnly)
 		if err != nil {
 			return err
 		}
 		r.out.number += skipped
 	}
 
-	_, err := file.Seek(offset, io.SeekStart)
-	if err == nil {
-		_, err = io.Copy(&r.out, file)
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return err
 	}
+	_, err := io.Copy(&r.out, file)
 	return err
 }
 
@@ -84,8 +89,11 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 func (r *logReader) copyNew() (written int64, err error) {
 	for {
 		if r.file == nil {
-			if err := r.openNext(); err != nil || r.file == nil {
+			if err := r.openNext(); err != nil {
 				return written, err
+			}
+			if r.file == nil {
+				return written, nil // the file doesn't exist yet
 			}
 		}
 
@@ -97,10 +105,16 @@ func (r *logReader) copyNew() (written int64, err error) {
 
 		n, err := io.Copy(&r.out, r.file)
 		written += n
-		if err != nil || !rotated {
+		if err != nil {
 			return written, err
 		}
-		if r.readUntil, err = lastRecordTime(r.file); err != nil {
+		if !rotated {
+			return written, nil
+		}
+
+		// Move on to the next file.
+		r.readUntil, err = lastRecordTime(r.file)
+		if err != nil {
 			return written, err
 		}
 		r.file.Close()
@@ -124,9 +138,13 @@ func (r *logReader) openNext() error {
 	}
 
 	start, end, err := findRecordsAfter(rotated, r.readUntil)
-	if err != nil || start == end {
+	if err != nil {
 		return err
 	}
+	if start == end {
+		return nil // nothing was missed
+	}
+
 	if err := r.out.endLine(); err != nil {
 		return err
 	}
@@ -200,7 +218,10 @@ func (r *logReader) isRotated() (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // the new file hasn't been created yet, or the log was deleted
 	}
-	return err == nil && !os.SameFile(open, current), err
+	if err != nil {
+		return false, err
+	}
+	return !os.SameFile(open, current), nil
 }
 
 // tailStart returns the offset at which the given number of lines at the end of file begin. If the file has fewer
@@ -211,16 +232,23 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	}
 
 	end, err := file.Seek(0, io.SeekEnd)
-	if err != nil || lines == 0 {
-		return end, 0, err
+	if err != nil {
+		return 0, 0, err
+	}
+	if lines == 0 {
+		return end, 0, nil
 	}
 
 	// Search larger and larger windows at the end of the file, until one has enough lines or covers the whole file.
 	for window := int64(tailWindow); ; window *= 4 {
 		begin := max(0, end-window)
-		found, _, err := findLine(file, begin, end, -1)
-		if err != nil || begin == 0 && found <= lines {
-			return 0, lines - found, err
+		found, _, err := findLine(file, begin, end, countOnly)
+		if err != nil {
+			return 0, 0, err
+		}
+
+		if begin == 0 && found <= lines {
+			return 0, lines - found, nil
 		}
 		if found >= lines {
 			_, start, err = findLine(file, begin, end, found-lines)
@@ -234,9 +262,10 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 //
 // The file is in CRI log format: each record ends with a newline, and one line of output can span several records.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
-	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow) // larger than a record
-	isStart := begin == 0
-	for offset = begin; ; {
+	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow)
+	atLineStart := begin == 0
+	offset = begin
+	for {
 		record, err := records.ReadSlice('\n')
 		if errors.Is(err, io.EOF) { // the last record may be incomplete
 			return lines, offset, nil
@@ -245,7 +274,7 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 			return lines, offset, err
 		}
 
-		if isStart {
+		if atLineStart {
 			if lines == index {
 				return lines, offset, nil
 			}
@@ -253,7 +282,8 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 		}
 
 		// The range may begin in the middle of a record. There's no telling whether that first record ends a line.
-		isStart = (begin == 0 || offset > begin) && !crilog.Parse(record).IsPartial
+		wholeRecord := begin == 0 || offset > begin
+		atLineStart = wholeRecord && !crilog.Parse(record).IsPartial
 		offset += int64(len(record))
 	}
 }

@@ -70,20 +70,28 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 		if errors.Is(err, errBacklogFull) {
 			return nil, err
 		}
-		return nil, model.Errorf(model.CodeUnavailable, "can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
+		return nil, model.Errorf(model.CodeUnavailable,
+			"can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
 			Advise("Check that your app is listening on that port")
 	}
 	return &countedStream{Conn: conn, use: use, traffic: s.limits.trafficOf(run), end: end}, nil
 }
 
+// eventsRequestTime is how long an event stream counts as an open request.
+const eventsRequestTime = time.Minute
+
+// openConnection counts a connection toward the run's limits until end is called. Which limit applies depends on use.
 func (s *Server) openConnection(run string, use model.PortUse) (end func(), err error) {
 	if use == model.PortRequest {
 		return s.openRequest(run)
 	}
 
 	endStream, err := s.limits.open(run, dialRequests)
-	if err != nil || use != model.PortEvents {
-		return endStream, err
+	if err != nil {
+		return nil, err
+	}
+	if use != model.PortEvents {
+		return endStream, nil
 	}
 
 	// An event stream can stay open indefinitely, so it counts as a request only at first.
@@ -92,25 +100,32 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 		endStream()
 		return nil, err
 	}
+	timer := time.AfterFunc(eventsRequestTime, endRequest)
 
-	timer := time.AfterFunc(time.Minute, endRequest)
-	return func() { timer.Stop(); endRequest(); endStream() }, nil
+	return func() {
+		timer.Stop()
+		endRequest()
+		endStream()
+	}, nil
 }
 
 // openRequest admits a request to a service, and counts it as open until end is called. It's safe to call end more
 // than once.
 func (s *Server) openRequest(run string) (end func(), err error) {
-	uncount, err := s.limits.open(run, serviceRequests)
+	release, err := s.limits.open(run, serviceRequests)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.cfg.Runs.AdmitRequest(run); err != nil {
-		uncount()
+		release()
 		return nil, err
 	}
 
 	traffic := s.limits.trafficOf(run)
-	return sync.OnceFunc(func() { traffic.noteUse(); uncount() }), nil
+	return sync.OnceFunc(func() {
+		traffic.noteUse()
+		release()
+	}), nil
 }
 
 // OpenRequests returns the number of requests that a service is working on.

@@ -40,7 +40,10 @@ func (s *countedStream) Write(p []byte) (int, error) {
 	return s.Conn.Write(p)
 }
 
-func (s *countedStream) countsBytes() bool { return s.use != model.PortPoll && !s.isPoll.Load() }
+// countsBytes reports whether the bytes being transferred count as traffic. Automatic polling doesn't.
+func (s *countedStream) countsBytes() bool {
+	return s.use != model.PortPoll && !s.isPoll.Load()
+}
 
 func (s *countedStream) Close() error {
 	s.end()

@@ -37,8 +37,8 @@ func (t *traffic) add(input, output int) {
 		t.output = 0
 	}
 
-	t.input = t.input + input
-	t.output = t.output + output
+	t.input += input
+	t.output += output
 	if t.input >= usedInput || t.output >= usedOutput {
 		t.usedAt = now
 		t.input = 0
