@@ -18,50 +18,53 @@ import (
 	"berth/runtime"
 )
 
-// Meter measures the GPUs and the running containers of a host, and stores the values. All methods are safe for
-// concurrent use.
+// Meter measures a node's GPUs and running containers, and records the values in a Store. It's safe for concurrent use.
 type Meter struct {
 	cfg    Config
 	store  *Store
-	latest atomic.Pointer[deviceSamples] // nil: not measured yet
-	writes sync.Map                      // run ID → writes
+	latest atomic.Pointer[deviceSamples] // nil until the first measurement
+	writes sync.Map                      // maps run IDs to writes values
 }
 
 // Config configures a Meter. All fields are required.
 type Config struct {
-	GPU     gpu.Driver
-	Usage   func(ctx context.Context, run string) (runtime.Usage, error) // of the container of a run
-	Holders func(device string) []string                                 // returns the runs that hold a device
-	Running func() []Running                                             // returns the runs with a running container
-	LogPath func(run string) string                                      // returns the file that receives the output of a run
+	GPU gpu.Driver
+	// Usage returns the resource usage of a run's container.
+	Usage func(ctx context.Context, run string) (runtime.Usage, error)
+	// Holders returns the IDs of the runs that hold a device.
+	Holders func(device string) []string
+	// Running returns the runs whose containers are running.
+	Running func() []Running
+	// LogPath returns the path of a run's log.
+	LogPath func(run string) string
 	Log     *slog.Logger
-	// IsUsedByDesktopOnly reports whether the load of a device comes from the desktop of the host.
+	// IsUsedByDesktopOnly reports whether all of a device's load comes from the host's desktop session.
 	IsUsedByDesktopOnly func(ctx context.Context, device string) bool
 }
 
 // Running is a run with a running container.
 type Running struct {
 	*model.Assignment
-	Started time.Time // of its process; zero: unknown
+	Started time.Time // when its process started, or zero if that's unknown
 }
 
 // idleUtilization is the highest utilization of an idle GPU.
 const idleUtilization = 0.01
 
-// deviceSamples is the result of the latest measurement of all GPUs.
+// deviceSamples is the result of measuring all GPUs once.
 type deviceSamples struct {
 	list []gpu.Sample
 	err  error
 	at   time.Time
 }
 
-// idlePeriod is the current period in which the same runs hold a GPU and don't use the GPU.
+// idlePeriod is an ongoing period during which the same runs have held a GPU without using it.
 type idlePeriod struct {
-	holders string // ids of the runs
+	holders string // the runs' IDs, separated by spaces
 	since   time.Time
 }
 
-// cpuTime is the CPU time that a container had used up to a moment. The zero value means unknown.
+// cpuTime is a container's total CPU time as of some moment. The zero value means unknown.
 type cpuTime struct {
 	used time.Duration
 	at   time.Time
@@ -70,8 +73,8 @@ type cpuTime struct {
 // NewMeter returns a Meter.
 func NewMeter(store *Store, cfg Config) *Meter { return &Meter{cfg: cfg, store: store} }
 
-// Run measures at each interval until ctx ends, and passes the samples of the GPUs to measured. GPUs and containers have
-// their own goroutines, so that a GPU driver that hangs doesn't delay the measurement of containers.
+// Run takes measurements every Interval until ctx is done, and calls measured with each set of GPU samples. GPUs and
+// containers are measured in separate goroutines, so that a hung GPU driver doesn't delay container metrics.
 func (m *Meter) Run(ctx context.Context, measured func([]gpu.Sample)) {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.measureDevices(ctx, measured) })
@@ -79,30 +82,36 @@ func (m *Meter) Run(ctx context.Context, measured func([]gpu.Sample)) {
 	loops.Wait()
 }
 
+// measureDevices measures all GPUs every Interval until ctx is done.
 func (m *Meter) measureDevices(ctx context.Context, measured func([]gpu.Sample)) {
 	idle := map[string]idlePeriod{}
 	for ctx.Err() == nil {
+		// An error is stored with whatever samples came back, for Samples to return.
 		list, err := m.readDevices(ctx)
+
 		idle = m.findIdleDevices(ctx, list, idle)
 		for i, r := range list {
 			list[i].IdleSince = idle[r.UUID].since
 			m.store.Add(r.UUID, r.Values)
 		}
+
 		measured(list)
 		m.latest.Store(&deviceSamples{list, err, time.Now()})
 		retry.Sleep(ctx, m.store.UntilNext(), nil)
 	}
 }
 
+// readDevices gets samples from the driver. It returns a copy that the caller can modify, because the driver's list
+// is shared with the metrics.
 func (m *Meter) readDevices(ctx context.Context) ([]gpu.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, Interval)
 	defer cancel()
 	list, err := m.cfg.GPU.Samples(ctx)
-	return slices.Clone(list), err // cloned, because the caller changes the list and the metrics share it
+	return slices.Clone(list), err
 }
 
-// findIdleDevices returns the GPUs that runs hold without using them, by UUID. A GPU whose utilization is
-// unknown counts as used. earlier is the previous result.
+// findIdleDevices returns the GPUs that runs are holding without using, keyed by UUID. A GPU with unknown utilization
+// counts as used. earlier is the previous call's result.
 func (m *Meter) findIdleDevices(ctx context.Context, list []gpu.Sample, earlier map[string]idlePeriod) map[string]idlePeriod {
 	idle := map[string]idlePeriod{}
 	for _, r := range list {
@@ -119,7 +128,8 @@ func (m *Meter) findIdleDevices(ctx context.Context, list []gpu.Sample, earlier 
 	return idle
 }
 
-// Samples returns the latest samples of this host's devices.
+// Samples returns the latest samples of this node's devices. Before the first measurement, it asks the driver
+// directly. It returns gpu.ErrUnresponsive if the samples are stale.
 func (m *Meter) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	latest := m.latest.Load()
 	switch {
@@ -150,7 +160,7 @@ func (m *Meter) IsIdle(device string) bool {
 	return false
 }
 
-// measureRuns measures all running containers at each interval until ctx ends.
+// measureRuns measures all running containers every Interval until ctx is done.
 func (m *Meter) measureRuns(ctx context.Context) {
 	earlier := map[string]cpuTime{}
 	for ctx.Err() == nil {
@@ -161,6 +171,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 				earlier[run] = firstCPUTime(running.Started)
 			}
 
+			// After an error the run is still recorded, with only the values that are known.
 			usage, err := m.cfg.Usage(ctx, run)
 			if err != nil {
 				m.cfg.Log.Debug("failed to collect container metrics", "run", run, "error", err)
@@ -177,6 +188,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			}
 		}
 
+		// Forget the runs that have stopped.
 		for run := range earlier {
 			if _, running := current[run]; !running {
 				m.store.Remove(run)
@@ -189,9 +201,9 @@ func (m *Meter) measureRuns(ctx context.Context) {
 	}
 }
 
-// firstCPUTime returns the baseline for the first measurement of a run: zero CPU time at the start of the run's
-// process. The result is unknown for a process that is older than an interval, because the average since its start says
-// little about the current load.
+// firstCPUTime returns the baseline for a run's first measurement, which is zero CPU time at the moment its process
+// started. For a process older than Interval it returns unknown, because an average over its whole life says little
+// about its current load.
 func firstCPUTime(started time.Time) cpuTime {
 	if started.IsZero() || time.Since(started) > Interval {
 		return cpuTime{}
@@ -199,13 +211,13 @@ func firstCPUTime(started time.Time) cpuTime {
 	return cpuTime{at: started}
 }
 
-// runValues returns the measured quantities of a run. The cores in use are the CPU time since the earlier
-// measurement, divided by the time between the two measurements.
+// runValues returns a run's CPU and memory measurements, leaving out the ones that are unknown.
 func runValues(a *model.Assignment, usage runtime.Usage, earlier, current cpuTime) map[gpu.Quantity]float64 {
 	values := map[gpu.Quantity]float64{}
 	if elapsed := current.at.Sub(earlier.at); !earlier.at.IsZero() && current.used >= earlier.used && elapsed > 0 {
 		values[model.RunCPU] = roundToMilli(float64(current.used-earlier.used) / float64(elapsed))
 	}
+
 	if usage.Memory > 0 {
 		values[model.RunMemoryUsed] = float64(usage.Memory)
 	}
@@ -217,7 +229,7 @@ func runValues(a *model.Assignment, usage runtime.Usage, earlier, current cpuTim
 
 func roundToMilli(x float64) float64 { return math.Round(x*1000) / 1000 }
 
-// RunSamples returns the latest measurements of all running containers, in order of run.
+// RunSamples returns the latest measurements of all running containers, sorted by run ID.
 func (m *Meter) RunSamples() []model.RunSample {
 	list := []model.RunSample{}
 	for _, running := range m.cfg.Running() {
@@ -238,7 +250,7 @@ func (m *Meter) RunSamples() []model.RunSample {
 // one of the GPUs is missing.
 func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]float64 {
 	sums := map[gpu.Quantity]float64{}
-	known := map[gpu.Quantity]int{}
+	known := map[gpu.Quantity]int{} // how many of the GPUs have each quantity
 	for _, d := range devices {
 		values, _ := m.store.Latest(d.UUID)
 		for q, value := range values {

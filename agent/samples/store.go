@@ -12,48 +12,50 @@ import (
 	"berth/model"
 )
 
-// Interval is the time between two measurements. All objects are measured in the same intervals, so
-// that their histories have the same times.
+// Interval is the time between measurements. All runs and GPUs are measured on the same schedule, so that their
+// histories line up.
 const Interval = 10 * time.Second
 
 // length is the number of intervals in an hour.
 const length = int64(time.Hour / Interval)
 
-// maxAge is the highest age of a current measurement.
+// maxAge is how old a measurement can be and still count as current.
 const maxAge = 3 * Interval
 
-// storedQuantities lists the quantities whose history the Store has.
+// storedQuantities lists the quantities that the Store keeps a history of.
 var storedQuantities = []gpu.Quantity{
 	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, // MemoryUsed is also RunMemoryUsed
 	model.RunCPU, model.RunMemoryLimit,
 }
 
-// Store has the measurements of runs and GPUs by id. All methods are safe for concurrent use.
+// Store holds the measurements of runs and GPUs, keyed by run ID or GPU UUID. It's safe for concurrent use.
 type Store struct {
-	start time.Time // beginning of interval 0
+	start time.Time // when interval 0 began
 
 	mu     sync.Mutex
 	series map[string]*series
 }
 
-// series has the measurements of one object.
+// series holds the measurements of one run or GPU.
 type series struct {
-	first, last int64                             // intervals of the first and the latest measurement
-	history     map[gpu.Quantity]*[length]float32 // the index is the interval modulo length; NaN: unknown
-	latest      map[gpu.Quantity]float64
-	latestAt    time.Time
+	// first and last are the interval numbers of the first and latest measurements.
+	first, last int64
+	// history has a ring buffer for each quantity, indexed by interval number modulo length. NaN means unknown.
+	history  map[gpu.Quantity]*[length]float32
+	latest   map[gpu.Quantity]float64
+	latestAt time.Time
 }
 
 // New returns an empty Store.
 func New() *Store { return &Store{start: time.Now(), series: map[string]*series{}} }
 
-// interval returns the number of the interval of a time.
+// interval returns the number of the interval that contains a time.
 func (s *Store) interval(at time.Time) int64 { return int64(at.Sub(s.start) / Interval) }
 
 // UntilNext returns the time until the next interval begins.
 func (s *Store) UntilNext() time.Duration { return Interval - time.Since(s.start)%Interval }
 
-// Add stores the current measurements of an object. Unknown quantities are missing in values.
+// Add stores the current measurements of a run or GPU. Leave unknown quantities out of values.
 func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +64,9 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	at := s.interval(now)
 	x := s.series[id]
 	if x == nil {
-		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-length }) // not measured for an hour
+		// Take the opportunity to drop the series that haven't been measured for an hour.
+		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-length })
+
 		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
 		s.series[id] = x
 	}
@@ -77,7 +81,7 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	}
 }
 
-// advance moves x.last forward to the interval to, and marks the values of the new intervals as unknown.
+// advance moves x.last forward to the given interval, and marks the values in the new intervals as unknown.
 func (x *series) advance(to int64) {
 	for i := max(x.last+1, to-length+1); i <= to; i++ {
 		for _, values := range x.history {
@@ -87,6 +91,7 @@ func (x *series) advance(to int64) {
 	x.last = to
 }
 
+// store sets a quantity's value for the latest interval.
 func (x *series) store(q gpu.Quantity, value float64) {
 	values := x.history[q]
 	if values == nil {
@@ -99,15 +104,15 @@ func (x *series) store(q gpu.Quantity, value float64) {
 	values[x.last%length] = float32(value)
 }
 
-// Remove removes the measurements of an object.
+// Remove deletes all measurements of a run or GPU.
 func (s *Store) Remove(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.series, id)
 }
 
-// Latest returns the current measurements of an object and their time, or nil if the object wasn't
-// measured in the last 30 s. The caller must not change the map.
+// Latest returns the current measurements of a run or GPU and when they were taken, or nil if there are none from the
+// last 30 seconds. The caller must not modify the map.
 func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +123,7 @@ func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 	return x.latest, x.latestAt
 }
 
-// Mean returns the mean of a quantity of an object in the last span of time. Unknown values count as 0.
+// Mean returns the mean of a run's or GPU's quantity over the most recent span of time. Unknown values count as 0.
 func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +142,8 @@ func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float6
 	return mean / float64(count)
 }
 
-// History returns the measurements of an object in the last hour, and the measurements of GPUs at the same times.
+// History returns the last hour of measurements for a run or GPU, along with those of the given devices at the same
+// times.
 func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +158,9 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	current := s.interval(now)
 	from := max(x.first, current-length+1)
 	to := x.last
-	start := now.Add(-now.Sub(s.start)) // on the current wall clock
+
+	// Work out s.start on the current wall clock, which may have been adjusted since then.
+	start := now.Add(-now.Sub(s.start))
 	for i := from; i <= to; i++ {
 		h.Times = append(h.Times, start.Add(time.Duration(i)*Interval).Unix())
 	}
@@ -166,7 +174,8 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	return h
 }
 
-// values returns the measurements in a range of intervals, without quantities that are always unknown.
+// values returns the measurements for the intervals from through to, with nil for unknown values. A quantity with no
+// known values in that range is left out.
 func (x *series) values(from, to int64) model.MetricSeries {
 	out := model.MetricSeries{}
 	for q, history := range x.history {

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// writes is what the latest measurement of a run has seen of its files and its log.
+// writes is the state of a run's files and log as of its latest measurement.
 type writes struct {
-	fileBytes int64     // runtime.Usage.Written
-	logTime   time.Time // modification time of the log
-	at        time.Time // of the latest measurement that saw a write; zero if there was none
+	fileBytes int64     // from runtime.Usage.Written
+	logTime   time.Time // the log's modification time
+	at        time.Time // when a measurement last saw a write, or zero if none has
 }
 
 // noteWrites records whether a run has written to a file or to its log since its previous measurement.
 func (m *Meter) noteWrites(run string, fileBytes int64) {
-	// The size of a log says nothing, because it shrinks when the log is rotated.
+	// Use the log's modification time rather than its size, which shrinks when the log is rotated.
 	current := writes{fileBytes: fileBytes}
 	if info, err := os.Stat(m.cfg.LogPath(run)); err == nil {
 		current.logTime = info.ModTime()
@@ -30,7 +30,7 @@ func (m *Meter) noteWrites(run string, fileBytes int64) {
 	m.writes.Store(run, current)
 }
 
-// LastWrite returns when a running container was last seen to write to a file or to its log, or the zero time.
+// LastWrite returns when a running container was last seen writing to a file or its log, or the zero time if never.
 func (m *Meter) LastWrite(run string) time.Time {
 	stored, measured := m.writes.Load(run)
 	if !measured {
