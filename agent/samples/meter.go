@@ -48,8 +48,12 @@ type Running struct {
 	Started time.Time // when its process started, or zero if that's unknown
 }
 
-// idleUtilization is the highest utilization of an idle GPU.
-const idleUtilization = 0.01
+const (
+	// idleUtilization is the highest utilization at which a GPU still counts as idle.
+	idleUtilization = 0.01
+	// maxDeviceSampleAge is how old the latest GPU samples can get before the driver is considered hung.
+	maxDeviceSampleAge = 2 * Interval
+)
 
 // deviceSamples is the result of measuring all GPUs once.
 type deviceSamples struct {
@@ -90,13 +94,13 @@ func (m *Meter) measureDevices(ctx context.Context, measured func([]gpu.Sample))
 		list, err := m.readDevices(ctx)
 
 		idle = m.findIdleDevices(ctx, list, idle)
-		for i, r := range list {
-			list[i].IdleSince = idle[r.UUID].since
-			m.store.Add(r.UUID, r.Values)
+		for i, sample := range list {
+			list[i].IdleSince = idle[sample.UUID].since
+			m.store.Add(sample.UUID, sample.Values)
 		}
 
 		measured(list)
-		m.latest.Store(&deviceSamples{list, err, time.Now()})
+		m.latest.Store(&deviceSamples{list: list, err: err, at: time.Now()})
 		retry.Sleep(ctx, m.store.UntilNext(), nil)
 	}
 }
@@ -112,18 +116,26 @@ func (m *Meter) readDevices(ctx context.Context) ([]gpu.Sample, error) {
 
 // findIdleDevices returns the GPUs that runs are holding without using, keyed by UUID. A GPU with unknown utilization
 // counts as used. earlier is the previous call's result.
-func (m *Meter) findIdleDevices(ctx context.Context, list []gpu.Sample, earlier map[string]idlePeriod) map[string]idlePeriod {
+func (m *Meter) findIdleDevices(
+	ctx context.Context, list []gpu.Sample, earlier map[string]idlePeriod,
+) map[string]idlePeriod {
 	idle := map[string]idlePeriod{}
-	for _, r := range list {
-		holders := strings.Join(m.cfg.Holders(r.UUID), " ")
-		utilization, known := r.Values[gpu.Utilization]
-		if holders == "" || !known || utilization > idleUtilization && !m.cfg.IsUsedByDesktopOnly(ctx, r.UUID) {
+	for _, sample := range list {
+		holders := strings.Join(m.cfg.Holders(sample.UUID), " ")
+		utilization, known := sample.Values[gpu.Utilization]
+		if holders == "" || !known {
 			continue
 		}
-		idle[r.UUID] = earlier[r.UUID]
-		if idle[r.UUID].holders != holders {
-			idle[r.UUID] = idlePeriod{holders, r.At}
+		if utilization > idleUtilization && !m.cfg.IsUsedByDesktopOnly(ctx, sample.UUID) {
+			continue
 		}
+
+		// Continue the earlier idle period, unless the GPU has changed hands.
+		period := earlier[sample.UUID]
+		if period.holders != holders {
+			period = idlePeriod{holders: holders, since: sample.At}
+		}
+		idle[sample.UUID] = period
 	}
 	return idle
 }
@@ -132,10 +144,10 @@ func (m *Meter) findIdleDevices(ctx context.Context, list []gpu.Sample, earlier 
 // directly. It returns gpu.ErrUnresponsive if the samples are stale.
 func (m *Meter) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	latest := m.latest.Load()
-	switch {
-	case latest == nil:
+	if latest == nil {
 		return m.cfg.GPU.Samples(ctx)
-	case time.Since(latest.at) > 2*Interval:
+	}
+	if time.Since(latest.at) > maxDeviceSampleAge {
 		return nil, gpu.ErrUnresponsive
 	}
 	return latest.list, latest.err
@@ -144,7 +156,7 @@ func (m *Meter) Samples(ctx context.Context) ([]gpu.Sample, error) {
 // Latest is like Samples, but never calls the driver. It returns nil if there are no recent samples.
 func (m *Meter) Latest() []gpu.Sample {
 	latest := m.latest.Load()
-	if latest == nil || latest.err != nil || time.Since(latest.at) > 2*Interval {
+	if latest == nil || latest.err != nil || time.Since(latest.at) > maxDeviceSampleAge {
 		return nil
 	}
 	return latest.list
@@ -152,9 +164,9 @@ func (m *Meter) Latest() []gpu.Sample {
 
 // IsIdle reports whether a device is idle. A device whose utilization is unknown counts as used.
 func (m *Meter) IsIdle(device string) bool {
-	for _, r := range m.Latest() {
-		if r.UUID == device {
-			return r.IsIdle(time.Now())
+	for _, sample := range m.Latest() {
+		if sample.UUID == device {
+			return sample.IsIdle(time.Now())
 		}
 	}
 	return false
@@ -179,7 +191,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 
 			current[run] = cpuTime{}
 			if usage.CPU > 0 {
-				current[run] = cpuTime{usage.CPU, time.Now()}
+				current[run] = cpuTime{used: usage.CPU, at: time.Now()}
 			}
 
 			m.store.Add(run, runValues(running.Assignment, usage, earlier[run], current[run]))
@@ -214,8 +226,12 @@ func firstCPUTime(started time.Time) cpuTime {
 // runValues returns a run's CPU and memory measurements, leaving out the ones that are unknown.
 func runValues(a *model.Assignment, usage runtime.Usage, earlier, current cpuTime) map[gpu.Quantity]float64 {
 	values := map[gpu.Quantity]float64{}
-	if elapsed := current.at.Sub(earlier.at); !earlier.at.IsZero() && current.used >= earlier.used && elapsed > 0 {
-		values[model.RunCPU] = roundToMilli(float64(current.used-earlier.used) / float64(elapsed))
+
+	// The number of cores in use is the CPU time between two measurements, divided by the elapsed time.
+	used := current.used - earlier.used
+	elapsed := current.at.Sub(earlier.at)
+	if !earlier.at.IsZero() && used >= 0 && elapsed > 0 {
+		values[model.RunCPU] = roundToMilli(float64(used) / float64(elapsed))
 	}
 
 	if usage.Memory > 0 {
@@ -237,17 +253,24 @@ func (m *Meter) RunSamples() []model.RunSample {
 		if values == nil {
 			continue
 		}
-		r := model.RunSample{Run: running.Run, At: at, Values: m.gpuValues(running.Devices)}
-		maps.Copy(r.Values, values)
-		list = append(list, r)
+		sample := model.RunSample{Run: running.Run, At: at, Values: m.gpuValues(running.Devices)}
+		maps.Copy(sample.Values, values)
+		list = append(list, sample)
 	}
 
 	slices.SortFunc(list, func(x, y model.RunSample) int { return cmp.Compare(x.Run, y.Run) })
 	return list
 }
 
-// gpuValues returns the mean utilization and the sum of the memory of a run's GPUs. A quantity that is unknown for
-// one of the GPUs is missing.
+// runQuantities maps each GPU quantity to the run quantity that combines it across a run's GPUs.
+var runQuantities = map[gpu.Quantity]gpu.Quantity{
+	gpu.Utilization: model.RunGPUUtilization,
+	gpu.MemoryUsed:  model.RunGPUMemoryUsed,
+	gpu.MemoryTotal: model.RunGPUMemoryTotal,
+}
+
+// gpuValues returns the mean utilization and total memory of a run's GPUs. A quantity is left out if it's unknown for
+// any of them.
 func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]float64 {
 	sums := map[gpu.Quantity]float64{}
 	known := map[gpu.Quantity]int{} // how many of the GPUs have each quantity
@@ -260,9 +283,8 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 	}
 
 	out := map[gpu.Quantity]float64{}
-	for from, to := range map[gpu.Quantity]gpu.Quantity{gpu.Utilization: model.RunGPUUtilization,
-		gpu.MemoryUsed: model.RunGPUMemoryUsed, gpu.MemoryTotal: model.RunGPUMemoryTotal} {
-		if n := len(devices); n > 0 && known[from] == n {
+	for from, to := range runQuantities {
+		if len(devices) > 0 && known[from] == len(devices) {
 			out[to] = sums[from]
 		}
 	}

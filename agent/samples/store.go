@@ -124,22 +124,24 @@ func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 }
 
 // Mean returns the mean of a run's or GPU's quantity over the most recent span of time. Unknown values count as 0.
-func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
+func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	x := s.series[id]
-	count := int64(span / Interval)
 	if x == nil || time.Since(x.latestAt) > maxAge {
 		return 0
 	}
 
-	for _, value := range x.values(x.last-count+1, x.last)[q] {
+	count := int64(span / Interval)
+	recent := x.values(x.last-count+1, x.last)
+	var sum float64
+	for _, value := range recent[q] {
 		if value != nil {
-			mean += float64(*value)
+			sum += float64(*value)
 		}
 	}
-	return mean / float64(count)
+	return sum / float64(count)
 }
 
 // History returns the last hour of measurements for a run or GPU, along with those of the given devices at the same
@@ -162,7 +164,8 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	// Work out s.start on the current wall clock, which may have been adjusted since then.
 	start := now.Add(-now.Sub(s.start))
 	for i := from; i <= to; i++ {
-		h.Times = append(h.Times, start.Add(time.Duration(i)*Interval).Unix())
+		at := start.Add(time.Duration(i) * Interval)
+		h.Times = append(h.Times, at.Unix())
 	}
 
 	h.Values = x.values(from, to)
@@ -177,11 +180,16 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 // values returns the measurements for the intervals from through to, with nil for unknown values. A quantity with no
 // known values in that range is left out.
 func (x *series) values(from, to int64) model.MetricSeries {
+	// Only this part of the range is in the ring buffers.
+	first := max(from, x.first, x.last-length+1)
+	last := min(to, x.last)
+
 	out := model.MetricSeries{}
 	for q, history := range x.history {
 		values := make([]*float32, max(0, to-from+1))
-		for i := max(from, x.first, x.last-length+1); i <= min(to, x.last); i++ {
-			if value := history[i%length]; !math.IsNaN(float64(value)) {
+		for i := first; i <= last; i++ {
+			value := history[i%length]
+			if !math.IsNaN(float64(value)) {
 				values[i-from] = &value
 			}
 		}
