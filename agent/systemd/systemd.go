@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// timeout limits each call. systemd gives a service 90 s to stop, and as much to start.
+// timeout limits each call to systemctl. systemd gives a service 90s to stop, and another 90s to start.
 const timeout = 5 * time.Minute
 
-// Systemctl calls the program systemctl.
+// Systemctl controls systemd by running the systemctl command.
 type Systemctl struct{}
 
-// MainProcess returns the main process of a service; 0: the service has none.
+// MainProcess returns the PID of a service's main process, or 0 if it has none.
 func (Systemctl) MainProcess(ctx context.Context, service string) (pid int, err error) {
 	text, err := run(ctx, "show", "--value", "--property=MainPID", "--", service)
 	if err != nil {
@@ -28,9 +28,11 @@ func (Systemctl) MainProcess(ctx context.Context, service string) (pid int, err 
 	return strconv.Atoi(text)
 }
 
-// WithDependents returns the units, followed by all active units that systemd stops together with the units. A start of the
-// units doesn't start these dependents again. A unit that couldn't be started again is an error.
+// WithDependents returns units, followed by every active unit that systemd would stop along with them. The caller needs
+// the full list, because starting units again doesn't bring those dependents back. It fails if any of them couldn't be
+// restarted.
 func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, error) {
+	// The list grows during the loop, so that dependents of dependents are found too.
 	all := slices.Clone(units)
 	for i := 0; i < len(all); i++ {
 		flags, err := run(ctx, "show", "--value", "--property=Transient,RefuseManualStart", "--", all[i])
@@ -59,7 +61,7 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 	return all, nil
 }
 
-// Stop stops units, and waits for their end.
+// Stop stops units, and waits until they have stopped.
 func (Systemctl) Stop(ctx context.Context, units []string) error {
 	_, err := run(ctx, append([]string{"stop", "--"}, units...)...)
 	return err
@@ -71,12 +73,13 @@ func (Systemctl) Start(ctx context.Context, units []string) error {
 	return err
 }
 
-// Reboot begins an orderly reboot.
+// Reboot starts an orderly reboot of the host.
 func (Systemctl) Reboot(ctx context.Context) error {
 	_, err := run(ctx, "reboot")
 	return err
 }
 
+// run runs systemctl and returns its output, without surrounding whitespace.
 func run(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -92,8 +95,9 @@ func run(ctx context.Context, args ...string) (string, error) {
 
 var serviceCgroup = regexp.MustCompile(`(?m)^(?:0:|\d+:name=systemd):/(?:system\.slice/(?:[^/\n]+\.slice/)*)?([^/\n]+\.service)$`)
 
-// ServiceOf returns the system service of a process from the text of /proc/PID/cgroup. The result is empty for a process
-// of a login or of a user's own service, and for a process in a cgroup below that of a service, such as a container.
+// ServiceOf returns the system service that a process belongs to, given the contents of its /proc/PID/cgroup. It
+// returns "" for a process in a login session or a user service, and for one in a cgroup nested under a service's, such
+// as a container.
 func ServiceOf(cgroups string) string {
 	if found := serviceCgroup.FindStringSubmatch(cgroups); found != nil {
 		return found[1]
