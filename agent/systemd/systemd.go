@@ -40,10 +40,13 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 			return nil, err
 		}
 		if slices.Contains(strings.Fields(flags), "yes") {
-			return nil, fmt.Errorf("can't stop %s automatically because systemctl wouldn't be able to restart it. Stop it manually", all[i])
+			return nil, fmt.Errorf(
+				"can't stop %s automatically because systemctl wouldn't be able to restart it. Stop it manually",
+				all[i])
 		}
 
-		dependents, err := run(ctx, "show", "--value", "--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo", "--", all[i])
+		dependents, err := run(ctx, "show", "--value",
+			"--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo", "--", all[i])
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +56,8 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 			if err != nil {
 				return nil, err
 			}
-			if state != "inactive" && state != "failed" && !slices.Contains(all, unit) {
+			active := state != "inactive" && state != "failed"
+			if active && !slices.Contains(all, unit) {
 				all = append(all, unit)
 			}
 		}
@@ -83,17 +87,21 @@ func (Systemctl) Reboot(ctx context.Context) error {
 func run(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var said strings.Builder
+
+	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "systemctl", args...) // #nosec G204 -- names of units
-	cmd.Stderr = &said
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("systemctl %s failed (%w): %.300q", args[0], err, strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("systemctl %s failed (%w): %.300q", args[0], err, strings.TrimSpace(stderr.String()))
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-var serviceCgroup = regexp.MustCompile(`(?m)^(?:0:|\d+:name=systemd):/(?:system\.slice/(?:[^/\n]+\.slice/)*)?([^/\n]+\.service)$`)
+// serviceCgroup matches a line of /proc/PID/cgroup such as "0::/system.slice/docker.service", in either the v2
+// hierarchy or systemd's v1 hierarchy. It captures the service's name.
+var serviceCgroup = regexp.MustCompile(
+	`(?m)^(?:0:|\d+:name=systemd):/(?:system\.slice/(?:[^/\n]+\.slice/)*)?([^/\n]+\.service)$`)
 
 // ServiceOf returns the system service that a process belongs to, given the contents of its /proc/PID/cgroup. It
 // returns "" for a process in a login session or a user service, and for one in a cgroup nested under a service's, such
