@@ -16,8 +16,8 @@ import (
 // because other uploads may finish in between.
 const offeredArchives = 4
 
-// Chunks returns the chunks that an upload of the directory with this name doesn't have to send. Only the uploader's
-// own archives count, so the answer reveals nothing about other users' files.
+// Chunks returns the IDs of the chunks that the uploader can skip when uploading the directory with this name. Only the
+// uploader's own archives count, so the answer reveals nothing about other users' files.
 func (s *Store) Chunks(uploader, name string) []string {
 	archives := s.latestArchives(uploader, offeredArchives)
 	defer archives.close()
@@ -27,18 +27,19 @@ func (s *Store) Chunks(uploader, name string) []string {
 	return archives.index.IDs()
 }
 
-// archiveSearch indexes archives only as far as needed. Errors are ignored, because they only make the client send more.
+// archiveSearch looks for chunks in earlier archives, and indexes only as many archives as it has to. It ignores
+// errors, because the worst they can do is make the client send more data.
 type archiveSearch struct {
-	unread []string // paths, latest first
-	limit  int      // of files
-	files  []*os.File
+	unread []string   // paths of the archives that haven't been looked at, newest first
+	limit  int        // maximum number of archives to index
+	files  []*os.File // the indexed archives, which stay open for reading chunks
 	index  chunked.Index
 }
 
-// latestArchives starts a search of the uploader's archives, including spares. The caller closes it.
+// latestArchives starts a search of the uploader's archives, including spares. The caller must close it.
 func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	var own []fs.FileInfo
-	entries, _ := os.ReadDir(s.dir)
+	entries, _ := os.ReadDir(s.dir) // after an error, the client just sends more data
 	for _, entry := range entries {
 		if owner, _, _ := strings.Cut(strings.TrimPrefix(entry.Name(), sparePrefix), "-"); owner+"-" != uploader {
 			continue
@@ -49,6 +50,7 @@ func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	}
 
 	slices.SortFunc(own, func(a, b fs.FileInfo) int { return lastUse(b).Compare(lastUse(a)) })
+
 	search := &archiveSearch{limit: limit, index: chunked.Index{}}
 	for _, info := range own {
 		search.unread = append(search.unread, filepath.Join(s.dir, info.Name()))
@@ -84,7 +86,8 @@ func (a *archiveSearch) close() {
 	}
 }
 
-// lastUse estimates when an archive was uploaded or used. Becoming a spare resets its time, at least minAge later.
+// lastUse estimates when an archive was last uploaded or used. A spare's modification time is when it became a spare,
+// which was at least minAge after that.
 func lastUse(archive fs.FileInfo) time.Time {
 	if strings.HasPrefix(archive.Name(), sparePrefix) {
 		return archive.ModTime().Add(-minAge)

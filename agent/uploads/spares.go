@@ -15,16 +15,16 @@ import (
 	"berth/model"
 )
 
-// A spare is an uploaded archive of a user's files that no instance needs any more. The store keeps spares so that a job
-// can be submitted again with the same code. Spares have limits of their own, so they never prevent an upload.
+// A spare is an uploaded archive that no instance needs anymore. The store keeps spares so that a job can be
+// resubmitted with the same code. They have their own limits, so they never get in the way of an upload.
 const (
 	sparePrefix       = ".spare-"
 	maxSpareAge       = 14 * 24 * time.Hour
 	maxSparesOfUser   = model.MaxUploadBytes
-	maxSparesTogether = 16 * maxSparesOfUser // of all users who share one limit on uploads (model.UploadGroup)
+	maxSparesTogether = 16 * maxSparesOfUser // for all the users in one model.UploadGroup
 )
 
-// move renames an archive, and sets its time to now.
+// move durably renames an archive, and sets its modification time to now.
 func (s *Store) move(from, to string) error {
 	now := time.Now()
 	path := filepath.Join(s.dir, from)
@@ -37,14 +37,15 @@ func (s *Store) move(from, to string) error {
 	return durablefile.SyncFolder(s.dir)
 }
 
-// restoreSpare turns a spare into an archive again. The user then has minAge to create an instance with the archive.
+// restoreSpare turns a spare back into a regular archive. The user then has minAge to create an instance with it.
 func (s *Store) restoreSpare(id string) {
 	s.moving.Lock()
 	defer s.moving.Unlock()
 	_ = s.move(sparePrefix+id, id) // usually there is no such spare
 }
 
-// removeSpares deletes the oldest spares that exceed a limit, and all spares if the disk is nearly full.
+// removeSpares deletes the spares that are too old or don't fit within the limits, or all of them if the disk is nearly
+// full. Losing a spare is safe: no instance needs it, and the user can upload the files again.
 func (s *Store) removeSpares() error {
 	var disk unix.Statfs_t
 	entries, err := os.ReadDir(s.dir)
@@ -59,6 +60,7 @@ func (s *Store) removeSpares() error {
 		}
 	}
 
+	// Go from newest to oldest, so that the spares most likely to be resubmitted get the space.
 	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
 	ofUser := map[string]int64{}

@@ -29,27 +29,28 @@ import (
 )
 
 const (
-	// unfinishedPrefix begins the names of archives that aren't complete.
+	// unfinishedPrefix starts the names of archives that are still being uploaded.
 	unfinishedPrefix = ".new-"
-	// minSize is the minimum size in bytes with which an archive counts against the quotas.
+	// minSize is the fewest bytes that an archive counts for against the quotas.
 	minSize = 4 << 20
-	// minAge is the time that a user has to create an instance after the upload.
+	// minAge is how long a user has to create an instance after an upload.
 	minAge = time.Hour
-	// checkBytes is how many bytes are written between two checks of the host's disk.
+	// checkBytes is how many bytes are written between checks of the quotas and the disk's free space.
 	checkBytes = 16 << 20
-	// minFreeDivisor gives the part of the host's disk that must stay free: a tenth.
+	// At least 1/minFreeDivisor of the disk must stay free.
 	minFreeDivisor = 10
 )
 
-// Store stores archives in one directory. An archive that no instance needs becomes a "spare", which is kept for a while
-// so that a job can be submitted again. All methods are safe for concurrent use and return API errors.
+// Store keeps archives in one directory. An archive that no instance needs becomes a spare, which is kept for a while
+// so that a job can be resubmitted. Its methods return API errors, and are safe for concurrent use.
 type Store struct {
 	dir    string
-	users  sync.Map   // uploader → *semaphore.Weighted, held during an upload
-	moving sync.Mutex // held while archives become spares, or spares become archives
+	users  sync.Map   // maps each uploader to a *semaphore.Weighted that's held during an upload
+	moving sync.Mutex // held while turning archives into spares or back
 }
 
-// Open returns the store in a directory, which it creates, and deletes unfinished archives.
+// Open returns the store in dir, creating the directory if necessary. It deletes unfinished archives, since their
+// uploads died with the previous process.
 func Open(dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create upload directory: %w", err)
@@ -61,9 +62,12 @@ func Open(dir string) (*Store, error) {
 	return &Store{dir: dir}, err
 }
 
-// Add stores an archive. uploader comes from model.UploaderID. The id of the archive consists of uploader and the
-// checksum, so that a repeated upload needs no more space. A user's uploads are stored one after another. References
-// to the results of Chunks are filled in; the error is CodeNotFound if such a chunk has been deleted since.
+// Add stores an archive, and returns its ID and size. uploader comes from model.UploaderID. The ID is uploader followed
+// by the archive's checksum, so uploading the same files again takes no extra space. Each user's uploads are stored one
+// at a time.
+//
+// The archive can refer to chunks that Chunks returned, and Add fills those in. If one has been deleted in the
+// meantime, the error has CodeNotFound.
 func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
 	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
@@ -85,6 +89,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, storeError(err)
 	}
 
+	// The ID isn't known until the whole archive has been read, so write it under a temporary name.
 	name := filepath.Join(s.dir, unfinishedPrefix+uploader+rand.Text())
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -109,7 +114,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	return id, size, storeError(s.move(filepath.Base(name), id))
 }
 
-// eagerFile starts writing to the disk right away, so that little is left for Sync.
+// eagerFile starts flushing each write to the disk right away, so that little is left for Sync to do.
 type eagerFile struct{ file *os.File }
 
 func (f eagerFile) Write(p []byte) (int, error) {
@@ -118,11 +123,12 @@ func (f eagerFile) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// storeError returns API errors unchanged, and converts errors of the host's disk to API errors.
+// storeError converts err to an API error. It returns nil and API errors unchanged.
 func storeError(err error) error {
 	if e := (*model.Error)(nil); err == nil || errors.As(err, &e) {
 		return err
 	}
+
 	code := model.CodeInternal
 	if errors.Is(err, chunked.ErrMissing) {
 		code = model.CodeNotFound
@@ -132,8 +138,8 @@ func storeError(err error) error {
 	return model.Errorf(code, "can't store the upload: %v", err)
 }
 
-// copyArchive copies an archive, and stops before the disk of the host is full. group is the id prefix of all uploaders
-// that share the limit MaxUploadsTogether. quota is the user's remaining quota in bytes.
+// copyArchive copies an archive to w, and fails if it exceeds a limit or the disk is close to full. group is the ID
+// prefix of the uploaders that share model.MaxUploadsTogether. quota is the user's remaining quota in bytes.
 func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota int64) (size int64, err error) {
 	for {
 		var disk unix.Statfs_t
@@ -148,6 +154,8 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 
 		n, err := io.CopyN(w, archive, checkBytes)
 		size += n
+
+		// The limits come first, because they also apply to the last piece, which ends in io.EOF.
 		switch {
 		case size > model.MaxUploadBytes:
 			return size, model.Errorf(model.CodeInvalid,
@@ -170,8 +178,8 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 	}
 }
 
-// usedBy returns the size of all archives whose ids begin with owner, which is an uploader or a group of uploaders.
-// Small archives count as minSize, so that their number is limited too.
+// usedBy returns the total size of the archives whose IDs start with owner, which is an uploader or a group of
+// uploaders. Small archives count as minSize, which also limits how many there can be.
 func (s *Store) usedBy(owner string) (used int64, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, entry := range entries {
@@ -182,7 +190,8 @@ func (s *Store) usedBy(owner string) (used int64, err error) {
 	return used, err
 }
 
-// Read returns at most model.MaxUploadChunk bytes of an archive from an offset on.
+// Read returns up to model.MaxUploadChunk bytes of an archive, starting at offset. If the archive has become a spare,
+// Read restores it.
 func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	if !model.IsUploadID(id) {
 		return nil, model.InvalidField("id", "invalid upload ID %.80q", id)
@@ -206,11 +215,12 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	return data[:n], nil
 }
 
-// RemoveUnused makes spares of the archives that are older than minAge and whose ids aren't in needed, and deletes the
-// spares that exceed their limits.
+// RemoveUnused turns the archives that aren't listed in needed into spares, and deletes the spares that are over their
+// limits. It keeps going after errors and returns them all.
 func (s *Store) RemoveUnused(needed []string) error {
 	s.moving.Lock()
 	defer s.moving.Unlock()
+
 	entries, err := os.ReadDir(s.dir)
 	for _, entry := range entries {
 		info, infoErr := entry.Info() // fails if the archive was deleted after ReadDir
