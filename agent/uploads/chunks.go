@@ -21,8 +21,10 @@ const offeredArchives = 4
 func (s *Store) Chunks(uploader, name string) []string {
 	archives := s.latestArchives(uploader, offeredArchives)
 	defer archives.close()
-	for archives.indexNext(chunked.SeriesOf(name)) {
-		continue
+
+	series := chunked.SeriesOf(name)
+	for archives.hasNext() {
+		archives.indexNext(series)
 	}
 	return archives.index.IDs()
 }
@@ -41,7 +43,7 @@ func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	var own []fs.FileInfo
 	entries, _ := os.ReadDir(s.dir) // after an error, the client just sends more data
 	for _, entry := range entries {
-		if owner, _, _ := strings.Cut(strings.TrimPrefix(entry.Name(), sparePrefix), "-"); owner+"-" != uploader {
+		if ownerOf(entry.Name())+"-" != uploader {
 			continue
 		}
 		if info, err := entry.Info(); err == nil {
@@ -58,24 +60,38 @@ func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	return search
 }
 
-// indexNext indexes the next archive if it's in the series, and returns false if there's none left.
-func (a *archiveSearch) indexNext(series chunked.Series) bool {
-	if len(a.unread) == 0 || len(a.files) == a.limit {
-		return false
-	}
-	file, err := os.Open(a.unread[0])
-	if err == nil && a.index.Add(file, series) {
-		a.files = append(a.files, file)
-	} else if err == nil {
-		file.Close()
-	}
-	a.unread = a.unread[1:]
-	return true
+// ownerOf returns the uploader ID that the name of an archive or spare starts with, without the trailing "-".
+func ownerOf(name string) string {
+	id := strings.TrimPrefix(name, sparePrefix)
+	owner, _, _ := strings.Cut(id, "-")
+	return owner
 }
 
+// hasNext reports whether there's another archive to index.
+func (a *archiveSearch) hasNext() bool {
+	return len(a.unread) > 0 && len(a.files) != a.limit
+}
+
+// indexNext indexes the next archive if it belongs to series, and skips it otherwise. hasNext must be true.
+func (a *archiveSearch) indexNext(series chunked.Series) {
+	path := a.unread[0]
+	a.unread = a.unread[1:]
+
+	file, err := os.Open(path)
+	if err != nil {
+		return
+	}
+	if added := a.index.Add(file, series); !added {
+		file.Close()
+		return
+	}
+	a.files = append(a.files, file)
+}
+
+// find returns a reader for the chunk with this ID, or nil if no archive in series has it.
 func (a *archiveSearch) find(series chunked.Series, id string) *io.SectionReader {
-	for a.index[id] == nil && a.indexNext(series) {
-		continue
+	for a.index[id] == nil && a.hasNext() {
+		a.indexNext(series)
 	}
 	return a.index[id]
 }

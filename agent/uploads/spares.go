@@ -47,35 +47,44 @@ func (s *Store) restoreSpare(id string) {
 // removeSpares deletes the spares that are too old or don't fit within the limits, or all of them if the disk is nearly
 // full. Losing a spare is safe: no instance needs it, and the user can upload the files again.
 func (s *Store) removeSpares() error {
-	var disk unix.Statfs_t
 	entries, err := os.ReadDir(s.dir)
-	if err = errors.Join(err, unix.Statfs(s.dir, &disk)); err != nil {
+	if err != nil {
 		return err
 	}
 
+	var disk unix.Statfs_t
+	if err := unix.Statfs(s.dir, &disk); err != nil {
+		return err
+	}
+	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
+
 	var spares []fs.FileInfo
 	for _, entry := range entries {
-		if info, err := entry.Info(); err == nil && strings.HasPrefix(entry.Name(), sparePrefix) {
+		info, err := entry.Info() // fails if the file was deleted after ReadDir
+		if err == nil && strings.HasPrefix(entry.Name(), sparePrefix) {
 			spares = append(spares, info)
 		}
 	}
 
 	// Go from newest to oldest, so that the spares most likely to be resubmitted get the space.
 	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
-	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
-	ofUser := map[string]int64{}
-	ofGroup := map[string]int64{}
+
+	userBytes := map[string]int64{}
+	groupBytes := map[string]int64{}
+	var errs []error
 	for _, spare := range spares {
-		// The id of an archive begins with the id of its uploader, up to the first "-".
-		user, _, _ := strings.Cut(strings.TrimPrefix(spare.Name(), sparePrefix), "-")
+		user := ownerOf(spare.Name())
 		group := model.UploadGroup(user)
 		size := max(spare.Size(), minSize)
-		if time.Since(spare.ModTime()) < maxSpareAge && ofUser[user]+size <= maxSparesOfUser && ofGroup[group]+size <= maxSparesTogether && hasSpace {
-			ofUser[user] = ofUser[user] + size
-			ofGroup[group] = ofGroup[group] + size
+
+		fresh := time.Since(spare.ModTime()) < maxSpareAge
+		fits := userBytes[user]+size <= maxSparesOfUser && groupBytes[group]+size <= maxSparesTogether
+		if fresh && fits && hasSpace {
+			userBytes[user] += size
+			groupBytes[group] += size
 			continue
 		}
-		err = errors.Join(err, os.Remove(filepath.Join(s.dir, spare.Name())))
+		errs = append(errs, os.Remove(filepath.Join(s.dir, spare.Name())))
 	}
-	return err
+	return errors.Join(errs...)
 }

@@ -4,7 +4,6 @@ package uploads
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -39,6 +38,8 @@ const (
 	checkBytes = 16 << 20
 	// At least 1/minFreeDivisor of the disk must stay free.
 	minFreeDivisor = 10
+	// writeBufferBytes is the size of the buffer for writing an archive.
+	writeBufferBytes = 512 << 10
 )
 
 // Store keeps archives in one directory. An archive that no instance needs becomes a spare, which is kept for a while
@@ -55,11 +56,18 @@ func Open(dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create upload directory: %w", err)
 	}
+	s := &Store{dir: dir}
+
 	unfinished, err := filepath.Glob(filepath.Join(dir, unfinishedPrefix+"*"))
-	for _, name := range unfinished {
-		err = errors.Join(err, os.Remove(name))
+	if err != nil {
+		return s, err
 	}
-	return &Store{dir: dir}, err
+
+	var errs []error
+	for _, name := range unfinished {
+		errs = append(errs, os.Remove(name))
+	}
+	return s, errors.Join(errs...)
 }
 
 // Add stores an archive, and returns its ID and size. uploader comes from model.UploaderID. The ID is uploader followed
@@ -71,7 +79,7 @@ func Open(dir string) (*Store, error) {
 func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
 	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
-	if slot.Acquire(ctx, 1) != nil {
+	if err := slot.Acquire(ctx, 1); err != nil {
 		return "", 0, context.Cause(ctx)
 	}
 	defer slot.Release(1)
@@ -98,12 +106,16 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
 
 	sum := sha256.New()
-	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), 512<<10)
+	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), writeBufferBytes)
 	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
 	if err == nil {
-		err = cmp.Or(out.Flush(), file.Sync())
+		err = out.Flush()
 	}
-	if err = errors.Join(err, file.Close()); err != nil {
+	if err == nil {
+		err = file.Sync()
+	}
+	closeErr := file.Close()
+	if err := errors.Join(err, closeErr); err != nil {
 		return "", 0, storeError(err)
 	}
 
@@ -111,7 +123,9 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	if !model.IsUploadID(id) {
 		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
 	}
-	return id, size, storeError(s.move(filepath.Base(name), id))
+
+	err = s.move(filepath.Base(name), id)
+	return id, size, storeError(err)
 }
 
 // eagerFile starts flushing each write to the disk right away, so that little is left for Sync to do.
@@ -119,20 +133,25 @@ type eagerFile struct{ file *os.File }
 
 func (f eagerFile) Write(p []byte) (int, error) {
 	n, err := f.file.Write(p)
-	_ = unix.SyncFileRange(int(f.file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // #nosec G115 -- not negative; Sync reports errors
+	fd := int(f.file.Fd())                                       // #nosec G115 -- not negative
+	_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) // Sync reports any error
 	return n, err
 }
 
 // storeError converts err to an API error. It returns nil and API errors unchanged.
 func storeError(err error) error {
-	if e := (*model.Error)(nil); err == nil || errors.As(err, &e) {
+	if err == nil {
+		return nil
+	}
+	if _, ok := errors.AsType[*model.Error](err); ok {
 		return err
 	}
 
 	code := model.CodeInternal
-	if errors.Is(err, chunked.ErrMissing) {
+	switch {
+	case errors.Is(err, chunked.ErrMissing):
 		code = model.CodeNotFound
-	} else if errors.Is(err, chunked.ErrInvalid) {
+	case errors.Is(err, chunked.ErrInvalid):
 		code = model.CodeInvalid
 	}
 	return model.Errorf(code, "can't store the upload: %v", err)
@@ -162,11 +181,13 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 				"upload is too large (max %s compressed)", words.Bytes(model.MaxUploadBytes)).
 				Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
-			return size, model.Errorf(model.CodeConflict, "upload storage limit reached (%s per user)", words.Bytes(model.MaxUploadsOfUser)).
+			return size, model.Errorf(model.CodeConflict,
+				"upload storage limit reached (%s per user)", words.Bytes(model.MaxUploadsOfUser)).
 				Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
 		case together > model.MaxUploadsTogether:
 			return size, model.Errorf(model.CodeConflict,
-				"upload storage limit reached (%s across all workspaces created by the same user)", words.Bytes(model.MaxUploadsTogether)).
+				"upload storage limit reached (%s across all workspaces created by the same user)",
+				words.Bytes(model.MaxUploadsTogether)).
 				Advise("To free up space, delete unfinished jobs or any instances that never started")
 		case errors.Is(err, io.EOF):
 			return size, nil
@@ -182,12 +203,18 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 // uploaders. Small archives count as minSize, which also limits how many there can be.
 func (s *Store) usedBy(owner string) (used int64, err error) {
 	entries, err := os.ReadDir(s.dir)
+	if err != nil {
+		return 0, err
+	}
+
 	for _, entry := range entries {
-		if info, err := entry.Info(); err == nil && strings.HasPrefix(strings.TrimPrefix(entry.Name(), unfinishedPrefix), owner) {
+		id := strings.TrimPrefix(entry.Name(), unfinishedPrefix)
+		info, err := entry.Info() // fails if the archive was deleted after ReadDir
+		if err == nil && strings.HasPrefix(id, owner) {
 			used += max(info.Size(), minSize)
 		}
 	}
-	return used, err
+	return used, nil
 }
 
 // Read returns up to model.MaxUploadChunk bytes of an archive, starting at offset. If the archive has become a spare,
@@ -200,7 +227,8 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	s.restoreSpare(id)
 	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").Advise("Create a new instance to upload them again")
+		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").
+			Advise("Create a new instance to upload them again")
 	}
 	if err != nil {
 		return nil, storeError(err)
@@ -222,12 +250,25 @@ func (s *Store) RemoveUnused(needed []string) error {
 	defer s.moving.Unlock()
 
 	entries, err := os.ReadDir(s.dir)
+	errs := []error{err}
 	for _, entry := range entries {
-		info, infoErr := entry.Info() // fails if the archive was deleted after ReadDir
-		if infoErr != nil || time.Since(info.ModTime()) < minAge || strings.HasPrefix(entry.Name(), ".") || slices.Contains(needed, entry.Name()) {
+		name := entry.Name()
+		info, err := entry.Info()
+		if err != nil {
+			continue // the archive was deleted after ReadDir
+		}
+		if time.Since(info.ModTime()) < minAge {
+			continue // its user may be about to create an instance with it
+		}
+		if strings.HasPrefix(name, ".") {
+			continue // it's unfinished, or already a spare
+		}
+		if slices.Contains(needed, name) {
 			continue
 		}
-		err = errors.Join(err, s.move(entry.Name(), sparePrefix+entry.Name()))
+		errs = append(errs, s.move(name, sparePrefix+name))
 	}
-	return errors.Join(err, s.removeSpares())
+
+	errs = append(errs, s.removeSpares())
+	return errors.Join(errs...)
 }
