@@ -52,7 +52,10 @@ func (p *Packs) Save(ctx context.Context, volume, dataDir string) error {
 		return err
 	}
 	pack, err := tree.Pack(ctx)
-	if err := errors.Join(err, os.MkdirAll(p.dir, 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(p.dir, 0o700); err != nil {
 		return err
 	}
 	temporary := p.path(volume) + ".tmp"

@@ -4,7 +4,6 @@
 package results
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,7 +164,10 @@ type pathless struct{ file io.ReaderAt }
 
 func (p pathless) ReadAt(buffer []byte, offset int64) (int, error) {
 	n, err := p.file.ReadAt(buffer, offset)
-	return n, cmp.Or(errors.Unwrap(err), err)
+	if cause := errors.Unwrap(err); cause != nil {
+		return n, cause
+	}
+	return n, err
 }
 
 // explain says why a file can't be opened, without paths of the host. The result is empty if the file doesn't exist.
