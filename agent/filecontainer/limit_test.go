@@ -47,7 +47,7 @@ func TestLimitOfTheNode(t *testing.T) {
 		for i := range count {
 			s.containers[strconv.Itoa(i)] = &container{disk: model.StoredDisk{Workspace: "other"}}
 		}
-		if _, err := s.makeRoom(&model.StoredDisk{Workspace: "w"}); (err != nil) != refused {
+		if _, err := s.ensureCapacity(&model.StoredDisk{Workspace: "w"}); (err != nil) != refused {
 			t.Errorf("beside %d containers: %v", count, err)
 		}
 	}

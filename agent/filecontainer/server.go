@@ -55,7 +55,7 @@ const idPrefix = "files-"
 var (
 	errClosed = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").
 			Advise("Try again")
-	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").
+	errEvicted = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").
 			Advise("Try again")
 )
 
@@ -240,7 +240,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 			Advise("Try again shortly")
 	}
 
-	if retryAfter, err := s.makeRoom(&disk); retryAfter != nil || err != nil {
+	if retryAfter, err := s.ensureCapacity(&disk); retryAfter != nil || err != nil {
 		return nil, retryAfter, err
 	}
 	return s.startContainer(disk), nil, nil
@@ -265,10 +265,10 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 	return c
 }
 
-// makeRoom checks the limits before a container is started for disk. If one has been reached, it closes the least
+// ensureCapacity checks the limits before a container is started for disk. If one has been reached, it closes the least
 // recently used container of the same user or workspace. If retryAfter isn't nil, the caller should try again once
 // it's closed. The caller must hold s.mu.
-func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
+func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	count, unused := s.containersOf(disk, sameUser)
 	limit := maxPerUser
 	scope := "per user"
@@ -296,7 +296,7 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 		return timeout, nil
 	}
 
-	unused.end(errMadeRoom)
+	unused.end(errEvicted)
 	return unused.gone, nil
 }
 

@@ -103,17 +103,17 @@ type Config struct {
 // Collector is a node's garbage collector.
 type Collector struct {
 	Config
-	images            imageCollector
-	logs              logIndex
-	temporaryDisks    map[string]bool // IDs of temporary disks that may still exist
-	nextInventory     time.Duration
-	sweepDue          atomic.Bool
-	wake              chan struct{}
-	imagesDue         atomic.Bool
-	layersDue         atomic.Bool
-	newLogBytes       atomic.Int64 // size of the logs added since the last sweep
-	areLogsNearlyFull atomic.Bool
-	limits            atomic.Pointer[limits]
+	images         imageCollector
+	logs           logIndex
+	temporaryDisks map[string]bool // IDs of temporary disks that may still exist
+	nextInventory  time.Duration
+	sweepDue       atomic.Bool
+	wake           chan struct{}
+	imagesDue      atomic.Bool
+	layersDue      atomic.Bool
+	newLogBytes    atomic.Int64 // size of the logs added since the last sweep
+	logsNearlyFull atomic.Bool
+	limits         atomic.Pointer[limits]
 }
 
 // limits holds the current values of Config.Images and Config.MaxLogBytes, which SetLimits can change.

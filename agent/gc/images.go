@@ -112,8 +112,8 @@ type imageUse struct {
 	InUse bool
 	// LastUsed is zero if the image isn't known to have been used since it was pulled.
 	LastUsed time.Time
-	// IsAwaited is true if the image was pulled ahead of time for a run that hasn't arrived yet.
-	IsAwaited bool
+	// Awaited is true if the image was pulled ahead of time for a run that hasn't arrived yet.
+	Awaited bool
 }
 
 // lastNeeded returns when the image was last used or pulled, whichever is later.
@@ -149,7 +149,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	protected := map[string]bool{} // keyed by digest
 	for _, image := range images {
 		imported := image.Pulled.IsZero()
-		if image.InUse || image.IsAwaited || imported || isOnKeepList(keep, image.Reference) {
+		if image.InUse || image.Awaited || imported || isOnKeepList(keep, image.Reference) {
 			protected[image.Digest] = true
 		}
 	}
@@ -311,7 +311,7 @@ func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse 
 	for i := range uses {
 		use := &uses[i]
 		use.LastUsed = used[use.Digest]
-		use.IsAwaited = use.StaysUntilUsed && use.LastUsed.IsZero() && now.Sub(use.Pulled) < maxWaitForUse
+		use.Awaited = use.StaysUntilUsed && use.LastUsed.IsZero() && now.Sub(use.Pulled) < maxWaitForUse
 	}
 
 	c.lastUsed = used

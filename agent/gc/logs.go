@@ -101,7 +101,7 @@ func (c *Collector) removeLogs() {
 	c.logs.update(c.Runs)
 
 	space := c.logSpace()
-	c.areLogsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
+	c.logsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
 	if c.logs.bytes <= space {
 		return
 	}
@@ -114,7 +114,7 @@ func (c *Collector) removeLogs() {
 
 // LogProblem returns a warning if the log quota was nearly used up at the last sweep, and "" otherwise.
 func (c *Collector) LogProblem() string {
-	if !c.areLogsNearlyFull.Load() {
+	if !c.logsNearlyFull.Load() {
 		return ""
 	}
 	return "log storage is almost full, so old logs will be deleted before they expire. " +

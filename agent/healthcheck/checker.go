@@ -25,8 +25,8 @@ const ContainerID = "check-gpus-compute"
 const (
 	// resultInterval is how often a running test's log is checked for results.
 	resultInterval = 5 * time.Second
-	// startTimeout limits a whole test, not counting its stress time. The test program's own timeout is shorter.
-	startTimeout = 8 * time.Minute
+	// testTimeout limits a whole test, not counting its stress time. The test program's own timeout is shorter.
+	testTimeout = 8 * time.Minute
 	// removeTimeout limits removing the container or its image.
 	removeTimeout = 30 * time.Second
 
@@ -66,7 +66,7 @@ func (v *Checker) Run(
 	}
 	defer v.busy.Store(false)
 
-	ctx, cancel := context.WithTimeout(ctx, startTimeout+load)
+	ctx, cancel := context.WithTimeout(ctx, testTimeout+load)
 	defer cancel()
 
 	if err := v.remove(ctx); err != nil {

@@ -222,15 +222,15 @@ func (d *Disk) Readiness() model.Readiness {
 // SpaceWatch gives early warning that a disk is filling up, whatever its filesystem. The warning has to come early,
 // because the cluster can't record a notification once the disk is full. The zero value is ready to use. It isn't safe
 // for concurrent use.
-type SpaceWatch struct{ isLow bool }
+type SpaceWatch struct{ low bool }
 
 // Problem returns a warning if the disk that holds dir is low on space, and "" otherwise. The warning appears below
 // 4 GiB or 5% of the disk, whichever is less, and clears at twice that. Its text doesn't vary with the free space.
 func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	limit := min(4*maxDiskMark, s.Total/20)
-	stillLow := w.isLow && s.Free < 2*limit
-	w.isLow = s.Free < limit || stillLow
-	if !w.isLow {
+	stillLow := w.low && s.Free < 2*limit
+	w.low = s.Free < limit || stillLow
+	if !w.low {
 		return ""
 	}
 	return fmt.Sprintf("disk for %s has less than %s free. Delete files or unused images and volumes",

@@ -42,7 +42,7 @@ func explain(image, node string, err error) Failure {
 	}
 
 	f.Message = fmt.Sprintf("node %s can't pull image %s", node, image)
-	if f.isOfRegistry() {
+	if f.isRegistryFault() {
 		f.Message = "image " + image
 	}
 
@@ -53,15 +53,15 @@ func explain(image, node string, err error) Failure {
 	return f
 }
 
-// isOfRegistry reports whether the pull failed because the registry doesn't have the image or denied access to it.
-func (f *Failure) isOfRegistry() bool {
+// isRegistryFault reports whether the pull failed because the registry doesn't have the image or denied access to it.
+func (f *Failure) isRegistryFault() bool {
 	return f.code == model.CodeDenied || f.code == model.CodeNotFound
 }
 
 // Explain returns the Failure for an error from PullForRun.
 func (s *Store) Explain(image, digest string, err error) Failure {
 	f := explain(image, s.cfg.Node, err)
-	if !f.isOfRegistry() {
+	if !f.isRegistryFault() {
 		return f
 	}
 

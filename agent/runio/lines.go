@@ -18,10 +18,10 @@ type lineWriter struct {
 	showTimes   bool      // prefix each line with its timestamp
 	since       time.Time // skip lines written before this time
 
-	number    int    // the current line's number, starting at 1
-	rest      []byte // the start of a record whose end hasn't been written yet
-	isMidLine bool   // the last record held only part of a line
-	skipped   bool   // the current line is older than since
+	number  int    // the current line's number, starting at 1
+	rest    []byte // the start of a record whose end hasn't been written yet
+	midLine bool   // the last record held only part of a line
+	skipped bool   // the current line is older than since
 }
 
 func (l *lineWriter) Write(p []byte) (int, error) {
@@ -31,7 +31,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	var out bytes.Buffer
 	for line := range bytes.Lines(l.rest[:end]) {
 		record := crilog.Parse(line)
-		if !l.isMidLine {
+		if !l.midLine {
 			// This record starts a new line. Compare its time at the precision that users see.
 			written := record.Time.Truncate(time.Millisecond)
 			l.skipped = written.Before(l.since)
@@ -47,7 +47,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 		if !l.skipped {
 			out.Write(record.Text)
 		}
-		l.isMidLine = record.IsPartial
+		l.midLine = record.IsPartial
 	}
 	l.rest = append(l.rest[:0], l.rest[end:]...)
 
@@ -61,8 +61,8 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 
 // endLine writes a newline if the output is in the middle of a line.
 func (l *lineWriter) endLine() error {
-	wasShown := l.isMidLine && !l.skipped
-	l.isMidLine = false
+	wasShown := l.midLine && !l.skipped
+	l.midLine = false
 	if !wasShown {
 		return nil
 	}

@@ -15,7 +15,7 @@ type countedStream struct {
 	use     model.PortUse
 	traffic *traffic
 	end     func()
-	isPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
+	inPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
 }
 
 func (s *countedStream) Read(p []byte) (int, error) {
@@ -30,7 +30,7 @@ func (s *countedStream) Read(p []byte) (int, error) {
 }
 
 func (s *countedStream) Write(p []byte) (int, error) {
-	s.isPoll.Store(s.use == model.PortStream && polling.IsRawPoll(p))
+	s.inPoll.Store(s.use == model.PortStream && polling.IsRawPoll(p))
 	switch {
 	case s.use == model.PortWebSocket && polling.IsWebSocketMessage(p):
 		s.traffic.noteUse()
@@ -42,7 +42,7 @@ func (s *countedStream) Write(p []byte) (int, error) {
 
 // countsBytes reports whether the bytes being transferred count as traffic. Automatic polling doesn't.
 func (s *countedStream) countsBytes() bool {
-	return s.use != model.PortPoll && !s.isPoll.Load()
+	return s.use != model.PortPoll && !s.inPoll.Load()
 }
 
 func (s *countedStream) Close() error {

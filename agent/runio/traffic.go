@@ -7,13 +7,13 @@ import (
 )
 
 // An open connection doesn't mean that a run is in use, because people forget about shells and forwarded ports. A run
-// counts as used once it gets usedInput bytes or sends usedOutput bytes within trafficWindow.
+// counts as used once it gets inputThreshold bytes or sends outputThreshold bytes within trafficWindow.
 const (
 	trafficWindow = time.Minute
 	// SSH keepalives add up to less than 300 bytes a minute, while each keystroke takes at least 36.
-	usedInput = 512
+	inputThreshold = 512
 	// A forgotten top or watch produces a few KiB a minute.
-	usedOutput = 1 << 20
+	outputThreshold = 1 << 20
 )
 
 // traffic records when a run's connections were last used. The zero value is ready to use, and it's safe for
@@ -39,7 +39,7 @@ func (t *traffic) add(input, output int) {
 
 	t.input += input
 	t.output += output
-	if t.input >= usedInput || t.output >= usedOutput {
+	if t.input >= inputThreshold || t.output >= outputThreshold {
 		t.usedAt = now
 		t.input = 0
 		t.output = 0
@@ -47,7 +47,7 @@ func (t *traffic) add(input, output int) {
 }
 
 // noteUse records activity that counts however small it is, such as a keystroke in a terminal.
-func (t *traffic) noteUse() { t.add(usedInput, 0) }
+func (t *traffic) noteUse() { t.add(inputThreshold, 0) }
 
 // isRecent reports whether the last use was within trafficWindow. That's longer than the interval between checks for
 // idle runs, so no use is missed.
@@ -62,13 +62,13 @@ func (t *traffic) lastUse() time.Time {
 // countedInput counts a command's input as traffic. In a terminal, any input at all is a use.
 type countedInput struct {
 	io.Reader
-	traffic    *traffic
-	isTerminal bool
+	traffic  *traffic
+	terminal bool
 }
 
 func (i countedInput) Read(p []byte) (int, error) {
 	n, err := i.Reader.Read(p)
-	if i.isTerminal && n > 0 {
+	if i.terminal && n > 0 {
 		i.traffic.noteUse()
 	} else {
 		i.traffic.add(n, 0)

@@ -16,8 +16,8 @@ import (
 // histories line up.
 const Interval = 10 * time.Second
 
-// length is the number of intervals in an hour.
-const length = int64(time.Hour / Interval)
+// historyLength is the number of intervals in an hour.
+const historyLength = int64(time.Hour / Interval)
 
 // maxAge is how old a measurement can be and still count as current.
 const maxAge = 3 * Interval
@@ -40,8 +40,9 @@ type Store struct {
 type series struct {
 	// first and last are the interval numbers of the first and latest measurements.
 	first, last int64
-	// history has a ring buffer for each quantity, indexed by interval number modulo length. NaN means unknown.
-	history  map[gpu.Quantity]*[length]float32
+	// history has a ring buffer for each quantity, indexed by interval number modulo historyLength. NaN means
+	// unknown.
+	history  map[gpu.Quantity]*[historyLength]float32
 	latest   map[gpu.Quantity]float64
 	latestAt time.Time
 }
@@ -65,9 +66,9 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	x := s.series[id]
 	if x == nil {
 		// Take the opportunity to drop the series that haven't been measured for an hour.
-		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-length })
+		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-historyLength })
 
-		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
+		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[historyLength]float32{}}
 		s.series[id] = x
 	}
 
@@ -83,9 +84,9 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 
 // advance moves x.last forward to the given interval, and marks the values in the new intervals as unknown.
 func (x *series) advance(to int64) {
-	for i := max(x.last+1, to-length+1); i <= to; i++ {
+	for i := max(x.last+1, to-historyLength+1); i <= to; i++ {
 		for _, values := range x.history {
-			values[i%length] = float32(math.NaN())
+			values[i%historyLength] = float32(math.NaN())
 		}
 	}
 	x.last = to
@@ -95,13 +96,13 @@ func (x *series) advance(to int64) {
 func (x *series) store(q gpu.Quantity, value float64) {
 	values := x.history[q]
 	if values == nil {
-		values = new([length]float32)
+		values = new([historyLength]float32)
 		for i := range values {
 			values[i] = float32(math.NaN())
 		}
 		x.history[q] = values
 	}
-	values[x.last%length] = float32(value)
+	values[x.last%historyLength] = float32(value)
 }
 
 // Remove deletes all measurements of a run or GPU.
@@ -158,7 +159,7 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 
 	now := time.Now()
 	current := s.interval(now)
-	from := max(x.first, current-length+1)
+	from := max(x.first, current-historyLength+1)
 	to := x.last
 
 	// Work out s.start on the current wall clock, which may have been adjusted since then.
@@ -181,14 +182,14 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 // known values in that range is left out.
 func (x *series) values(from, to int64) model.MetricSeries {
 	// Only this part of the range is in the ring buffers.
-	first := max(from, x.first, x.last-length+1)
+	first := max(from, x.first, x.last-historyLength+1)
 	last := min(to, x.last)
 
 	out := model.MetricSeries{}
 	for q, history := range x.history {
 		values := make([]*float32, max(0, to-from+1))
 		for i := first; i <= last; i++ {
-			value := history[i%length]
+			value := history[i%historyLength]
 			if !math.IsNaN(float64(value)) {
 				values[i-from] = &value
 			}

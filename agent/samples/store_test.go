@@ -65,14 +65,14 @@ func TestAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New()
 		s.Add("gone", values{gpu.Power: 1})
-		for i := range 2 * length {
+		for i := range 2 * historyLength {
 			s.Add("gpu", values{gpu.Power: float64(i)})
 			wait(s, 1)
 		}
 		s.Add("gpu", values{})
 		h := s.History("gpu")
 		power := h.Values[gpu.Power]
-		if len(h.Times) != 360 || len(power) != 360 || *power[0] != float32(length+1) || *power[358] != float32(2*length-1) || power[359] != nil {
+		if len(h.Times) != 360 || len(power) != 360 || *power[0] != float32(historyLength+1) || *power[358] != float32(2*historyLength-1) || power[359] != nil {
 			t.Errorf("%d times: %s", len(h.Times), text(t, h))
 		}
 		if newest := h.Times[359]; newest != time.Now().Unix() || h.Times[0] != newest-3590 {

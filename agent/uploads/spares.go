@@ -18,10 +18,10 @@ import (
 // A spare is an uploaded archive that no instance needs anymore. The store keeps spares so that a job can be
 // resubmitted with the same code. They have their own limits, so they never get in the way of an upload.
 const (
-	sparePrefix       = ".spare-"
-	maxSpareAge       = 14 * 24 * time.Hour
-	maxSparesOfUser   = model.MaxUploadBytes
-	maxSparesTogether = 16 * maxSparesOfUser // for all the users in one model.UploadGroup
+	sparePrefix        = ".spare-"
+	maxSpareAge        = 14 * 24 * time.Hour
+	maxUserSpareBytes  = model.MaxUploadBytes
+	maxGroupSpareBytes = 16 * maxUserSpareBytes // for all the users in one model.UploadGroup
 )
 
 // move durably renames an archive, and sets its modification time to now.
@@ -78,7 +78,7 @@ func (s *Store) removeSpares() error {
 		size := max(spare.Size(), minSize)
 
 		fresh := time.Since(spare.ModTime()) < maxSpareAge
-		fits := userBytes[user]+size <= maxSparesOfUser && groupBytes[group]+size <= maxSparesTogether
+		fits := userBytes[user]+size <= maxUserSpareBytes && groupBytes[group]+size <= maxGroupSpareBytes
 		if fresh && fits && hasSpace {
 			userBytes[user] += size
 			groupBytes[group] += size

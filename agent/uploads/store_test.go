@@ -179,7 +179,7 @@ func TestSparesAreLimited(t *testing.T) {
 	names := []string{anna + "new", anna + "middle", anna + "old", ben + "oldest"}
 	for i, name := range names {
 		path, at := filepath.Join(dir, name), time.Now().Add(-time.Duration(i)*time.Hour)
-		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, maxSparesOfUser/2), os.Chtimes(path, at, at)); err != nil {
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, maxUserSpareBytes/2), os.Chtimes(path, at, at)); err != nil {
 			t.Fatal(err)
 		}
 	}
