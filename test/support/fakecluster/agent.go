@@ -11,7 +11,8 @@ import (
 	"berth/state"
 )
 
-// report sends a report of r.Node or of the first node, and carries out what is due.
+// report sends a node's report, and then applies any state changes that have come due. If r.Node is empty, the
+// report comes from the first node.
 func (c *cluster) report(r model.Report) error {
 	r.Node, r.Stamp = cmp.Or(r.Node, NodeID), model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
 	if err := c.propose(state.Caller{Principal: r.Node, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
@@ -23,14 +24,15 @@ func (c *cluster) report(r model.Report) error {
 	return c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.Tick{})
 }
 
-// instance returns the instance with a name in the default workspace, even while it is being
-// deleted; nil: there is none.
+// instance returns the named instance in the default workspace, or nil if there is none. It also finds an instance
+// that is being deleted.
 func (c *cluster) instance(name string) *model.Instance {
 	v := c.View()
 	w := v.DefaultWorkspace().ID
 	if inst := v.InstanceByName(w, name); inst != nil {
 		return inst
 	}
+
 	for inst := range v.Instances(w, "") {
 		if inst.Name == name {
 			return inst
@@ -75,18 +77,18 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		return err
 	}
 
+	// The run has finished, so a second report releases its devices.
 	report = model.Report{Node: run.Node}
 	for _, d := range run.Devices {
 		report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 	}
-
 	if volume != nil && volume.OnDisk {
 		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true, IdleMiB: volumeDataMiB}}
 	}
 	return c.report(report)
 }
 
-// liveRun waits until an instance has a run on a node, and its volume is there.
+// liveRun waits until an instance has an active run whose volume, if any, has arrived on the node.
 func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) {
 	for {
 		v := c.View()
@@ -95,15 +97,16 @@ func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) 
 				return run, nil
 			}
 		}
+
 		if err := v.Wait(ctx, state.TopicInstances, state.TopicRuns); err != nil {
 			return nil, fmt.Errorf("instance %s has no run on the node: %w", name, err)
 		}
 	}
 }
 
-// ReportLifetime waits until an instance has a run on the node, and reports for how many
-// milliseconds the run has lived, and how much of this time was unused. If a GPU was broken, ReportLifetime
-// reports the first GPU of the run as lost.
+// ReportLifetime waits until an instance has a run on the node, and reports how long the run has lived, in
+// milliseconds, and how much of that time was unused. If unused includes broken time, it also reports the run's first
+// GPU as lost.
 func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unused model.UnusedTime) error {
 	run, err := c.liveRun(ctx, name)
 	if err != nil {
@@ -126,7 +129,7 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 	return c.report(report)
 }
 
-// ReportFault reports a hardware fault of a GPU, and the end of the fault.
+// ReportFault reports that a GPU had a hardware fault and then became healthy again.
 func (c *cluster) ReportFault(uuid string) error {
 	return c.report(model.Report{Health: []model.DeviceHealth{
 		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken,

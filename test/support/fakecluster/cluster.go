@@ -25,38 +25,41 @@ import (
 	"berth/state/statetest"
 )
 
-// NodeID is the id of the first node. The name of the node is host1.
+// NodeID is the ID of the first node, which is named host1.
 const NodeID = "01980000-0000-7000-8000-00000000000a"
 
-// cluster applies commands to a store at once, without a log.
+// cluster applies commands directly to a store, without a Raft log. It also plays the agent of every node.
 type cluster struct {
 	store *statetest.Store
 
 	mu         sync.Mutex
 	leaderless bool
 
-	clockOffset atomic.Int64 // in ns, added to the real time
+	clockOffset atomic.Int64 // nanoseconds added to the real time
 
-	address, authority string // of the port for other hosts, and the hash of its authority
+	// address is the address of the TLS port, and authority is the hash of its certificate authority. OpenTLS sets
+	// them.
+	address, authority string
 
 	containers containers
 	disks      disks
 
 	loop     *scheduler.Loop                 // runs after each command
-	complete func(state.View, state.Command) // adds ids, as on a real leader
+	complete func(state.View, state.Command) // adds IDs to a command, as a real leader does
 }
 
 func newCluster() *cluster {
 	c := &cluster{store: statetest.New(), containers: newContainers()}
 	c.disks.cluster = c
 	c.disks.quarters = map[string]int64{}
+
 	log := slog.New(slog.DiscardHandler)
 	c.loop = &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: log}
 	c.complete = leader.New(leader.Config{Log: log, Boottime: func() time.Duration { return 0 }}).Prepare
 	return c
 }
 
-// bootstrap creates the cluster and sends the first report of the node.
+// bootstrap creates the cluster and sends the node's first report.
 func (c *cluster) bootstrap(conf Config) error {
 	err := c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.InitCluster{
 		ID:        "01980000-0000-7000-8000-000000000001",
@@ -64,7 +67,6 @@ func (c *cluster) bootstrap(conf Config) error {
 		Workspace: "01980000-0000-7000-8000-000000000002",
 		Templates: conf.Templates,
 	})
-
 	if err != nil {
 		return err
 	}
@@ -126,9 +128,11 @@ func (c *cluster) placeRuns(ctx context.Context) error {
 func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.leaderless {
 		return state.Result{}, model.Errorf(model.CodeUnavailable, "there is no leader")
 	}
+
 	c.store.AssignIDs(cmd)
 	c.complete(c.View(), cmd)
 	return c.store.Propose(cmd, by, c.now())
@@ -136,24 +140,25 @@ func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error
 
 func (c *cluster) now() time.Time { return time.Now().Add(time.Duration(c.clockOffset.Load())) }
 
-// SkipToNextDay sets the clock of the cluster to the first 00:00 UTC that is at least an hour away. At every real time of
-// day, a run that starts then has a single ledger entry, and the real clock stays behind the clock of the cluster.
+// SkipToNextDay advances the cluster's clock to the first midnight UTC that is at least an hour away. Whatever the
+// real time of day, a run that starts afterward has a single ledger entry, and the real clock stays behind the
+// cluster's.
 func (c *cluster) SkipToNextDay() {
 	const day = 24 * time.Hour
 	c.clockOffset.Store(int64(time.Until(c.now().Add(time.Hour).Truncate(day).Add(day))))
 }
 
-// LoseLeader makes all further writes fail for want of a leader.
+// LoseLeader makes all later writes fail because there is no leader.
 func (c *cluster) LoseLeader() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderless = true
 }
 
-// RenewLeases is required by the scheduler's loop. Only heartbeats renew leases here.
+// RenewLeases does nothing. The scheduler's loop requires it, but in this cluster only heartbeats renew leases.
 func (c *cluster) RenewLeases(context.Context) error { return nil }
 
-// ProposePlacements applies placements at once.
+// ProposePlacements applies placements immediately.
 func (c *cluster) ProposePlacements(_ context.Context, placements []state.Placement) (applied func() error, err error) {
 	err = c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.PlaceRuns{Placements: placements})
 	return func() error { return nil }, err
@@ -187,16 +192,16 @@ func (c *cluster) propose(by state.Caller, cmd state.Command) error {
 	return err
 }
 
-// View returns the present state.
+// View returns the current state.
 func (c *cluster) View() state.View { return c.store.View() }
 
-// Consistent returns the present state: there is only one server.
+// Consistent returns the current state, which is always consistent because there is only one server.
 func (c *cluster) Consistent(context.Context) (state.View, error) { return c.View(), nil }
 
-// Missing returns no keys: secrets aren't encrypted here.
+// Missing reports that no keys are missing, because this cluster doesn't encrypt secrets.
 func (c *cluster) Missing([]string) ([]string, string) { return nil, "secret.key" }
 
-// Seal doesn't encrypt: the secret never leaves the test.
+// Seal wraps a secret without encrypting it, because it never leaves the test.
 func (c *cluster) Seal(s model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: "test", Ciphertext: []byte(s.Reveal())}, nil
 }
@@ -206,7 +211,7 @@ func (c *cluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
-// DeriveKeys returns keys that everybody knows.
+// DeriveKeys returns fixed test keys, which aren't secret.
 func (c *cluster) DeriveKeys(purpose string) keyset.Set {
 	return keysettest.New("test").DeriveKeys(purpose)
 }
@@ -214,14 +219,14 @@ func (c *cluster) DeriveKeys(purpose string) keyset.Set {
 // Node returns the fake agent, which answers for all nodes.
 func (c *cluster) Node(string) (model.NodeService, error) { return c, nil }
 
-// Status returns the status of a server that always leads.
+// Status returns the status of the only server, which is always the leader.
 func (c *cluster) Status() api.ClusterStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return api.ClusterStatus{Leader: NodeID, Term: 1, Address: c.address, Authority: c.authority}
 }
 
-// Current returns the present state: there is only one server.
+// Current returns the current state. With only one server, there is nothing to wait for.
 func (c *cluster) Current(context.Context) state.View { return c.View() }
 
 // Servers returns the only server.
@@ -239,10 +244,10 @@ func (c *cluster) Servers(context.Context) ([]model.Server, error) {
 	}}, nil
 }
 
-// serverAddress is the address for joining hosts.
+// serverAddress is the address that new nodes are told to join.
 const serverAddress = "192.0.2.1:7181"
 
-// Invite creates a join token that no host can use.
+// Invite creates a dummy join token, which no node can actually join with.
 func (c *cluster) Invite(_ context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	const id, text = "k1", "berth-" + "worker-test"
 	if _, _, err := propose(&state.CreateToken{ID: id, Role: in.Role, Hash: text,
@@ -252,7 +257,7 @@ func (c *cluster) Invite(_ context.Context, propose state.SecretProposer, in mod
 	return model.IssuedJoinToken{JoinToken: *c.View().Token(id), Token: text, Address: serverAddress}, nil
 }
 
-// ImportImage accepts any bytes as an archive with one image.
+// ImportImage treats any nonempty input as an archive that contains one image.
 func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string, _ ...string) ([]model.NodeImage, error) {
 	text, err := io.ReadAll(archive)
 	if err != nil {
@@ -262,7 +267,8 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 		return nil, model.Errorf(model.CodeInvalid, "the archive is empty: give an OCI archive, a tar file")
 	}
 
-	if name == "" || strings.HasSuffix(name, "=") { // a scope without a name
+	// A trailing "=" means that the caller gave a scope but no name.
+	if name == "" || strings.HasSuffix(name, "=") {
 		name += "docker.io/library/archived:latest"
 	}
 
@@ -271,7 +277,7 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 	return []model.NodeImage{image}, c.report(model.Report{Images: &images})
 }
 
-// SaveImage makes an image with a new digest. For a name with the word "notes", it reports a login and packages.
+// SaveImage adds an image with a new digest. If the name contains "notes", it also reports a login file and packages.
 func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
 	saved := model.SavedImage{Image: model.NodeImage{
 		Reference: order.Name,
@@ -282,11 +288,12 @@ func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.Sav
 		saved.Logins = []string{"/root/.netrc"}
 		saved.Packages = []string{"venv"}
 	}
+
 	images := append(c.images(order.Name), saved.Image)
 	return saved, c.report(model.Report{Images: &images})
 }
 
-// FindSecrets finds a secret in each image whose name has the word "notes".
+// FindSecrets reports one secret in any image whose name contains "notes".
 func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
 	if strings.Contains(order.Image, "notes") {
 		return []secretscan.Finding{{Secret: "TOKEN", File: "/etc/pip.conf"}}, nil
@@ -294,16 +301,17 @@ func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]se
 	return nil, nil
 }
 
-// PublishImage gives an image of the node a second name.
+// PublishImage gives one of the node's images a second name.
 func (c *cluster) PublishImage(_ context.Context, reference, name string, _ ...string) (model.NodeImage, error) {
 	images := c.images(name)
 	image := images[slices.IndexFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })]
 	image.Reference = name
+
 	images = append(images, image)
 	return image, c.report(model.Report{Images: &images})
 }
 
-// RemoveImage removes an image of the node by its reference.
+// RemoveImage removes the image with the given reference from the node.
 func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) error {
 	images := c.images(reference)
 	if len(images) == len(c.View().Node(NodeID).Images) {
@@ -312,7 +320,7 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 	return c.report(model.Report{Images: &images})
 }
 
-// images returns all images of the node except one.
+// images returns a copy of the node's images, leaving out the one whose reference is without.
 func (c *cluster) images(without string) []model.NodeImage {
 	return slices.DeleteFunc(slices.Clone(c.View().Node(NodeID).Images),
 		func(i model.NodeImage) bool { return i.Reference == without })

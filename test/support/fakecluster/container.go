@@ -29,12 +29,12 @@ import (
 	"berth/state"
 )
 
-// containers is what the fake agent shows of its containers. All containers have the same root
-// directory, and their processes run on this host.
+// containers holds the state of the fake agent's containers. They all share one root directory, and their processes
+// run directly on the test machine.
 type containers struct {
 	mu      sync.Mutex
 	dir     string
-	logs    map[string]string // by run id
+	logs    map[string]string // keyed by run ID
 	changed chan struct{}     // closed and replaced whenever a log grows
 	pulling map[string]oci.PullProgress
 }
@@ -43,26 +43,27 @@ func newContainers() containers {
 	return containers{logs: map[string]string{}, changed: make(chan struct{}), pulling: map[string]oci.PullProgress{}}
 }
 
-// SetContainerRoot sets the directory that is / in every container.
+// SetContainerRoot sets the directory that every container uses as its root.
 func (c *cluster) SetContainerRoot(dir string) {
 	c.containers.mu.Lock()
 	defer c.containers.mu.Unlock()
 	c.containers.dir = dir
 }
 
-// SetPullProgress sets the progress of pulling the image of an instance.
+// SetPullProgress sets the progress that the agent reports for pulling an instance's image.
 func (c *cluster) SetPullProgress(ctx context.Context, name string, p oci.PullProgress) error {
 	run, err := c.liveRun(ctx, name)
 	if err != nil {
 		return err
 	}
+
 	c.containers.mu.Lock()
 	defer c.containers.mu.Unlock()
 	c.containers.pulling[run.ID] = p
 	return nil
 }
 
-// Pulling returns the progress from SetPullProgress.
+// Pulling returns the progress that was set with SetPullProgress.
 func (c *cluster) Pulling(run string) (oci.PullProgress, bool) {
 	c.containers.mu.Lock()
 	defer c.containers.mu.Unlock()
@@ -70,10 +71,10 @@ func (c *cluster) Pulling(run string) (oci.PullProgress, bool) {
 	return p, ok
 }
 
-// registryHost is the registry with all images that the node doesn't have.
+// registryHost is a fake registry in which every image exists.
 const registryHost = "registry.test"
 
-// ResolveImage finds every image of registry.test, and no image elsewhere.
+// ResolveImage resolves any reference to registry.test, and fails for all other registries.
 func (c *cluster) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
 	if reference, err := oci.ParseReference(source.Reference); err != nil || reference.Registry() != registryHost {
 		return "", model.Errorf(model.CodeNotFound,
@@ -83,7 +84,7 @@ func (c *cluster) ResolveImage(_ context.Context, source model.ImageSource) (str
 	return digest(source.Reference), nil
 }
 
-// PullImage reports half of the progress, and then adds the image to the node.
+// PullImage reports that the pull is half done, and then adds the image to the node.
 func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
 	id, err := c.ResolveImage(ctx, source)
 	if err != nil {
@@ -104,7 +105,7 @@ func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progr
 	return image, c.report(model.Report{Images: &images})
 }
 
-// Samples returns the same values for all devices. Held devices are idle since 3 h.
+// Samples returns the same values for all devices. A device that a run holds has been idle for 3 hours.
 func (c *cluster) Samples(context.Context) ([]gpu.Sample, error) {
 	var samples []gpu.Sample
 	for d := range c.View().NodeDevices(NodeID) {
@@ -117,10 +118,11 @@ func (c *cluster) Samples(context.Context) ([]gpu.Sample, error) {
 	return samples, nil
 }
 
-// Warnings returns no warning: the fake node has no machine to check.
+// Warnings returns no warnings, because the fake node has no machine to check.
 func (c *cluster) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-// RunSamples returns the same values for all runs with a container. The GPUs of an instance named cpu-only… are idle.
+// RunSamples returns the same values for every running run. If an instance's name starts with "cpu-only", its GPUs
+// are reported as idle.
 func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 	var samples []model.RunSample
 	for run := range c.View().NodeRuns(NodeID) {
@@ -148,7 +150,7 @@ func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 	return samples, nil
 }
 
-// MetricsHistory returns two measurements, of which the first is unknown.
+// MetricsHistory returns two data points. The first has no value.
 func (c *cluster) MetricsHistory(context.Context, string) (model.MetricsHistory, error) {
 	value := float32(1.5)
 	return model.MetricsHistory{Times: []int64{1797867600, 1797867610}, Values: model.MetricSeries{model.RunCPU: {nil, &value}}}, nil
@@ -159,7 +161,7 @@ func (c *cluster) RunMetrics(context.Context, jobmetrics.Request) ([]jobmetrics.
 	return nil, nil
 }
 
-// Exec runs a process on this host, on a pseudo-terminal if the spec asks for a terminal.
+// Exec runs a process on the test machine, with a pseudo-terminal if the spec asks for one.
 func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	switch {
 	case len(spec.Command) == 0:
@@ -168,7 +170,8 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 		return 0, model.InvalidField("dir", "%q must be an absolute path", spec.Dir)
 	}
 
-	if spec.Command[0] == process.HelperPath { // "sh" follows
+	// There is no helper here, so run the "sh" that follows it directly.
+	if spec.Command[0] == process.HelperPath {
 		spec.Command = spec.Command[1:]
 	}
 
@@ -214,7 +217,8 @@ func runOnPipes(p *exec.Cmd, streams process.ExecStreams) error {
 	}
 
 	go func() {
-		_, _ = io.Copy(stdin, streams.Stdin) // ends with the process or the client
+		// The copy stops when the process exits or the client disconnects. Neither is an error.
+		_, _ = io.Copy(stdin, streams.Stdin)
 		stdin.Close()
 	}()
 	return p.Wait()
@@ -226,6 +230,7 @@ func (c *cluster) AppendLog(ctx context.Context, name, text string) error {
 	if err != nil {
 		return err
 	}
+
 	c.containers.mu.Lock()
 	defer c.containers.mu.Unlock()
 	c.containers.logs[run.ID] += text
@@ -234,7 +239,7 @@ func (c *cluster) AppendLog(ctx context.Context, name, text string) error {
 	return nil
 }
 
-// lineTimes writes a time before each line. Each write has whole lines.
+// lineTimes prefixes each line with a fixed timestamp. Each write must consist of whole lines.
 type lineTimes struct{ w io.Writer }
 
 func (l lineTimes) Write(p []byte) (int, error) {
@@ -246,7 +251,7 @@ func (l lineTimes) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Logs writes the text from AppendLog.
+// Logs writes the text that was added with AppendLog.
 func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	if spec.Timestamps {
 		w = lineTimes{w}
@@ -288,13 +293,14 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 	}
 }
 
+// logOf returns a run's log, and a channel that is closed the next time any log grows.
 func (c *cluster) logOf(run string) (string, <-chan struct{}) {
 	c.containers.mu.Lock()
 	defer c.containers.mu.Unlock()
 	return c.containers.logs[run], c.containers.changed
 }
 
-// Dial connects to a port of this host.
+// Dial connects to a loopback port on the test machine.
 func (c *cluster) Dial(ctx context.Context, _ string, port int, _ model.PortUse) (model.Stream, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -309,16 +315,18 @@ func (c *cluster) OpenDisk(_ context.Context, disk model.StoredDisk) (string, er
 	return disk.Volume, nil
 }
 
-// StoreUpload unpacks the archive in the directory uploaded/ at once.
+// StoreUpload immediately unpacks the archive into the containers' /uploaded directory.
 func (c *cluster) StoreUpload(_ context.Context, prefix string, r io.Reader) (model.Upload, error) {
 	plain, err := gzip.NewReader(r)
 	if err != nil {
 		return model.Upload{}, err
 	}
+
 	dir := filepath.Join(c.containers.dir, "uploaded")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return model.Upload{}, err
 	}
+
 	done, err := archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
 	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, done.Files), Size: done.Bytes, Node: NodeID}, err
 }
@@ -328,7 +336,7 @@ func (c *cluster) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, erro
 	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "there are no images")
 }
 
-// ListUploadChunks offers nothing, so that uploads are complete.
+// ListUploadChunks returns no chunks, so that clients always send the whole upload.
 func (c *cluster) ListUploadChunks(context.Context, string, string) ([]string, error) {
 	return nil, nil
 }
@@ -341,6 +349,7 @@ func (c *cluster) CopyFrom(_ context.Context, _, name string, w io.Writer) error
 	if name == "" {
 		name = "/results"
 	}
+
 	_, err := archive.Pack(w, func(error) {}, archive.Source{
 		Path: filepath.Join(c.containers.dir, name),
 		Name: path.Base(name),

@@ -9,18 +9,18 @@ import (
 	"berth/state"
 )
 
-// disks moves and stores no data. A backup is complete at once. A move advances by a quarter with each question about its
-// progress, so that a client sees the same steps in each test.
+// disks is a fake disk service that neither moves nor stores data. Backups complete immediately. A move advances by a
+// quarter each time its progress is requested, so that a client sees the same steps in every test.
 type disks struct {
 	model.DiskService
 	cluster *cluster
 
 	mu       sync.Mutex
-	quarters map[string]int64 // by file
-	failure  string           // of the next transfer
+	quarters map[string]int64 // quarters of each move that are done, keyed by file
+	failure  string           // error message for the next transfer, if it should fail
 }
 
-// volumeDataMiB is the data on each volume.
+// volumeDataMiB is the amount of data on every volume.
 const volumeDataMiB = 100
 
 func (c *cluster) Disks() model.DiskService { return &c.disks }
@@ -28,22 +28,25 @@ func (c *cluster) Disks() model.DiskService { return &c.disks }
 // BackupStore returns nil, because the API reads no backups.
 func (c *cluster) BackupStore() model.ObjectStore { return nil }
 
-// FailNextTransfer lets the next move, restore or backup end with an error.
+// FailNextTransfer makes the next move, restore or backup fail with the given message.
 func (c *cluster) FailNextTransfer(why string) {
 	c.disks.mu.Lock()
 	defer c.disks.mu.Unlock()
 	c.disks.failure = why
 }
 
+// takeFailure returns and clears the message set by FailNextTransfer. The caller must hold d.mu.
 func (d *disks) takeFailure() (why string) {
 	why = d.failure
 	d.failure = ""
 	return why
 }
 
+// ReceiveStatus advances a move by a quarter and returns its progress. The third call finishes the move.
 func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.ReceiveStatus, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.quarters[file]++
 	for v := range d.cluster.View().IncomingVolumes() {
 		if v.Incoming.File == file && d.quarters[file] == 3 {
@@ -60,7 +63,7 @@ func (d *disks) beginDueMoves() (err error) {
 	return err
 }
 
-// followCommand completes the open backups, and begins the moves of a drain.
+// followCommand runs after a command. It completes the open backups and starts the moves that a drain requires.
 func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// CheckGPUHealth tests nothing: free GPUs pass, and unhealthy GPUs fail.
+// CheckGPUHealth fakes a health check. GPUs in use are skipped, unhealthy GPUs fail, and the rest pass.
 func (c *cluster) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
 	node := c.View().Node(NodeID)
 	for d := range c.View().NodeDevices(NodeID) {

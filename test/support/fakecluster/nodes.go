@@ -14,7 +14,7 @@ func (c *cluster) SetReachable(heard bool) error {
 	return c.propose(byLeader, &state.SetReachable{Node: NodeID, Reachable: heard})
 }
 
-// ReportOrphans reports the quarantined containers of the node.
+// ReportOrphans reports the given containers as quarantined on the node.
 func (c *cluster) ReportOrphans(containers ...string) error {
 	orphans := []model.Orphan{}
 	for _, id := range containers {
@@ -23,7 +23,7 @@ func (c *cluster) ReportOrphans(containers ...string) error {
 	return c.report(model.Report{Orphans: &orphans})
 }
 
-// AddNode adds a node that never reports.
+// AddNode adds a node, which sends no report until BootNode is called.
 func (c *cluster) AddNode(name string) error {
 	token := c.store.NewID('e')
 	node := c.store.NewID('a')
@@ -42,10 +42,11 @@ func (c *cluster) AddNode(name string) error {
 	)
 }
 
-// BootNode lets a node of AddNode report that it is like the first node, but has no GPUs.
+// BootNode sends a report for a node that AddNode created. The node looks like the first one, but has no GPUs.
 func (c *cluster) BootNode(name string) (err error) {
 	first := *c.View().Node(NodeID)
 	first.Facts.Name = name
+
 	for n := range c.View().Nodes() {
 		if n.Name == name {
 			err = c.report(model.Report{

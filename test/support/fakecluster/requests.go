@@ -7,8 +7,7 @@ import (
 	"sync"
 )
 
-// requestTracker counts the open requests by kind, so that a test can wait until a client
-// listens.
+// requestTracker counts open requests by kind, so that a test can wait until a client is listening.
 type requestTracker struct {
 	mu      sync.Mutex
 	open    map[string]int
@@ -19,6 +18,7 @@ func newRequestTracker() *requestTracker {
 	return &requestTracker{open: map[string]int{}, changed: make(chan struct{})}
 }
 
+// wrap returns a handler that counts each request for as long as next is serving it.
 func (c *requestTracker) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		what := ""

@@ -24,24 +24,26 @@ import (
 	"berth/scheduler"
 )
 
-// Config configures a Server. The zero value is a host with two simulated A100 and the image
-// demo:latest.
+// Config configures a Server. The zero value describes a node with two simulated A100 GPUs and the image demo:latest.
 type Config struct {
-	Templates    []model.Template // built-in templates
+	// Templates are the cluster's built-in templates.
+	Templates []model.Template
+	// WithoutImage leaves out the image demo:latest.
 	WithoutImage bool
-	API          func(*api.Config) // may change the configuration of the API; nil: nothing
-	// MaxConnections limits the connections of callers with an API key.
+	// API, if set, can change the API's configuration before the server starts.
+	API func(*api.Config)
+	// MaxConnections limits the number of connections from callers with an API key.
 	MaxConnections int
 }
 
-// Server answers until Close. All methods are safe for concurrent use.
+// Server serves the API until Close is called. All methods are safe for concurrent use.
 type Server struct {
 	*cluster
 	api           *server.API
-	closePort     context.CancelFunc // ends port
+	closePort     context.CancelFunc // stops serving port
 	servers       []*http.Server
 	requests      *requestTracker
-	port          *link.Port // nil before OpenTLS
+	port          *link.Port // nil until OpenTLS is called
 	authorityKeys *trust.Authority
 
 	maxConnections int
@@ -49,8 +51,8 @@ type Server struct {
 	served sync.WaitGroup
 }
 
-// Start serves two unix sockets: callers on socket are administrators, and callers on refused
-// have no access.
+// Start serves the API on two Unix sockets. Callers on socket are administrators, and callers on refused are denied
+// access.
 func Start(socket, refused string, c Config) (*Server, error) {
 	s := &Server{cluster: newCluster(), requests: newRequestTracker(), maxConnections: c.MaxConnections}
 	if err := s.bootstrap(c); err != nil {
@@ -70,7 +72,6 @@ func Start(socket, refused string, c Config) (*Server, error) {
 		Dialects:     dialects.All(),
 		Config:       access.Config{LocalURL: &url.URL{Scheme: "http", Host: "127.0.0.1:7180"}},
 	}
-
 	if c.API != nil {
 		c.API(&config)
 	}
@@ -97,9 +98,10 @@ func (s *Server) Listen() (url string, err error) {
 	return "http://" + l.Addr().String(), nil
 }
 
-// ListenSocket also serves the API on a unix socket for callers with an API key.
+// ListenSocket also serves the API on a Unix socket for callers with an API key.
 func (s *Server) ListenSocket(path string) error { return s.serve(context.Background(), path) }
 
+// serve serves the API on a Unix socket. The context as determines who the callers are.
 func (s *Server) serve(as context.Context, socket string) error {
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -109,6 +111,7 @@ func (s *Server) serve(as context.Context, socket string) error {
 	return nil
 }
 
+// answer serves the API on l in the background. The context as determines who the callers are.
 func (s *Server) answer(as context.Context, l net.Listener) {
 	h := s.api.Server(s.requests.wrap(s.api.Handler()))
 	h.ConnContext = func(context.Context, net.Conn) context.Context { return as }
@@ -116,7 +119,7 @@ func (s *Server) answer(as context.Context, l net.Listener) {
 	s.served.Go(func() { _ = h.Serve(l) }) // always returns an error after Close
 }
 
-// Close ends the server and its open requests.
+// Close stops the server and its open requests.
 func (s *Server) Close() {
 	for _, h := range s.servers {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -125,13 +128,14 @@ func (s *Server) Close() {
 		}
 		cancel()
 	}
+
 	if s.port != nil {
 		s.closePort()
 	}
 	s.served.Wait()
 }
 
-// AwaitWaiter returns once a client waits for the next change of an instance.
+// AwaitWaiter blocks until a client is waiting for the next change to an instance.
 func (s *Server) AwaitWaiter(ctx context.Context, name string) error {
 	return s.requests.waitUntil(ctx, func(open map[string]int) bool {
 		inst := s.instance(name)
@@ -139,21 +143,22 @@ func (s *Server) AwaitWaiter(ctx context.Context, name string) error {
 	})
 }
 
-// AwaitEventStreams returns once a number of clients follow the events. With listed it also
-// waits for a request of a list after that.
+// AwaitEventStreams blocks until the given number of event streams are open. If listed is set, it also waits until a
+// list request has been served while a stream was open.
 func (s *Server) AwaitEventStreams(ctx context.Context, streams int, listed bool) error {
 	return s.requests.waitUntil(ctx, func(open map[string]int) bool {
 		return open["events"] >= streams && (!listed || open["listed"] > 0)
 	})
 }
 
-// AwaitRequest returns once a request for "logs" or "exec" is open, or once none is open.
+// AwaitRequest blocks until a request of the given kind, "logs" or "exec", is open. If wantOpen is false, it blocks
+// until none is open instead.
 func (s *Server) AwaitRequest(ctx context.Context, what string, isOpen bool) error {
 	return s.requests.waitUntil(ctx, func(open map[string]int) bool { return (open[what] > 0) == isOpen })
 }
 
-// simulatedDevices returns two GPUs whose UUIDs have another order than their indexes, as on
-// real hosts.
+// simulatedDevices returns two GPUs whose UUIDs sort in a different order than their indexes, as they do on real
+// machines.
 func simulatedDevices() *gpu.Inventory {
 	inventory := &gpu.Inventory{Source: "simulated"}
 	for i := range 2 {

@@ -53,10 +53,12 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 	return p.Wait()
 }
 
+// resize sets the terminal's size on a best-effort basis.
 func resize(master *os.File, size process.TerminalSize) {
 	_ = unix.IoctlSetWinsize(int(master.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: size.Rows, Col: size.Columns})
 }
 
+// openTerminal opens both ends of a new pseudo-terminal.
 func openTerminal() (master, terminal *os.File, err error) {
 	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 	if err != nil {

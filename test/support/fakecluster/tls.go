@@ -10,10 +10,9 @@ import (
 	"berth/cluster/trust"
 )
 
-// OpenTLS also serves the API to other hosts, on the cluster's TLS port at the loopback
-// address. certificate is for programs with HTTP; nil: the node's own certificate. OpenTLS
-// returns the address of the port and the hash of the cluster's authority. It may be called
-// once.
+// OpenTLS also serves the API on the cluster's TLS port, which listens on the loopback address. HTTP clients are shown
+// certificate, or the node's own certificate if it is nil. OpenTLS returns the port's address and the hash of the
+// cluster's certificate authority. It must be called at most once.
 func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority string, err error) {
 	a, err := trust.NewAuthority(time.Now())
 	if err != nil {
@@ -31,7 +30,6 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 		MaxConnections: s.maxConnections,
 		WebCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 	})
-
 	if err != nil {
 		return "", "", err
 	}
@@ -45,6 +43,8 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 
 	var ctx context.Context
 	ctx, s.closePort = context.WithCancel(context.Background())
+
+	// Serve HTTP clients.
 	server := s.api.Server(s.api.RemoteHandler())
 	s.servers = append(s.servers, server)
 	s.served.Go(func() { _ = server.Serve(s.port.WebListener()) }) // always returns an error after Close
@@ -58,8 +58,8 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	return s.port.Addr().String(), a.Hash(), nil
 }
 
-// DialAsWorker opens a session to the port of OpenTLS, with the certificate of a worker. The
-// caller closes the session.
+// DialAsWorker connects to the port that OpenTLS opened, using a worker's certificate. The caller must close the
+// session.
 func (s *Server) DialAsWorker(ctx context.Context, node string) (*link.Session, error) {
 	identity, err := issueIdentity(s.authorityKeys, trust.Peer{Node: node, Role: trust.Worker})
 	if err != nil {

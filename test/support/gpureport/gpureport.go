@@ -11,8 +11,8 @@ import (
 	"berth/state/statetest"
 )
 
-// NewNode returns a function that reports an inventory, unchanged, for the only node of a new cluster. The function returns
-// the refusal of the state.
+// NewNode creates a cluster with one node, and returns a function that reports an inventory, unchanged, for that node.
+// The function returns an error if the state rejects the report.
 func NewNode(t testing.TB) func(*gpu.Inventory) error {
 	const node = "01980000-0000-7000-8000-000000000003"
 	store := statetest.New()

@@ -14,7 +14,7 @@ import (
 // FirstScreenHeight is the number of grid rows that fit in a window that's 900 pixels high.
 const FirstScreenHeight = 20
 
-// Panel has the settings of a panel that decide what it shows.
+// Panel holds the settings that determine what a dashboard panel shows.
 type Panel struct {
 	Title, Type string
 	GridPos     struct{ Y int }
@@ -42,7 +42,7 @@ type threshold struct {
 	Value *float64 // Value is nil for the base color, which also applies if there's no data.
 }
 
-// Target is a query of a panel.
+// Target is one of a panel's queries.
 type Target struct {
 	Expr, LegendFormat string
 	Instant            bool
@@ -85,7 +85,8 @@ func (t Target) Legend(labels map[string]string) string {
 	return legend
 }
 
-// Display returns the text and color that a stat panel shows for a value, such as "2 (red)". Durations are in Go's format.
+// Display returns the text and color that a stat panel shows for a value, such as "2 (red)". Durations are in Go's
+// format.
 func (p *Panel) Display(value float64) string {
 	defaults := &p.FieldConfig.Defaults
 	text := strconv.FormatFloat(value, 'f', -1, 64)

@@ -10,8 +10,8 @@ import (
 	"berth/model"
 )
 
-// FormCluster starts all hosts as one cluster: the first hosts become servers that vote, the
-// rest workers.
+// FormCluster starts all hosts as one cluster. The given number of hosts, counting from the first, become voting
+// servers, and the rest become workers.
 func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 	first := r.Hosts[0]
 	quiet := func(*Host, string) {}
@@ -24,15 +24,15 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 	if err := r.Join(ctx, first, model.NodeServer, r.Hosts[1:servers], quiet); err != nil {
 		return err
 	}
-
 	if err := r.Join(ctx, first, model.NodeWorker, r.Hosts[servers:], quiet); err != nil {
 		return err
 	}
+
 	return r.WaitVoters(ctx, servers)
 }
 
-// Join adds hosts to the cluster of a running host with one join token, as an operator would,
-// starts them, and accepts the hardware of workers. tell gets each command.
+// Join adds hosts to the cluster that member belongs to, as an operator would. It creates one join token, joins and
+// starts each host, and accepts the hardware of workers. It calls tell with each command that the operator would type.
 func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, tell func(h *Host, command string)) error {
 	if len(hosts) == 0 {
 		return nil
@@ -78,6 +78,7 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	if !n.Ready && n.Reason != "gpu_unavailable" && (!worker.serverOnly || n.Reason != "runtime_unavailable") {
 		return fmt.Errorf("the node isn't ready: %s", n.Reason)
 	}
+
 	_, err = h.Berth(ctx, "admin", "node", "accept", worker.Name)
 	return err
 }
@@ -90,7 +91,7 @@ func (h *Host) WaitReady(ctx context.Context) error {
 	return nil
 }
 
-// checkVoters returns nil if the expected number of servers vote and are healthy.
+// checkVoters returns an error unless exactly the given number of servers are healthy voters.
 func checkVoters(ctx context.Context, c *client.Client, servers int) error {
 	all, err := c.Servers(ctx)
 	if err != nil {
@@ -134,8 +135,8 @@ func (r *Rack) WaitNodes(ctx context.Context, nodes int) error {
 	})
 }
 
-// RunOf returns the latest run of an instance and its host, as the first host knows them. The host is nil while the run
-// has no place.
+// RunOf asks the first host for an instance's latest run, and returns it with the host that it's on. The host is nil
+// if the run hasn't been placed yet.
 func (r *Rack) RunOf(ctx context.Context, instance string) (*model.Run, *Host, error) {
 	c := r.Hosts[0].Client()
 	inst, err := c.Instances.Get(ctx, instance)
@@ -161,8 +162,7 @@ const (
 	attemptTimeout    = 20 * time.Second
 )
 
-// Eventually calls holds until it returns nil, for at most three minutes, and returns the last
-// error.
+// Eventually calls check until it returns nil. After eventuallyTimeout, it gives up and returns the last error.
 func Eventually(ctx context.Context, holds func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, eventuallyTimeout)
 	defer cancel()

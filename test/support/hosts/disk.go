@@ -8,9 +8,11 @@ import (
 	"syscall"
 )
 
+// filler returns the path of the file that FillDisk writes.
 func (h *Host) filler() string { return filepath.Join(h.Data(), "filler") }
 
-// FillDisk fills the disk of a host without containerd.
+// FillDisk fills the host's disk. It only works on a host without containerd, since the others have no disk of their
+// own.
 func (h *Host) FillDisk() error {
 	if !h.serverOnly {
 		return errors.New("the node has no disk of its own")
@@ -32,7 +34,7 @@ func (h *Host) FillDisk() error {
 	return nil
 }
 
-// IsDiskFull reports whether the disk has no free block.
+// IsDiskFull reports whether the disk has no free blocks.
 func (h *Host) IsDiskFull() bool {
 	var s syscall.Statfs_t
 	return syscall.Statfs(h.Data(), &s) == nil && s.Bavail == 0

@@ -16,30 +16,31 @@ import (
 	"berth/gpu/gputest"
 )
 
-// Driver is the NVIDIA driver of a host. Its library is a stub, whose behaviour the test controls. berthd finds
-// the driver at the usual paths, because the host has a mount namespace of its own.
+// Driver is a host's NVIDIA driver. Its library is a stub whose behavior the test controls. Because the host has its
+// own mount namespace, berthd finds the driver at the usual paths.
 type Driver struct {
-	dir     string   // folder that the mount namespace uses
-	host    int      // number in the UUIDs of the GPUs; 0: the first host
-	version string   // of the loaded driver
-	lines   []string // of the control file
-	records int      // in the kernel's log since the boot
+	dir     string   // directory with the files that are mounted into the namespace
+	host    int      // the host's index, which is part of its GPUs' UUIDs
+	version string   // version of the loaded driver
+	lines   []string // lines last passed to Control
+	records int      // number of records in the kernel log since boot
 }
 
 // driverVersion is the version of the driver on a new host.
 const driverVersion = "550.54.15"
 
-// noInstance is the number of NVML that an event has in place of a MIG instance.
+// noInstance is the MIG instance ID that NVML reports for an event that doesn't concern a MIG instance.
 const noInstance = 1<<32 - 1
 
-// Control sets the behaviour of the driver: lines KEY=VALUE and KEY@INDEX=VALUE, which
-// gpu/nvml/testdata/nvml.c describes. The lines replace all earlier lines.
+// Control sets the driver's behavior, replacing all earlier settings. Each line has the form KEY=VALUE or
+// KEY@INDEX=VALUE, as described in gpu/nvml/testdata/nvml.c.
 func (d *Driver) Control(lines ...string) error {
 	d.lines = lines
 	return d.write("control", strings.Join(append(slices.Clone(lines), "driver="+d.version, fmt.Sprint("host=", d.host)), "\n")+"\n")
 }
 
-// SendXid makes the driver report an Xid error of the GPU with this index, after berthd has taken earlier errors.
+// SendXid makes the driver report an Xid error for the GPU with the given index. It first waits until berthd has
+// consumed the previous event.
 func (d *Driver) SendXid(ctx context.Context, gpu, code int) error {
 	if err := Eventually(ctx, func(context.Context) error {
 		if _, err := os.Stat(filepath.Join(d.dir, "event")); err == nil {
@@ -49,16 +50,19 @@ func (d *Driver) SendXid(ctx context.Context, gpu, code int) error {
 	}); err != nil {
 		return err
 	}
+
+	// 8 is NVML's event type for a critical Xid error.
 	return d.write("event", fmt.Sprintf("8 %d %d %d %d", code, gpu, uint32(noInstance), uint32(noInstance)))
 }
 
-// Log appends records of the kernel to the host's /dev/kmsg.
+// Log appends kernel log records to the host's /dev/kmsg.
 func (d *Driver) Log(texts ...string) error {
 	var records strings.Builder
 	for _, text := range texts {
 		d.records++
 		fmt.Fprintf(&records, "4,%d,%d,c;%s\n", d.records, d.records, text)
 	}
+
 	file, err := os.OpenFile(filepath.Join(d.dir, "kmsg"), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
@@ -67,7 +71,7 @@ func (d *Driver) Log(texts ...string) error {
 	return errors.Join(err, file.Close())
 }
 
-// Load replaces the driver by another version, while berthd runs.
+// Load replaces the driver with another version while berthd is running.
 func (d *Driver) Load(version string) error {
 	if err := os.Rename(d.cuda(d.version), d.cuda(version)); err != nil {
 		return err
@@ -76,8 +80,8 @@ func (d *Driver) Load(version string) error {
 	return errors.Join(d.Log("NVRM: loading NVIDIA UNIX x86_64 Kernel Module  "+version), d.Control(d.lines...), d.writeVersion())
 }
 
-// BreakCUDA replaces the library of CUDA for new containers. gpu/cuda/testdata/cuda.c describes the faults;
-// empty: nothing goes wrong.
+// BreakCUDA gives new containers a CUDA library with the given faults, which are described in
+// gpu/cuda/testdata/cuda.c. If faults is empty, the library works.
 func (d *Driver) BreakCUDA(ctx context.Context, faults string) error {
 	next := d.cuda(d.version) + ".new"
 	if err := gputest.BuildCUDA(ctx, next, faults); err != nil {
@@ -86,8 +90,8 @@ func (d *Driver) BreakCUDA(ctx context.Context, faults string) error {
 	return os.Rename(next, d.cuda(d.version))
 }
 
-// InstallRepairPrograms gives the host stubs of nvidia-smi and systemctl. onReset has shell commands that run during the
-// reset of a GPU.
+// InstallRepairPrograms installs stubs of nvidia-smi and systemctl on the host. onReset contains shell commands to run
+// when a GPU is reset.
 func (d *Driver) InstallRepairPrograms(onReset string) error {
 	const systemctl = "#!/bin/sh\n[ $1 = reboot ] && echo >> \"$STUB_DIR/reboots\"\n"
 	return errors.Join(os.MkdirAll(d.bin(), 0o755), d.write("on-reset", onReset),
@@ -95,15 +99,17 @@ func (d *Driver) InstallRepairPrograms(onReset string) error {
 		os.WriteFile(filepath.Join(d.bin(), "systemctl"), []byte(systemctl), 0o755))        // #nosec G306 -- a program
 }
 
-// Reboots returns how often berthd has asked the stub of systemctl for a reboot.
+// Reboots returns how many times berthd has asked the systemctl stub to reboot.
 func (d *Driver) Reboots() int {
-	lines, _ := os.ReadFile(filepath.Join(d.dir, "reboots")) // missing before the first call
+	// The stub appends one newline per reboot, so the file doesn't exist before the first.
+	lines, _ := os.ReadFile(filepath.Join(d.dir, "reboots"))
 	return len(lines)
 }
 
-// bin returns the first folder in the PATH of the host.
+// bin returns the first directory in the host's PATH.
 func (d *Driver) bin() string { return filepath.Join(d.dir, "bin") }
 
+// cuda returns the path of the given version of the CUDA library.
 func (d *Driver) cuda(version string) string {
 	return filepath.Join(d.dir, "lib", "libcuda.so."+version)
 }
@@ -112,7 +118,7 @@ func (d *Driver) writeVersion() error {
 	return d.write("proc/nvidia/version", "NVRM version: NVIDIA UNIX x86_64 Kernel Module  "+d.version+"  Tue Mar  5 22:23:56 UTC 2024\n")
 }
 
-// write replaces a file as a whole, because the driver may read the file at any time.
+// write replaces a file atomically, because the driver may read it at any time.
 func (d *Driver) write(name, text string) error {
 	path := filepath.Join(d.dir, name)
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
@@ -121,13 +127,13 @@ func (d *Driver) write(name, text string) error {
 	return os.Rename(path+".new", path)
 }
 
-// newBootID changes the boot id of the host. The file keeps its inode, which is mounted.
+// newBootID changes the host's boot ID. It overwrites the file in place, because the inode is mounted.
 func (d *Driver) newBootID() error {
 	return os.WriteFile(filepath.Join(d.dir, "boot_id"), []byte(rand.Text()+"\n"), 0o600)
 }
 
-// createDirs creates what a mount namespace needs, with or without a driver. The files are in memory, because each call of
-// the stub opens a file, and must not wait for a disk that other tests keep busy.
+// createDirs creates the directories that a mount namespace needs, with or without a driver. They are in memory,
+// because every call to the stub opens a file and must not wait for a disk that other tests keep busy.
 func (d *Driver) createDirs() error {
 	private := filepath.Join(d.dir, "private")
 	return errors.Join(os.MkdirAll(d.dir, 0o755), syscall.Mount("driver", d.dir, "tmpfs", 0, "mode=755"),
@@ -136,7 +142,7 @@ func (d *Driver) createDirs() error {
 		syscall.Mount("", private, "", syscall.MS_PRIVATE, "")) // as unshare requires for the file of a namespace
 }
 
-// install creates the driver's files and the mount namespace of the host.
+// install creates the driver's files and the host's mount namespace.
 func (d *Driver) install(ctx context.Context) error {
 	if err := d.createDirs(); err != nil {
 		return err
@@ -161,12 +167,13 @@ var mountDriver string
 
 func (d *Driver) mountNamespace() string { return filepath.Join(d.dir, "private", "namespace") }
 
-// boot creates the mount namespace with the files of a loaded driver. An earlier namespace must have no
-// processes.
+// boot creates a mount namespace that contains the files of a loaded driver. No processes may be left in the previous
+// namespace.
 func (d *Driver) boot(ctx context.Context) error {
 	if err := syscall.Unmount(d.mountNamespace(), syscall.MNT_DETACH); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	d.records = 0
 	if err := errors.Join(d.newBootID(), os.WriteFile(d.mountNamespace(), nil, 0o600)); err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 //go:embed driverpackages.sh
 var mountDriverPackages string
 
-// UseDriverPackages gives a host with a Driver the real files of NVIDIA, before berthd starts. dir has Debian's unpacked
-// packages. Only berthd still loads the stub of NVML.
+// UseDriverPackages installs NVIDIA's real driver files on a host that has a Driver. Call it before berthd starts. dir
+// contains the unpacked Debian packages. Only berthd continues to load the NVML stub.
 func (h *Host) UseDriverPackages(ctx context.Context, dir string) error {
 	prefix := filepath.Join(dir, "usr/lib/x86_64-linux-gnu/nvidia/current/libcuda.so.")
 	found, _ := filepath.Glob(prefix + "*.*") // the pattern is valid
@@ -23,6 +23,7 @@ func (h *Host) UseDriverPackages(ctx context.Context, dir string) error {
 	if _, err := h.run(h.NetworkCommand(ctx, "sh", "-euc", mountDriverPackages, "sh", dir, version)); err != nil {
 		return err
 	}
+
 	h.Env = append(h.Env, "LD_LIBRARY_PATH="+filepath.Join(h.driver.dir, "lib"))
 	return h.driver.Load(version)
 }

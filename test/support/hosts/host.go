@@ -24,31 +24,34 @@ import (
 	"berth/test/support/policyapi"
 )
 
-// Host is one host of a Rack. Its methods may be called by any goroutine.
+// Host is one of a Rack's hosts. Its methods are safe for concurrent use.
 type Host struct {
 	Name string
-	// Options are more options of this host's berthd, from its next start on. Set them only while berthd doesn't start.
+	// Options are extra command-line options for this host's berthd. They take effect the next time it starts, and must
+	// not be changed while it is starting.
 	Options []string
-	// Env are more environment variables of this host's programs, as NAME=VALUE. Set them like Options.
+	// Env holds extra environment variables for this host's programs, as NAME=VALUE. The same rules apply as for
+	// Options.
 	Env []string
 
 	rack       *Rack
 	number     int
-	serverOnly bool // see Config.ServersOnly
+	serverOnly bool // the host has no containerd (Config.ServersOnly)
 	dir        string
-	driver     Driver // see Config.WithDriver
+	driver     Driver
 
-	moved atomic.Pointer[string] // IP address after Rack.Renumber; nil: the first address
+	// moved is the IP address that Rack.Renumber assigned, or nil if the host still has its original address.
+	moved atomic.Pointer[string]
 
 	mu     sync.Mutex
-	bin    string        // folder of the programs; empty: Config.Bin
-	cmd    *exec.Cmd     // berthd; nil: never started
-	ended  chan struct{} // closed when cmd has ended
+	bin    string        // overrides Config.Bin if set
+	cmd    *exec.Cmd     // the latest berthd process, or nil before the first Start
+	ended  chan struct{} // closed when cmd has exited
 	client *client.Client
 	policy *policyapi.Client
 }
 
-// Address returns the IP address of the host on the switch.
+// Address returns the host's IP address on the switch.
 func (h *Host) Address() string {
 	return *cmp.Or(h.moved.Load(), new("10.78.0."+strconv.Itoa(h.number)))
 }
@@ -59,10 +62,12 @@ func (h *Host) Data() string { return filepath.Join(h.dir, "data") }
 // Socket returns the control socket of the host's berthd.
 func (h *Host) Socket() string { return filepath.Join(h.dir, "berth.sock") }
 
-// CgroupParent returns the parent of the cgroups of the host's containers.
+// CgroupParent returns the parent cgroup of the host's containers.
 func (h *Host) CgroupParent() string { return "/" + h.rack.name(strconv.Itoa(h.number)) }
 
-func (h *Host) runDir() string    { return filepath.Join(h.dir, "run") }
+func (h *Host) runDir() string { return filepath.Join(h.dir, "run") }
+
+// namespace returns the name of the host's network namespace, which is also used for its containerd namespace.
 func (h *Host) namespace() string { return h.rack.name(strconv.Itoa(h.number)) }
 func (h *Host) port() string      { return "port" + strconv.Itoa(h.number) } // of the switch
 
@@ -89,9 +94,8 @@ func (h *Host) create(ctx context.Context) error {
 		"own":           !h.serverOnly,
 		"address":       filepath.Join(h.Data(), "containerd", "containerd.sock"),
 		"cgroup_parent": h.CgroupParent(),
-		"namespace":     h.namespace(), // all containerds of this machine share the state of runc
+		"namespace":     h.namespace(), // must be unique, because every containerd on this machine shares runc's state
 	})
-
 	if err != nil {
 		return err
 	}
@@ -109,10 +113,10 @@ func (h *Host) create(ctx context.Context) error {
 
 func (h *Host) hasDriver() bool { return h.rack.config.WithDriver && !h.serverOnly }
 
-// Driver returns the NVIDIA driver of a host of a Rack with Config.WithDriver.
+// Driver returns the host's NVIDIA driver. It requires Config.WithDriver.
 func (h *Host) Driver() *Driver { return &h.driver }
 
-// settings returns the options for every command of berthd on the host.
+// settings returns the options that are passed to every berthd command on the host.
 func (h *Host) settings() []string {
 	settings := []string{"--config", "/dev/null", "--data-dir", h.Data(), "--run-dir", h.runDir(), "--socket", h.Socket(),
 		"--name", h.Name, "--containerd-cgroup-parent", h.CgroupParent(), "--reserve-memory-mib", "0", "--reserve-storage-mib", "0"}
@@ -122,17 +126,20 @@ func (h *Host) settings() []string {
 	return slices.Concat(settings, h.rack.config.Options, h.Options)
 }
 
-// command returns a berth program on the host.
+// command returns a command that runs one of berth's programs on the host.
 func (h *Host) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return h.NetworkCommand(ctx, append([]string{filepath.Join(cmp.Or(h.bin, h.rack.config.Bin), program)}, args...)...)
 }
 
-// NetworkCommand returns any program of this machine in the namespaces of the host.
+// NetworkCommand returns a command that runs any program on this machine inside the host's namespaces.
 func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 	enter := []string{"--net=/run/netns/" + h.namespace()}
-	if _, err := os.Stat(h.driver.mountNamespace()); err == nil { // also on a host that another test process has left
+	// Look for the file instead of asking the Config, so that this also works for a host that another test process
+	// left behind.
+	if _, err := os.Stat(h.driver.mountNamespace()); err == nil {
 		enter = append(enter, "--mount="+h.driver.mountNamespace())
 	}
+
 	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat(enter, []string{"--"}, args)...)
 	cmd.Env = slices.Concat(os.Environ(), h.Env, []string{"STUB_DIR=" + h.driver.dir})
 
@@ -148,6 +155,7 @@ func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// run runs a command from NetworkCommand and returns its standard output. The error includes its standard error.
 func (h *Host) run(cmd *exec.Cmd) (string, error) {
 	var out, said bytes.Buffer
 	cmd.Stdout = &out
@@ -163,21 +171,21 @@ func (h *Host) Berth(ctx context.Context, args ...string) (string, error) {
 	return h.BerthWithKey(ctx, "", args...)
 }
 
-// BerthWithKey is like Berth, with the rights of an API key; empty: of root.
+// BerthWithKey is like Berth, but authenticates with an API key. If key is empty, the client runs as root.
 func (h *Host) BerthWithKey(ctx context.Context, key string, args ...string) (string, error) {
 	cmd := h.command(ctx, "berth", args...)
 	cmd.Env = append(cmd.Env, "BERTH_SOCKET="+h.Socket(), "BERTH_TOKEN="+key)
 	return h.run(cmd)
 }
 
-// Join makes the host a member of a cluster. The host's berthd must not run.
+// Join makes the host a member of a cluster. The host's berthd must not be running.
 func (h *Host) Join(ctx context.Context, address, token string) (string, error) {
 	cmd := h.berthdCommand(ctx, "join", address)
 	cmd.Stdin = strings.NewReader(token)
 	return h.run(cmd)
 }
 
-// Berthd runs a command of berthd with the host's data directory and returns its output.
+// Berthd runs a berthd subcommand with the host's data directory and returns its output.
 func (h *Host) Berthd(ctx context.Context, command string, args ...string) (string, error) {
 	return h.run(h.berthdCommand(ctx, command, args...))
 }
@@ -186,7 +194,7 @@ func (h *Host) berthdCommand(ctx context.Context, command string, args ...string
 	return h.command(ctx, "berthd", slices.Concat([]string{command}, h.settings(), args)...)
 }
 
-// Install makes the host use the programs in another folder from its next start on.
+// Install makes the host use the programs in the directory bin, starting with its next Start.
 func (h *Host) Install(bin string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -213,17 +221,16 @@ func (h *Host) PolicyClient() *policyapi.Client {
 	return h.policy
 }
 
-// ClientWithKey returns a client that sends the secret of an API key to the host's berthd.
+// ClientWithKey returns a client for the host's berthd that authenticates with an API key's secret.
 func (h *Host) ClientWithKey(secret string) *client.Client {
 	c, _ := client.New(client.Options{Socket: h.Socket(), Token: secret}) // only TCP addresses can cause errors
 	return c
 }
 
-// serverNiceness puts the servers without containers before the other hosts, which use the same processors.
+// serverNiceness gives server-only hosts priority over the other hosts, which compete for the same CPUs.
 const serverNiceness = -10
 
-// Start starts the host's berthd and doesn't wait until it answers. If berthd runs already,
-// Start does nothing.
+// Start starts the host's berthd without waiting for it to respond. It does nothing if berthd is already running.
 func (h *Host) Start() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -241,18 +248,19 @@ func (h *Host) Start() error {
 	cmd := h.command(context.Background(), "berthd", append([]string{"run"}, h.settings()...)...)
 	cmd.Stdout = log
 	cmd.Stderr = log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C in the terminal must not end berthd
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that Ctrl-C in the terminal doesn't reach berthd
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", h.Name, err)
 	}
 
-	if h.serverOnly { // a real server has its own processors; without the right to raise a priority, the server shares them
+	// A real server has CPUs of its own, so raise this one's priority. If that isn't permitted, it just shares them.
+	if h.serverOnly {
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, serverNiceness)
 	}
 
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait()
+		_ = cmd.Wait() // only the exit matters, not its status
 		close(ended)
 	}()
 
@@ -261,6 +269,7 @@ func (h *Host) Start() error {
 	return nil
 }
 
+// isRunning reports whether berthd is running. The caller must hold h.mu.
 func (h *Host) isRunning() bool {
 	if h.cmd == nil {
 		return false
@@ -273,17 +282,17 @@ func (h *Host) isRunning() bool {
 	}
 }
 
-// Runs reports whether the host's berthd runs.
+// Runs reports whether the host's berthd is running.
 func (h *Host) Runs() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.isRunning()
 }
 
-// stopTimeout is how long berthd may take to end after SIGTERM.
+// stopTimeout is how long berthd may take to exit after SIGTERM.
 const stopTimeout = 2 * time.Minute
 
-// Stop ends the host's berthd with SIGTERM and waits for its end.
+// Stop sends SIGTERM to the host's berthd and waits for it to exit.
 func (h *Host) Stop() error {
 	ended := h.signal(syscall.SIGTERM)
 	select {
@@ -294,17 +303,17 @@ func (h *Host) Stop() error {
 	}
 }
 
-// Kill ends the host's berthd with SIGKILL and waits for its end.
+// Kill sends SIGKILL to the host's berthd and waits for it to exit.
 func (h *Host) Kill() { <-h.signal(syscall.SIGKILL) }
 
-// Pause stops the host's berthd with SIGSTOP: connections stay open, and nothing answers.
+// Pause suspends the host's berthd with SIGSTOP. Its connections stay open, but it doesn't respond.
 func (h *Host) Pause() { h.signal(syscall.SIGSTOP) }
 
 // Resume undoes Pause.
 func (h *Host) Resume() { h.signal(syscall.SIGCONT) }
 
-// Reboot kills all processes of a host with a driver, and starts berthd again with another boot id. Only the data
-// directory and the network remain.
+// Reboot kills all of the host's processes and starts berthd again with a new boot ID. Only the data directory and the
+// network survive. The host must have a driver.
 func (h *Host) Reboot(ctx context.Context) error {
 	h.killWithContainers()
 	if err := errors.Join(killInNamespace(h.namespace()), h.driver.boot(ctx), os.RemoveAll(h.runDir())); err != nil {
@@ -313,8 +322,8 @@ func (h *Host) Reboot(ctx context.Context) error {
 	return h.Start()
 }
 
-// PowerOff takes the host off the switch for good, and then kills its berthd and its containers. As after a power
-// failure, the other hosts get no last packet.
+// PowerOff permanently disconnects the host from the switch, and then kills its berthd and its containers. As in a
+// real power failure, the other hosts aren't told that their connections have closed.
 func (h *Host) PowerOff(ctx context.Context) error {
 	_, err := runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "set", h.port(), "down")
 	h.killWithContainers()
@@ -325,34 +334,37 @@ func (h *Host) killWithContainers() {
 	h.Kill()
 	for _, pids := range h.Containers() {
 		for _, pid := range pids {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just exited
 		}
 	}
 }
 
-// IsPaused reports whether the host's berthd is stopped by Pause.
+// IsPaused reports whether the host's berthd is suspended by Pause.
 func (h *Host) IsPaused() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.isRunning() {
 		return false
 	}
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just ended
+
+	// In the stat file, the process's state follows its name, which is in parentheses. T means stopped.
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just exited
 	_, after, _ := strings.Cut(string(stat), ") ")
 	return strings.HasPrefix(after, "T")
 }
 
-// signal sends a signal to the host's berthd and returns a channel that is closed when berthd
-// has ended.
+// signal sends a signal to the host's berthd and returns a channel that is closed once berthd has exited.
 func (h *Host) signal(s syscall.Signal) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if !h.isRunning() {
 		over := make(chan struct{})
 		close(over)
 		return over
 	}
-	_ = h.cmd.Process.Signal(s) // fails if berthd has just ended
+
+	_ = h.cmd.Process.Signal(s) // fails if berthd has just exited
 	return h.ended
 }
 
@@ -364,8 +376,8 @@ func (h *Host) Log() string {
 	return string(text)
 }
 
-// Containers returns the process ids of the host's containers by run, the first process of each
-// container first. The information comes from the kernel and not from berthd.
+// Containers returns the PIDs in each of the host's containers, keyed by run ID. Each list starts with the container's
+// init process. The information comes from the kernel, not from berthd.
 func (h *Host) Containers() map[string][]int {
 	all := map[string][]int{}
 	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
@@ -386,17 +398,17 @@ func (h *Host) Containers() map[string][]int {
 	return all
 }
 
-// isFirstProcess reports whether a process has the id 1 in its own PID namespace. The lowest id on the
-// host may belong to a later process, because the kernel starts again at low ids after the highest.
+// isFirstProcess reports whether a process is PID 1 in its own PID namespace. A container's lowest PID on this machine
+// may belong to a later process, because PIDs wrap around.
 func isFirstProcess(pid int) bool {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has just ended
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has just exited
 	_, rest, _ := strings.Cut(string(status), "\nNSpid:")
 	ids, _, _ := strings.Cut(rest, "\n")
 	fields := strings.Fields(ids)
 	return len(fields) > 1 && fields[len(fields)-1] == "1"
 }
 
-// clear ends all processes of the host and removes the host.
+// clear kills all of the host's processes and removes the host.
 func (h *Host) clear(ctx context.Context) error {
 	var errs []error
 	if h.client != nil {
@@ -418,6 +430,7 @@ func (h *Host) clear(ctx context.Context) error {
 
 	_ = os.Remove("/run/containerd/runc/" + h.namespace()) // fails if the host has never had a container
 	errs = append(errs, endNamespace(h.namespace()), UnmountBelow(h.dir))
+
 	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/*" + h.CgroupParent()} {
 		groups, _ := filepath.Glob(pattern) // the pattern is valid
 		for _, group := range groups {

@@ -20,36 +20,39 @@ import (
 
 // Config configures a Rack. Bin is required.
 type Config struct {
-	Bin string // folder with berthd, berth and berth-helper
-	// ServersOnly is the number of hosts without containerd, counted from the first host. These
-	// hosts serve the API and vote, and run no containers. Their data directories are on small
-	// file systems in memory, which a test can fill.
+	// Bin is the directory that contains berthd, berth and berth-helper.
+	Bin string
+	// ServersOnly is the number of hosts without containerd, counting from the first. These hosts serve the API and
+	// vote, but run no containers. Their data directories are small in-memory filesystems that a test can fill.
 	ServersOnly int
-	GPUs        string // simulated GPUs of each host; default: A100-SXM4-80GB:2
-	// WithDriver gives each host with containerd an NVIDIA driver in place of simulated GPUs; see Host.Driver.
+	// GPUs describes each host's simulated GPUs. It defaults to "A100-SXM4-80GB:2".
+	GPUs string
+	// WithDriver gives each host that has containerd a stub NVIDIA driver instead of simulated GPUs. Host.Driver
+	// controls it.
 	WithDriver bool
-	Options    []string // more options of each berthd, such as --gpu-sharing=timeslice
-	// RealGPUs gives the hosts the GPUs and the NVIDIA driver of this machine.
+	// Options are extra command-line options for every berthd, such as --gpu-sharing=timeslice.
+	Options []string
+	// RealGPUs gives the hosts this machine's GPUs and NVIDIA driver.
 	RealGPUs bool
 	// OwnDisks gives each host an ext4 disk for Host.CutPower. It can't be combined with ServersOnly or WithDriver.
 	OwnDisks bool
 }
 
-// Rack is a set of hosts on one switch. Its methods may be called by any goroutine.
+// Rack is a set of hosts on one switch. Its methods are safe for concurrent use.
 type Rack struct {
 	Hosts []*Host
 
 	config Config
 	dir    string
-	mu     sync.Mutex // for the rules of the switch
+	mu     sync.Mutex // guards the switch's nftables rules
 }
 
-// namePrefix is followed by the process id and a random number in the names of everything that a Rack creates on
-// this machine: a folder in /tmp, namespaces and cgroups. So the remains of one Rack never disturb another Rack.
+// namePrefix starts the name of everything that a Rack creates on this machine: a directory in /tmp, namespaces and
+// cgroups. The PID and a random number follow it, so that one Rack's leftovers never interfere with another.
 const namePrefix = "berth-hosts-"
 
-// New creates 1 to 250 hosts and starts no berthd. First it removes what killed test processes
-// have left on this machine. The caller must call Clear at the end, even after an error.
+// New creates n hosts, from 1 to 250, without starting berthd on them. It first removes anything that killed test
+// processes have left on this machine. The caller must call Clear when done, even if New also returns an error.
 func New(ctx context.Context, c Config, n int) (*Rack, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces and containers need root")
@@ -85,6 +88,7 @@ func New(ctx context.Context, c Config, n int) (*Rack, error) {
 	return r, nil
 }
 
+// host returns the Host with the given number, counting from 1. It doesn't create anything on this machine.
 func (r *Rack) host(number int) *Host {
 	h := &Host{
 		Name:       "host-" + strconv.Itoa(number),
@@ -97,14 +101,13 @@ func (r *Rack) host(number int) *Host {
 	return h
 }
 
-// name returns a name for an object of this rack, unique on this machine.
+// name returns a name, unique on this machine, for one of the rack's objects.
 func (r *Rack) name(suffix string) string { return filepath.Base(r.dir) + "-" + suffix }
 
 // cleanupTimeout is how long killed processes may take to disappear on a busy machine.
 const cleanupTimeout = time.Minute
 
-// Clear ends all processes on the hosts and removes the hosts. It returns an error that names
-// everything that is left.
+// Clear kills all processes on the hosts and removes the hosts. If anything is left behind, the error lists it.
 func (r *Rack) Clear(ctx context.Context) error {
 	var errs []error
 	for _, h := range r.Hosts {
@@ -127,7 +130,7 @@ func (r *Rack) Clear(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// clearAbandoned clears the racks of test processes that have ended.
+// clearAbandoned clears the racks of test processes that have exited.
 func clearAbandoned(ctx context.Context, c Config) error {
 	dirs, err := filepath.Glob("/tmp/" + namePrefix + "*")
 	if err != nil {
@@ -148,7 +151,7 @@ func clearAbandoned(ctx context.Context, c Config) error {
 		}
 
 		for _, h := range hosts {
-			number, _ := strconv.Atoi(filepath.Base(h))
+			number, _ := strconv.Atoi(filepath.Base(h)) // host directories are named by number
 			old.Hosts = append(old.Hosts, old.host(number))
 		}
 
@@ -159,7 +162,7 @@ func clearAbandoned(ctx context.Context, c Config) error {
 	return nil
 }
 
-// Leftovers names everything of the rack that exists on this machine.
+// Leftovers lists everything belonging to the rack that still exists on this machine.
 func (r *Rack) Leftovers() []string {
 	name := filepath.Base(r.dir)
 	var left []string
@@ -191,7 +194,7 @@ func (r *Rack) Leftovers() []string {
 	return left
 }
 
-// processes returns the ids of the processes for whose folder in /proc wanted returns true.
+// processes returns the PIDs of all other processes that match. It calls match with each process's directory in /proc.
 func processes(wanted func(dir string) bool) []int {
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	var pids []int
@@ -203,7 +206,8 @@ func processes(wanted func(dir string) bool) []int {
 	return pids
 }
 
-// KillProcesses kills the processes for whose folder in /proc wanted returns true, and waits for their end.
+// KillProcesses kills all other processes that match, and waits for them to exit. It calls match with each process's
+// directory in /proc.
 func KillProcesses(wanted func(dir string) bool) error {
 	for until := time.Now().Add(cleanupTimeout); ; time.Sleep(retryInterval / 5) {
 		pids := processes(wanted)
@@ -215,12 +219,12 @@ func KillProcesses(wanted func(dir string) bool) error {
 		}
 
 		for _, pid := range pids {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just exited
 		}
 	}
 }
 
-// runCommand runs a program of this machine and returns its output.
+// runCommand runs a program on this machine and returns its combined output.
 func runCommand(ctx context.Context, stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Stdin = strings.NewReader(stdin)

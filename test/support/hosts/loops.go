@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// LoopFiles returns the files below a directory that are attached to loop devices. A device that is mounted only in
-// other mount namespaces isn't included: each new mount namespace, also that of another test, has copies of all mounts of
-// the host and keeps their devices busy.
+// LoopFiles returns the files under dir that are attached to loop devices. It skips devices that are mounted only in
+// other mount namespaces, because every new namespace, including another test's, copies all of this machine's mounts
+// and keeps their devices busy.
 func LoopFiles(dir string) []string {
 	var files []string
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
@@ -24,11 +24,11 @@ func LoopFiles(dir string) []string {
 	return files
 }
 
-// isMounted reports whether a device is in one of the lists of mounts that match a pattern.
+// isMounted reports whether a device appears in any of the mountinfo files that match a glob pattern.
 func isMounted(device, pattern string) bool {
 	lists, _ := filepath.Glob(pattern) // the pattern is valid
 	return slices.ContainsFunc(lists, func(list string) bool {
-		mounts, _ := os.ReadFile(list) // empty if the process has just ended
+		mounts, _ := os.ReadFile(list) // empty if the process has just exited
 		return bytes.Contains(mounts, []byte(" "+device+" "))
 	})
 }

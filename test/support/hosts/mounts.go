@@ -12,18 +12,19 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// namespaceDir is the environment variable that has the temporary directory of RunInNamespaces inside the namespaces.
+// namespaceDir is the environment variable that passes RunInNamespaces' temporary directory to the restarted program.
 const namespaceDir = "BERTH_TEST_NAMESPACE_DIR"
 
-// RunInNamespaces starts this test program again in a new mount namespace, and calls run there. flags are the CLONE_NEW…
-// flags of further namespaces. run gets an empty directory, which is deleted after the end of the namespaces. The
-// result is the exit code for TestMain.
+// RunInNamespaces restarts this test program in a new mount namespace and calls run there. flags holds the CLONE_NEW*
+// flags of any other namespaces to create. run gets an empty directory, which is deleted once the namespaces are gone.
+// The result is the exit code for TestMain.
 func RunInNamespaces(flags uintptr, run func(dir string) int) int {
 	dir := os.Getenv(namespaceDir)
 	if dir == "" {
 		return exitCode(restartInNamespaces(flags))
 	}
-	// The copies of other tests' mounts in this namespace would keep their disks busy.
+
+	// This is the restarted program. Its copies of other tests' mounts would keep their disks busy.
 	if err := errors.Join(UnmountBelow("/tmp"), UnmountBelow("/run/berth-containerd")); err != nil {
 		return exitCode(err)
 	}
@@ -46,7 +47,7 @@ func restartInNamespaces(flags uintptr) error {
 	return cmd.Run()
 }
 
-// exitCode returns the exit code of the restarted program, or prints another error.
+// exitCode returns the restarted program's exit code. For any other error, it prints the error and returns 1.
 func exitCode(err error) int {
 	if err == nil {
 		return 0
@@ -58,13 +59,14 @@ func exitCode(err error) int {
 	return 1
 }
 
-// UnmountBelow unmounts all file systems below a folder, in reverse order. A mount that disappears in the meantime is no
-// error: the copy of a mount disappears when another mount namespace deletes the mount point.
+// UnmountBelow unmounts all filesystems under dir, in reverse order. It ignores mounts that disappear in the meantime,
+// which happens to a copied mount when another mount namespace deletes the mount point.
 func UnmountBelow(dir string) error {
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 		return !strings.HasPrefix(m.Mountpoint, dir+"/"), false
 	})
 	errs := []error{err}
+
 	for _, m := range slices.Backward(mounts) {
 		err := syscall.Unmount(m.Mountpoint, syscall.MNT_DETACH)
 		if err != nil && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EINVAL) {

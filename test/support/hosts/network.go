@@ -15,8 +15,7 @@ import (
 // gateway is the IP address of the switch.
 const gateway = "10.78.0.254"
 
-// makeSwitch creates a network namespace with a bridge, so that the hosts don't use the network
-// of this machine.
+// makeSwitch creates a network namespace with a bridge, so that the hosts stay off this machine's network.
 func (r *Rack) makeSwitch(ctx context.Context) error {
 	name := r.name("switch")
 	if _, err := runCommand(ctx, "", "ip", "netns", "add", name); err != nil {
@@ -26,13 +25,13 @@ func (r *Rack) makeSwitch(ctx context.Context) error {
 	return err
 }
 
-// SwitchNetNS returns the path of the network namespace of the switch, which has an address in the LAN of the hosts.
+// SwitchNetNS returns the path of the switch's network namespace, which has an address on the hosts' LAN.
 func (r *Rack) SwitchNetNS() string { return "/run/netns/" + r.name("switch") }
 
-// NetNS returns the path of the network namespace of the host.
+// NetNS returns the path of the host's network namespace.
 func (h *Host) NetNS() string { return "/run/netns/" + h.namespace() }
 
-// connect creates the network namespace of the host and connects it to the switch.
+// connect creates the host's network namespace and connects it to the switch.
 func (h *Host) connect(ctx context.Context) error {
 	name := h.namespace()
 	port := h.port()
@@ -52,13 +51,15 @@ func (h *Host) connect(ctx context.Context) error {
 	return err
 }
 
-// Renumber gives each host the address 10.78.0.NUMBER with its number in the list, whether berthd runs or not.
+// Renumber changes the hosts' IP addresses, whether or not berthd is running. Host i gets 10.78.0.N, where N is
+// numbers[i].
 func (r *Rack) Renumber(ctx context.Context, numbers ...int) error {
 	var errs []error
 	for _, h := range r.Hosts {
 		_, err := runCommand(ctx, "addr flush dev eth0\nneigh flush dev eth0\n", "ip", "-n", h.namespace(), "-batch", "-")
 		errs = append(errs, err)
 	}
+
 	for i, h := range r.Hosts {
 		h.moved.Store(new("10.78.0." + strconv.Itoa(numbers[i])))
 		_, err := runCommand(ctx, "addr add "+h.Address()+"/24 dev eth0\nroute replace default via "+gateway+"\n", "ip", "-n", h.namespace(), "-batch", "-")
@@ -70,7 +71,8 @@ func (r *Rack) Renumber(ctx context.Context, numbers ...int) error {
 // Drop makes the switch lose packets from one host to another.
 type Drop struct {
 	From, To *Host
-	Percent  int // of the packets; 0: all
+	// Percent is the share of packets to drop. Zero drops all of them.
+	Percent int
 }
 
 // Between returns the drops that separate two groups of hosts in both directions.
@@ -86,7 +88,7 @@ func Between(some, others []*Host) []Drop {
 	return all
 }
 
-// DropPackets replaces all earlier drops. Without drops the network works again.
+// DropPackets replaces all earlier drops with the given ones. With none, the network works normally again.
 func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 	rules := "table bridge faults\ndelete table bridge faults\ntable bridge faults {\n chain forward {\n  type filter hook forward priority 0\n"
 	pairs := map[int][]string{} // by percentage; with a rule for each pair, a switch of fifty hosts would be slow
@@ -107,6 +109,7 @@ func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 // HealNetwork removes all drops.
 func (r *Rack) HealNetwork(ctx context.Context) error { return r.DropPackets(ctx) }
 
+// nft applies nftables rules on the switch.
 func (r *Rack) nft(ctx context.Context, rules string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,12 +117,14 @@ func (r *Rack) nft(ctx context.Context, rules string) error {
 	return err
 }
 
+// packets matches a packet counter in nft's output.
 var packets = regexp.MustCompile(`packets (\d+)`)
 
-// DroppedPackets returns how many packets the present drops have cost.
+// DroppedPackets returns how many packets the current drops have discarded.
 func (r *Rack) DroppedPackets(ctx context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	out, err := runCommand(ctx, "", "nsenter", "--net="+r.SwitchNetNS(), "nft", "list", "table", "bridge", "faults")
 	n := 0
 	for _, m := range packets.FindAllStringSubmatch(out, -1) {
@@ -147,13 +152,14 @@ func killInNamespace(name string) error {
 	if err := syscall.Stat("/run/netns/"+name, &want); err != nil {
 		return err
 	}
+
 	return KillProcesses(func(dir string) bool {
 		var has syscall.Stat_t
 		return syscall.Stat(filepath.Join(dir, "ns/net"), &has) == nil && has.Ino == want.Ino && has.Dev == want.Dev
 	})
 }
 
-// LimitSpeed limits what each host receives, as the port of a real switch does.
+// LimitSpeed limits the rate at which each host receives data, as a real switch port does.
 func (r *Rack) LimitSpeed(ctx context.Context, mbitPerSecond int) error {
 	for _, h := range r.Hosts {
 		if _, err := runCommand(ctx, "", "tc", "-n", r.name("switch"), "qdisc", "replace", "dev", h.port(), "root", "tbf",

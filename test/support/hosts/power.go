@@ -59,8 +59,8 @@ func (h *Host) CommitJournal() error {
 	return durablefile.Write(filepath.Join(h.Data(), "commit"), nil)
 }
 
-// CutPower stops a host of a Rack with Config.OwnDisks. Everything that hasn't been written to its disk is lost, and
-// the other hosts get no last packet.
+// CutPower simulates a power failure. Everything that hasn't been written to the host's disk is lost, and the other
+// hosts aren't told that their connections have closed. It requires Config.OwnDisks.
 func (h *Host) CutPower(ctx context.Context) error {
 	disk, err := os.Open(h.Data())
 	if err != nil {
@@ -70,6 +70,8 @@ func (h *Host) CutPower(ctx context.Context) error {
 	if err := errors.Join(unix.IoctlSetPointerInt(int(disk.Fd()), ext4Shutdown, ext4NoFlush), disk.Close()); err != nil {
 		return fmt.Errorf("shut down the disk of %s: %w", h.Name, err)
 	}
+
+	// Unplug the host before killing anything, so that no more packets get out.
 	_, err = runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "delete", h.port())
 	h.Kill()
 	return errors.Join(err, endNamespace(h.namespace()), Eventually(ctx, h.removeContainers))

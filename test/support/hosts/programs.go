@@ -7,8 +7,8 @@ import (
 	"berth/test/support/programs"
 )
 
-// RunTests builds the programs of berth in a temporary folder, runs the tests of a package, and returns the exit code.
-// RunTests sets *bin to the folder before the first test, and removes the folder after the last test.
+// RunTests builds berth's programs in a temporary directory, runs a package's tests, and returns the exit code. It
+// sets *bin to the directory before the first test, and removes the directory after the last.
 func RunTests(tests interface{ Run() int }, bin *string) int {
 	dir, err := os.MkdirTemp("", "berth-programs-")
 	if err == nil {

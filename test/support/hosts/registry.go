@@ -25,20 +25,20 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// Registry is a registry that the hosts of a Rack reach over one slow line.
+// Registry is an image registry that all of a Rack's hosts reach over one shared, slow link.
 type Registry struct {
-	Reference string // of the image of the registry
-	Size      int64  // of the blobs of the image, in bytes
+	Reference string // reference of the image that the registry serves
+	Size      int64  // total size of the image's blobs, in bytes
 
 	address string
 	store   http.Handler
 	sent    atomic.Int64
-	rate    int64        // bytes per second; 0: no limit
+	rate    int64        // in bytes per second, or 0 for no limit
 	line    sync.Mutex   // held while data is sent at the limited rate
 	hold    sync.RWMutex // locked while blobs are held back
 }
 
-// HoldBlobs lets all requests for blobs wait until release is called. release may be called again.
+// HoldBlobs blocks all blob requests until release is called. It's safe to call release more than once.
 func (g *Registry) HoldBlobs() (release func()) {
 	g.hold.Lock()
 	return sync.OnceFunc(g.hold.Unlock)
@@ -47,8 +47,8 @@ func (g *Registry) HoldBlobs() (release func()) {
 // Sent returns how many bytes the registry has sent.
 func (g *Registry) Sent() int64 { return g.sent.Load() }
 
-// ServeRegistry starts a registry with the image of an OCI archive, until ctx ends. All hosts together get rate
-// bytes per second from the registry. The hosts know the registry from their next start on.
+// ServeRegistry serves the image in an OCI archive from a new registry until ctx is done. The hosts share a bandwidth
+// of rate bytes per second. They learn about the registry the next time they start.
 func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64) (*Registry, error) {
 	listener, err := r.Listen()
 	if err != nil {
@@ -73,8 +73,10 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	return g, os.WriteFile(file, fmt.Appendf(nil, "[[registry]]\nhost = %q\nplain_http = true\n", g.address), 0o600)
 }
 
-// Listen listens at the address of the switch. The thread enters the network namespace of the switch and returns. The
-// thread must not end instead, because its end would kill a browser that the thread has started with Pdeathsig.
+// Listen listens on the switch's address.
+//
+// The calling thread enters the switch's network namespace and then switches back. Letting the thread exit instead
+// isn't an option, because that would kill any browser that it had started with Pdeathsig.
 func (r *Rack) Listen() (net.Listener, error) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
@@ -99,9 +101,10 @@ func (r *Rack) Listen() (net.Listener, error) {
 	return listener, errors.Join(err, netns.Set(home))
 }
 
-// Push stores the image of an OCI archive as Reference.
+// Push stores the image in an OCI archive under g.Reference.
 func (g *Registry) Push(archive io.Reader) error {
 	const repository = "/v2/lab/train"
+
 	files := map[string][]byte{}
 	for in := tar.NewReader(archive); ; {
 		header, err := in.Next()
@@ -122,6 +125,7 @@ func (g *Registry) Push(archive io.Reader) error {
 		return errors.Join(errors.New("the archive must have one image"), err)
 	}
 
+	// Upload every blob except the manifest, which goes last.
 	image := index.Manifests[0]
 	for name, content := range files {
 		if path.Dir(name) != "blobs/sha256" || path.Base(name) == image.Digest.Encoded() {
@@ -152,7 +156,9 @@ func (g *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if path.Base(path.Dir(request.URL.Path)) == "blobs" {
 		g.hold.RLock()
 		defer g.hold.RUnlock()
-		if request.Header.Get("Range") != "" { // unlike real registries, the store refuses open-ended ranges
+
+		// Unlike real registries, the store rejects open-ended ranges, so serve ranges here.
+		if request.Header.Get("Range") != "" {
 			whole := httptest.NewRecorder()
 			g.store.ServeHTTP(whole, httptest.NewRequest(http.MethodGet, request.URL.Path, nil))
 			http.ServeContent(&slowWriter{w, g}, request, "", time.Time{}, bytes.NewReader(whole.Body.Bytes()))
@@ -162,7 +168,7 @@ func (g *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	g.store.ServeHTTP(&slowWriter{w, g}, request)
 }
 
-// slowWriter writes an answer of a registry.
+// slowWriter writes a response at the registry's rate, and counts the bytes sent.
 type slowWriter struct {
 	http.ResponseWriter
 	registry *Registry

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 )
 
-// shareOwner is the user of this machine to whom a share belongs.
+// shareOwner is the UID and GID that own a share on this machine.
 const shareOwner = 4242
 
 // AddShare gives all hosts the same writable share, as a file server would, and returns its directory on this machine.
-// The share is in the configuration file of the hosts, so AddShare works once, and only before a berthd starts.
+// The share goes into the hosts' configuration file, so AddShare works only once, and only before any berthd starts.
 func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 	dir, image := filepath.Join(r.dir, "share"), filepath.Join(r.dir, "share.img")
 	for _, command := range [][]string{{"mkdir", dir}, {"/usr/sbin/mkfs.ext4", "-q", image, "64M"}, {"mount", "-o", "loop,nosuid", image, dir}} {
@@ -19,19 +19,22 @@ func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 			return "", err
 		}
 	}
+
 	if err := os.Chown(dir, shareOwner, shareOwner); err != nil {
 		return "", err
 	}
 	return dir, r.configureShare(name, dir, false)
 }
 
-// AddReadOnlyShare gives all hosts a directory of this machine as a share. It works only before a berthd starts.
+// AddReadOnlyShare gives all hosts a directory on this machine as a share. It works only before any berthd starts.
 func (r *Rack) AddReadOnlyShare(name, dir string) error { return r.configureShare(name, dir, true) }
 
+// configureShare appends a share to the hosts' configuration file.
 func (r *Rack) configureShare(name, dir string, readOnly bool) error {
 	config := filepath.Join(r.dir, "berthd.toml")
 	shares, err := os.ReadFile(config)
-	if err != nil { // the first share
+	if err != nil {
+		// This is the first share, so the hosts don't use the file yet.
 		for _, h := range r.Hosts {
 			h.Options = append(h.Options, "--config", config)
 		}

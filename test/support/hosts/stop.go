@@ -11,12 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threadStopTimeout is how long StopProcess waits for the threads of a process.
+// threadStopTimeout is how long StopProcess waits for a process's threads to stop.
 const threadStopTimeout = 20 * time.Second
 
-// StopProcess sends SIGSTOP to a process and returns once each thread of the process has
-// stopped: on a busy host some threads run on for a while after the signal. The caller
-// lets the process run again with SIGCONT.
+// StopProcess sends SIGSTOP to a process and waits until all of its threads have stopped. On a busy machine, some
+// threads keep running for a while after the signal. Send SIGCONT to resume the process.
 func StopProcess(pid int) error {
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		return fmt.Errorf("stop process %d: %w", pid, err)
@@ -29,6 +28,7 @@ func StopProcess(pid int) error {
 	return nil
 }
 
+// isStopped reports whether all of a process's threads are in state T (stopped).
 func isStopped(pid int) bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 	return !slices.ContainsFunc(threads, func(stat string) bool {

@@ -27,7 +27,7 @@ func (h *Host) ThrottleLink(ctx context.Context, mbit int) (Uplink, error) {
 	return u, nil
 }
 
-// Bytes returns the traffic in both directions together, including all headers and retransmissions.
+// Bytes returns the total traffic in both directions, including all headers and retransmissions.
 func (u Uplink) Bytes(ctx context.Context) (sum int64, err error) {
 	for _, end := range u.ends() {
 		out, err := runCommand(ctx, "", "tc", "-n", end[0], "-s", "-j", "qdisc", "show", "dev", end[1])
@@ -40,7 +40,7 @@ func (u Uplink) Bytes(ctx context.Context) (sum int64, err error) {
 	return sum, nil
 }
 
-// Drop silently loses all packets until Restore.
+// Drop silently discards all packets until Restore is called.
 func (u Uplink) Drop(ctx context.Context) error {
 	return u.host.rack.nft(ctx, fmt.Sprintf(`table bridge %[1]s {
  chain up { type filter hook prerouting priority 0; iifname %[1]s drop; }
@@ -49,14 +49,16 @@ func (u Uplink) Drop(ctx context.Context) error {
 `, u.host.port()))
 }
 
-// Reset is Drop, but also aborts both ends of the host's TCP connections.
+// Reset is like Drop, but also aborts both ends of the host's TCP connections.
 func (u Uplink) Reset(ctx context.Context) error {
 	h := u.host
 	err := u.Drop(ctx)
+
 	namespaces := []string{h.rack.name("switch")}
 	for _, other := range h.rack.Hosts {
 		namespaces = append(namespaces, other.namespace())
 	}
+
 	for _, name := range namespaces {
 		_, killErr := runCommand(ctx, "", "ss", "-N", name, "-tK", "src", h.Address(), "or", "dst", h.Address())
 		err = errors.Join(err, killErr)
@@ -64,7 +66,7 @@ func (u Uplink) Reset(ctx context.Context) error {
 	return err
 }
 
-// Restore ends Drop or Reset.
+// Restore undoes Drop or Reset.
 func (u Uplink) Restore(ctx context.Context) error {
 	return u.host.rack.nft(ctx, "delete table bridge "+u.host.port()+"\n")
 }

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// Usage is the processor time of a berthd since its start, and its present memory.
+// Usage is the CPU time that a berthd has used since it started, and the memory that it uses now.
 type Usage struct {
-	PID       int // 0: berthd doesn't run
+	PID       int // 0 if berthd isn't running
 	CPU       time.Duration
-	MemoryMiB int // resident at present, with the pages of the program's file
+	MemoryMiB int // resident set size, including the pages of the executable
 }
 
-// clockTick is the unit of processor times in /proc.
+// clockTick is the unit of CPU times in /proc.
 const clockTick = 10 * time.Millisecond
 
 // Usage returns the usage of the host's berthd, as the kernel counts.
@@ -29,14 +29,13 @@ func (h *Host) Usage() Usage {
 		return Usage{}
 	}
 
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just ended
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just exited
 	_, after, _ := strings.Cut(string(stat), ") ")
 	fields := strings.Fields(after)
 	if len(fields) == 0 {
 		return Usage{}
 	}
 
-	// The numbers of the fields are those of proc_pid_stat(5).
 	field := func(number int) int {
 		value, _ := strconv.Atoi(fields[number-3]) // always a number
 		return value
@@ -49,16 +48,17 @@ func (h *Host) Usage() Usage {
 	}
 }
 
-// KillContainerd ends the host's containerd with SIGKILL, and reports whether containerd was running. The containers
-// keep running.
+// KillContainerd sends SIGKILL to the host's containerd, and reports whether it was running. The containers keep
+// running.
 func (h *Host) KillContainerd() (wasRunning bool) {
 	pids := processes(func(dir string) bool {
-		line, _ := os.ReadFile(dir + "/cmdline") // empty if the process has just ended
+		line, _ := os.ReadFile(dir + "/cmdline") // empty if the process has just exited
 		program, args, _ := strings.Cut(string(line), "\x00")
 		return filepath.Base(program) == "containerd" && strings.Contains(args, h.Data()+"/")
 	})
+
 	for _, pid := range pids {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
+		_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just exited
 	}
 	return len(pids) > 0
 }

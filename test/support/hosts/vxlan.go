@@ -7,8 +7,8 @@ import (
 	"berth/runtime"
 )
 
-// ForgeVXLAN returns the payload of a UDP packet that a host takes for a packet from one rank of a gang to another.
-// Inside is a datagram with the text, for UDP port 9 of the member with the VNI.
+// ForgeVXLAN returns a UDP payload that a host will mistake for a VXLAN packet from one rank of a gang to another. It
+// encapsulates a datagram that carries text to UDP port 9 on the network with the given VNI.
 func ForgeVXLAN(vni uint32, fromRank, toRank int, text string) []byte {
 	be := binary.BigEndian
 	length := func(headers int) []byte { return be.AppendUint16(nil, uint16(headers+len(text))) } // #nosec G115 -- texts of tests

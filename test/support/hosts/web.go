@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// ForwardWeb makes the API and the web page of the host reachable from this machine's own network, at the
-// returned address (host:port). end stops new connections.
+// ForwardWeb makes the host's API and web UI reachable from this machine's own network, and returns the address as
+// host:port. After stop is called, no new connections are accepted.
 func (h *Host) ForwardWeb() (address string, end func() error, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -11,17 +11,17 @@ import (
 	"berth/test/support/ociarchive"
 )
 
-// Names of the images.
+// Image names. Each comment says what is unusual about the image.
 const (
-	OwnInit     = "own-init:1"    // an init that works only as PID 1, and a STOPSIGNAL
-	Environment = "environment:1" // an entrypoint that sets up the environment
-	Program     = "program:1"     // a program as entrypoint, and no shell
-	StopSignal  = "stop-signal:1" // a STOPSIGNAL for the command
+	OwnInit     = "own-init:1"    // has an init that only works as PID 1, and a STOPSIGNAL
+	Environment = "environment:1" // has an entrypoint that sets up the environment
+	Program     = "program:1"     // has a program as its entrypoint, and no shell
+	StopSignal  = "stop-signal:1" // has a STOPSIGNAL for the command
 	NoHome      = "no-home:1"     // HOME doesn't exist
-	UserName    = "user-name:1"   // USER is a name; su works without a password
-	UserNumber  = "user-number:1" // USER is a number that /etc/passwd doesn't have
+	UserName    = "user-name:1"   // USER is a name, and su works without a password
+	UserNumber  = "user-number:1" // USER is a number that isn't in /etc/passwd
 	NoDir       = "no-dir:1"      // WORKDIR doesn't exist
-	Volume      = "volume:1"      // a VOLUME line for a directory with files
+	Volume      = "volume:1"      // declares a VOLUME for a directory that contains files
 )
 
 // ownInit behaves like the init of s6-overlay.
@@ -32,13 +32,14 @@ echo "init runs"
 "$@" & wait $!
 `
 
-// save saves its work on SIGTERM. The redirection hides the shell's message about the killed sleep.
+// save is a script that saves its work on SIGTERM. The redirection hides the shell's message about the killed sleep.
 const save = `#!/bin/sh
 trap 'echo saving; sleep 0.2; echo saved; exit 5' TERM
 echo working
 while :; do sleep 0.05; done 2>/dev/null
 `
 
+// recipes describes how to build each image, keyed by name.
 var recipes = map[string]ociarchive.Options{
 	OwnInit: {
 		Files: map[string][]byte{"init": []byte(ownInit)},
@@ -72,10 +73,10 @@ var recipes = map[string]ociarchive.Options{
 	},
 }
 
-// plain removes the entrypoint.
+// plain makes the image run a shell, with no entrypoint.
 func plain(c *v1.Config) { c.Entrypoint, c.Cmd = nil, []string{"sh"} }
 
-// Archive returns an image as an OCI archive. Each image has the program save, which saves its work on
+// Archive returns the named image as an OCI archive. Every image includes /bin/save, a script that saves its work on
 // SIGTERM.
 func Archive(name string) ([]byte, error) {
 	recipe := recipes[name]
@@ -85,6 +86,7 @@ func Archive(name string) ([]byte, error) {
 	}
 	recipe.Name = name
 	recipe.Files = files
+
 	var archive bytes.Buffer
 	err := ociarchive.Write(&archive, recipe)
 	return archive.Bytes(), err

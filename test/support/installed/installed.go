@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// Once returns the absolute path of the directory under root that has the packages. If there is none yet, it calls
-// install with that path, which doesn't exist at that point. Parallel tests and processes wait for each other.
+// Once returns the absolute path of the directory under root where the packages are installed. If they aren't
+// installed yet, it calls install, which must create that directory. Parallel tests and processes wait for each other.
 func Once(root string, packages []string, install func(dir string) error) (string, error) {
 	root, err := filepath.Abs(root)
 	if err != nil {

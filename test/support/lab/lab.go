@@ -21,17 +21,18 @@ import (
 
 // Lab is a running demo.
 type Lab struct {
-	SignIn *url.URL // the address that the demo has printed
+	SignIn *url.URL // the sign-in link that the demo printed
 	Client *client.Client
-	Env    []string // for the client berth, as the demo has printed
+	Env    []string // the environment variables that the demo printed for the berth client
 
 	berthd *exec.Cmd
 	stderr bytes.Buffer
 }
 
+// welcome matches the demo's greeting. It captures the sign-in link, the exported variables, the address and the token.
 var welcome = regexp.MustCompile(`(?s) (http://\S+/demo/\S+).*export (BERTH_ADDR=(\S+) BERTH_TOKEN=(\S+))\n`)
 
-// Start runs a command that starts the demo, and waits until the demo has printed its addresses.
+// Start runs berthd, which must be a command that starts the demo, and waits until it has printed its addresses.
 func Start(berthd *exec.Cmd) (*Lab, error) {
 	l := &Lab{berthd: berthd}
 	berthd.Stderr = &l.stderr
@@ -57,16 +58,16 @@ func Start(berthd *exec.Cmd) (*Lab, error) {
 	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", berthd.Wait(), text, &l.stderr)
 }
 
-// Stop ends the demo as Ctrl-C does. Anything that the demo has logged is an error.
+// Stop stops the demo as Ctrl-C does. It returns an error if the demo logged anything.
 func (l *Lab) Stop() error {
-	_ = l.berthd.Process.Signal(syscall.SIGINT) // Wait reports a demo that has ended earlier
+	_ = l.berthd.Process.Signal(syscall.SIGINT) // if the demo has already exited, Wait reports how
 	if err := l.berthd.Wait(); err != nil || l.stderr.Len() > 0 {
 		return fmt.Errorf("the demo has ended with error %v and this log: %s", err, &l.stderr)
 	}
 	return nil
 }
 
-// Screen is a screen of the web page.
+// Screen is a screen of the web UI.
 type Screen struct {
 	Name string
 	Open browser.Step // opens the screen, and waits until the screen shows its data

@@ -14,19 +14,19 @@ import (
 	"time"
 )
 
-// Server has the objects of all buckets. The zero value is ready, and safe for concurrent use.
+// Server holds the objects of all buckets. The zero value is ready to use, and safe for concurrent use.
 type Server struct {
 	mu      sync.Mutex
-	objects map[string]string
+	objects map[string]string // contents, keyed by BUCKET/NAME
 
-	down bool // see SetDown
+	down bool // all requests fail
 
-	held     []string      // see HoldWrites
-	released chan struct{} // closed when the held writes can go on
+	held     []string      // writes to paths that contain any of these are held
+	released chan struct{} // closed when the held writes can continue
 }
 
-// HoldWrites delays the writes of objects whose BUCKET/NAME contains one of some texts, like a slow link, until release
-// is called.
+// HoldWrites simulates a slow link. Until release is called, it blocks writes to objects whose BUCKET/NAME contains
+// any of the given strings.
 func (s *Server) HoldWrites(texts ...string) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,7 +43,7 @@ func (s *Server) SetDown(down bool) {
 	s.down = down
 }
 
-// awaitRelease returns an error if a held request is canceled.
+// awaitRelease blocks while HoldWrites is holding the request. It returns an error if the request is canceled first.
 func (s *Server) awaitRelease(r *http.Request) error {
 	s.mu.Lock()
 	held := slices.ContainsFunc(s.held, func(text string) bool { return strings.Contains(r.URL.Path, text) })
@@ -61,28 +61,28 @@ func (s *Server) awaitRelease(r *http.Request) error {
 	}
 }
 
-// Objects returns the contents of all objects by BUCKET/NAME.
+// Objects returns the contents of all objects, keyed by BUCKET/NAME.
 func (s *Server) Objects() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.objects)
 }
 
-// Put stores an object under BUCKET/NAME. The server must have had an object before.
+// Put stores an object under BUCKET/NAME. It panics unless a client has already stored at least one object.
 func (s *Server) Put(name, data string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.objects[name] = data
 }
 
-// Delete removes the objects whose BUCKET/NAME contains a text.
+// Delete removes the objects whose BUCKET/NAME contains text.
 func (s *Server) Delete(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.objects, func(name, _ string) bool { return strings.Contains(name, text) })
 }
 
-// RoundTrip answers a request without a network.
+// RoundTrip serves a request without using the network.
 func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
@@ -112,6 +112,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = answer.Body.WriteTo(w) // the client notices
 }
 
+// answer handles a request whose body has already been read.
 func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +132,7 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
 	case r.Method == http.MethodDelete:
 		delete(s.objects, path)
 		w.WriteHeader(http.StatusNoContent)
-	case name == "": // also answers the question for the region
+	case name == "": // this also satisfies a request for the bucket's region
 		s.list(w, bucket+"/", r.URL.Query().Get("prefix"))
 	case exists:
 		http.ServeContent(w, r, "", time.Now(), strings.NewReader(data))

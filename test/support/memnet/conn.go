@@ -10,26 +10,29 @@ import (
 	"time"
 )
 
-// conn is one end of a connection. Write never waits: crypto/tls holds a mutex during a write, and simulated time stands
-// still while any goroutine waits for a mutex.
+// conn is one end of a connection. Write never blocks, because crypto/tls holds a mutex during a write, and simulated
+// time stands still while any goroutine is waiting for a mutex.
 type conn struct {
 	n        *Network
 	local    netip.AddrPort
 	peer     *conn
 	inbox    []packet
-	deadline time.Time // of Read
+	deadline time.Time // read deadline
 	closed   bool
 	reset    bool          // a write has reached a closed peer
-	changed  chan struct{} // nil: no Read waits
+	changed  chan struct{} // closed to wake blocked reads, or nil if none has blocked since the last wake
 }
 
+// A packet is the data from one write. A packet with nil data means that the peer has closed the connection.
 type packet struct {
-	data    []byte // nil: the peer has closed the connection
+	data    []byte
 	arrival time.Time
 }
 
+// path returns the path that c's writes take.
 func (c *conn) path() Path { return Path{c.local.Addr(), c.peer.local.Addr()} }
 
+// wake makes blocked reads check the connection again.
 func (c *conn) wake() {
 	if c.changed != nil {
 		close(c.changed)
@@ -37,6 +40,7 @@ func (c *conn) wake() {
 	}
 }
 
+// send queues a packet for the peer, which can read it after the path's delay.
 func (c *conn) send(data []byte) {
 	c.peer.inbox = append(c.peer.inbox, packet{data, time.Now().Add(c.n.delay(c.path()))})
 	c.peer.wake()
@@ -52,6 +56,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	case c.reset:
 		return 0, callError("write", syscall.EPIPE)
 	case c.peer.closed:
+		// As with TCP, this write succeeds. Later ones fail if the peer's reset can get back.
 		c.reset = !c.n.isCut(c.path()) && !c.n.isCut(c.peer.path())
 	case len(p) > 0:
 		c.send(bytes.Clone(p))
@@ -87,7 +92,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// wait releases the mutex until the connection changes, or until a time that isn't zero.
+// wait releases the network's mutex until the connection changes or the given time arrives. If until is zero, there
+// is no time limit.
 func (c *conn) wait(until time.Time) {
 	if c.changed == nil {
 		c.changed = make(chan struct{})

@@ -16,26 +16,31 @@ import (
 )
 
 const (
-	latency        = 100 * time.Microsecond // of one way; each packet needs up to twice as long
-	retransmission = 200 * time.Millisecond // after the first loss of a packet; doubles with each further loss
-	backlog        = 1024                   // connections that wait for Accept
+	// latency is the minimum one-way delay. A packet can take up to twice as long.
+	latency = 100 * time.Microsecond
+	// retransmission is the delay after a packet is first lost. It doubles with each further loss.
+	retransmission = 200 * time.Millisecond
+	// backlog is how many connections can be waiting for Accept.
+	backlog = 1024
 )
 
 // Path is one direction between two hosts.
 type Path struct{ From, To netip.Addr }
 
-// Network connects hosts, which are IP addresses. All methods are safe for concurrent use.
+// Network connects hosts, which are identified by IP address. All methods are safe for concurrent use.
 type Network struct {
-	Seed uint64 // decides the delays; a test takes its own random choices from this seed too
+	// Seed determines the delays. A test should derive its own random choices from it too.
+	Seed uint64
 
-	mu        sync.Mutex // also for all listeners and connections; never held during a wait
+	// mu also guards all listeners and connections. It is never held while waiting.
+	mu        sync.Mutex
 	random    *rand.Rand
-	hosts     map[string]netip.Addr // by node id
+	hosts     map[string]netip.Addr // keyed by node ID
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]bool
 	loss      map[Path]int // in percent
 	states    map[netip.Addr]State
-	lost      int // packets
+	lost      int // number of packets lost so far
 	lastPort  uint16
 }
 
@@ -52,14 +57,14 @@ func New(seed uint64) *Network {
 	}
 }
 
-// Place puts a node on a host. Other nodes are on 127.0.0.1.
+// Place puts a node on a host. Nodes that haven't been placed are on 127.0.0.1.
 func (n *Network) Place(node string, host netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts[node] = host
 }
 
-// Drop loses a percentage of the packets on paths, until Heal. 100 cuts the paths.
+// Drop loses a percentage of the packets on the given paths until Heal is called. 100 percent cuts the paths.
 func (n *Network) Drop(percent int, paths ...Path) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -69,7 +74,7 @@ func (n *Network) Drop(percent int, paths ...Path) {
 	n.wakeReaders()
 }
 
-// Heal ends all losses.
+// Heal undoes all calls to Drop.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,7 +82,7 @@ func (n *Network) Heal() {
 	n.wakeReaders()
 }
 
-// Lost returns how many packets were lost or have met a cut so far.
+// Lost returns how many packets have been lost or sent on a cut path so far.
 func (n *Network) Lost() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -90,14 +95,14 @@ func (n *Network) wakeReaders() {
 	}
 }
 
-// State says how a host answers.
+// State determines how a host responds to its peers.
 type State int
 
 // The states of a host.
 const (
 	Up   State = iota
-	Down       // its process was killed: connections are closed and refused
-	Off        // it has no power: peers get no answer until the host has another state
+	Down       // its process was killed, so connections are closed and refused
+	Off        // it has no power, so peers get no response until its state changes
 )
 
 // SetState changes the state of a host. Heal doesn't change states.
@@ -113,7 +118,7 @@ func (n *Network) SetState(host netip.Addr, s State) {
 	}
 }
 
-// delay returns the time that the next packet needs on a path, without the wait for the end of a cut.
+// delay returns how long the next packet takes on a path, not counting any wait for a cut to heal.
 func (n *Network) delay(p Path) time.Duration {
 	d := latency + time.Duration(n.random.Int64N(int64(latency)))
 	if n.isCut(p) {
@@ -127,20 +132,23 @@ func (n *Network) delay(p Path) time.Duration {
 	return d
 }
 
+// isCut reports whether no packets can get through on a path.
 func (n *Network) isCut(p Path) bool {
 	return n.loss[p] == 100 || n.states[p.From] == Off || n.states[p.To] == Off
 }
 
+// freePort returns the next ephemeral port, which is 32768 or higher.
 func (n *Network) freePort(host netip.Addr) netip.AddrPort {
 	n.lastPort++
 	return netip.AddrPortFrom(host, n.lastPort|1<<15)
 }
 
+// callError wraps err the way package net does for a failed system call.
 func callError(call string, err error) error {
 	return &net.OpError{Op: call, Net: "tcp", Err: os.NewSyscallError(call, err)}
 }
 
-// Listen opens a port at IP:PORT. Port 0 is any free port.
+// Listen listens on an address of the form IP:PORT. Port 0 picks a free port.
 func (n *Network) Listen(address string) (net.Listener, error) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -161,7 +169,7 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return n.listeners[at], nil
 }
 
-// Dial connects a node to IP:PORT. On a cut path, Dial tries again each second until ctx ends.
+// Dial connects a node to IP:PORT. If the path is cut, it retries every second until ctx is done.
 func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -181,7 +189,7 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 	}
 }
 
-// connect returns neither a connection nor an error while a path is cut.
+// connect makes one connection attempt. It returns nil, nil if the path is cut in either direction.
 func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -224,6 +232,7 @@ func (l *listener) Close() error {
 	if l.n.listeners[l.at] != l {
 		return net.ErrClosed
 	}
+
 	delete(l.n.listeners, l.at)
 	close(l.waiting)
 	for c := range l.waiting {

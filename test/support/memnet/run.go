@@ -17,8 +17,8 @@ import (
 var seedFlag = flag.Uint64("memnet.seed", 0,
 	"decides the delays, and the faults and requests of random tests, but not the order of goroutines; 0: a new seed, or 1 with -short")
 
-// Run runs a test in simulated time, and connects all nodes of the test through a new network. The test can't be parallel.
-// It fails if a goroutine is left an hour after its end.
+// Run runs a test in simulated time, with all of its nodes connected through a new network. The test can't be
+// parallel. It fails if any goroutine is still around a simulated hour after the test returns.
 func Run(t *testing.T, test func(*testing.T, *Network)) {
 	t.Setenv("BERTH_MEMNET", "1")                       // nobody reads the variable, but the call panics in a parallel test
 	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1)) // each step of the clock waits for all threads
@@ -49,8 +49,8 @@ func chooseSeed() uint64 {
 	return rand.Uint64()
 }
 
-// watchMutexes ends the process if simulated time can't go on, because the holder of a mutex waits for the time and
-// another goroutine waits for the mutex.
+// watchMutexes panics if simulated time is stuck, which happens when one goroutine waits for the clock while holding a
+// mutex that another goroutine is waiting for.
 func watchMutexes() (stop func()) {
 	done := make(chan struct{})
 	go func() {
@@ -70,22 +70,22 @@ func watchMutexes() (stop func()) {
 	return func() { close(done) }
 }
 
-// stuckWatch remembers the last result of findStuckGoroutine. One result proves nothing: Go takes a goroutine out of its
-// bubble while the goroutine helps the garbage collector, so the holder of the mutex may be running unseen.
+// stuckWatch remembers the last result of findStuckGoroutine. A single result proves nothing. Go takes a goroutine out
+// of its bubble while it assists the garbage collector, so the mutex's holder may be running unseen.
 type stuckWatch struct{ last string }
 
-// isConfirmed reports whether the same goroutine was stuck at the same place in the call before.
+// isConfirmed records stack, and reports whether the previous call saw the same goroutine stuck in the same place.
 func (w *stuckWatch) isConfirmed(stack string) bool {
 	before := w.last
 	w.last = stack
 	return stack != "" && stack == before
 }
 
-// stateInBubble matches the first line of the stack of a goroutine in simulated time.
+// stateInBubble matches the header of a goroutine's stack trace if the goroutine runs in simulated time.
 var stateInBubble = regexp.MustCompile(`^goroutine \d+ \[.*synctest bubble`)
 
-// findStuckGoroutine returns the stack of a goroutine that waits for a mutex while no goroutine in simulated time can run;
-// empty: there is none.
+// findStuckGoroutine returns the stack of a goroutine that is waiting for a mutex while no goroutine in simulated time
+// can run. It returns "" if there is none.
 func findStuckGoroutine() (stuck string) {
 	all := make([]byte, 64<<20)
 	for stack := range bytes.SplitSeq(all[:goruntime.Stack(all, true)], []byte("\n\n")) {
@@ -93,6 +93,7 @@ func findStuckGoroutine() (stuck string) {
 		case bytes.Contains(state, []byte("Mutex")):
 			stuck = string(stack)
 		case state != nil && !bytes.Contains(state, []byte("durable")):
+			// This goroutine isn't durably blocked, so the test can still make progress.
 			return ""
 		}
 	}

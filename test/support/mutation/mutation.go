@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// Edit replaces a text that occurs once in a source file. The new text can read the variable planted, which has the name
-// of the selected bug. File is relative to the folder of the test.
+// Edit replaces Old, which must occur exactly once in File, with New. File is relative to the test's directory. The new
+// code can read the variable planted, which holds the name of the selected bug.
 type Edit struct{ File, Old, New string }
 
-// Build builds the tests of the present folder with edits, and returns the path of the program.
+// Build builds the tests in the current directory with the edits applied, and returns the path of the test binary.
 func Build(t *testing.T, edits []Edit) (program string) {
 	t.Helper()
 	temp := t.TempDir()
@@ -38,7 +38,6 @@ func Build(t *testing.T, edits []Edit) (program string) {
 	must(err)
 	must(os.WriteFile(filepath.Join(temp, "overlay.json"), list, 0o600))
 	program = filepath.Join(temp, "planted.test")
-
 	// #nosec G204 -- our own files
 	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+filepath.Join(temp, "overlay.json"), "-o", program, ".")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -47,7 +46,8 @@ func Build(t *testing.T, edits []Edit) (program string) {
 	return program
 }
 
-// apply returns the texts of the changed and the added files. Each package must have the name of its folder.
+// apply returns the contents of the edited files, keyed by path. It also adds a file that declares planted to each
+// edited package, whose name must match its directory's.
 func apply(t *testing.T, edits []Edit) map[string]string {
 	sources := map[string]string{}
 	for _, e := range edits {
@@ -69,7 +69,7 @@ func apply(t *testing.T, edits []Edit) map[string]string {
 	return sources
 }
 
-// Run runs a program from Build with one bug, and returns its output. The error is nil if its tests have passed.
+// Run runs a test binary from Build with one bug enabled, and returns its output. The error is nil if the tests pass.
 func Run(program, bug string, args ...string) ([]byte, error) {
 	run := exec.Command(program, args...) // #nosec G204 -- our own test
 	run.Env = append(os.Environ(), "GOMAXPROCS=1", "BERTH_TORTURE=", "BERTH_BUG="+bug)

@@ -1,5 +1,5 @@
-// Package need skips tests that can't run on this machine, with a reason that says what to do. "make test" lists them at
-// the end. In the gate and "make test-full", a skip is a failure.
+// Package need skips tests that can't run on this machine, with a reason that says what to do. "make test" lists them
+// at the end. In the gate and "make test-full", a skip is a failure.
 package need
 
 import (
@@ -19,14 +19,16 @@ import (
 // DataHelp is the page that explains how to download third-party test data.
 const DataHelp = "docs/internals/testing.md#external-test-data"
 
-// UnitVariable is in the environment of the unit tests when test/tools/runner runs them.
+// UnitVariable is the environment variable that test/tools/runner sets when it runs the unit tests.
 const UnitVariable = "BERTH_UNIT_TESTS"
 
-// rootScript is a script because the Makefile needs the same answer before anything is compiled.
+// rootScript checks for root privileges. It's a script because the Makefile needs the same answer before anything is
+// compiled.
 //
 //go:embed root.sh
 var rootScript string
 
+// whyNotRoot returns why this process lacks the privileges that Root requires, or "" if it has them.
 var whyNotRoot = sync.OnceValue(func() string {
 	out, err := exec.Command("/bin/sh", "-c", rootScript).Output()
 	if err != nil {
@@ -35,19 +37,19 @@ var whyNotRoot = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(out))
 })
 
-// That skips a test, or in TestMain all tests of the package, unless a condition is true. reason says what is missing.
+// That skips the test unless condition is true. In TestMain, it skips the whole package. reason says what is missing.
 func That(s tier.Subject, condition bool, reason string) {
 	if !condition {
 		tier.Skip(s, reason)
 	}
 }
 
-// IsRoot reports whether this process has the rights that Root requires.
+// IsRoot reports whether this process has the privileges that Root requires.
 func IsRoot() bool {
 	return whyNotRoot() == ""
 }
 
-// Root requires the rights to create namespaces, mounts, cgroups and loop devices.
+// Root requires the privileges to create namespaces, mounts, cgroups and loop devices.
 func Root(s tier.Subject) {
 	if os.Getenv(UnitVariable) != "" {
 		panic("a test that needs root isn't a unit test: give it the mark tier.Gate")
@@ -55,7 +57,7 @@ func Root(s tier.Subject) {
 	That(s, IsRoot(), whyNotRoot())
 }
 
-// Programs requires programs, each given by its name in PATH or by its path.
+// Programs requires the given programs. Each name is either a path or is looked up in PATH.
 func Programs(s tier.Subject, names ...string) {
 	for _, name := range names {
 		That(s, isInstalled(name), "the program "+name+" is missing: install it, or add its directory to PATH")
@@ -83,7 +85,7 @@ func Data(t *testing.T, variable string) string {
 	return dir
 }
 
-// Busybox requires the static busybox from which tests build images and root directories.
+// Busybox requires the static busybox that tests use to build images and root directories.
 func Busybox(s tier.Subject) {
 	path := cmp.Or(os.Getenv("BERTH_BUSYBOX"), "/bin/busybox")
 	That(s, isStatic(path), path+" is missing or isn't static: install busybox-static, or set BERTH_BUSYBOX to a static busybox")
@@ -100,9 +102,9 @@ func isStatic(program string) bool {
 	return err == nil && len(libraries) == 0
 }
 
-// Containers requires the rights and the programs with which berthd runs containers. It also requires that -run selects
-// the test: like berthd, these tests raise limits of the kernel and load an AppArmor profile, which nobody expects of
-// "go test ./...".
+// Containers requires the privileges and programs that berthd needs to run containers. It also requires the test to be
+// selected with -run. Like berthd, these tests raise kernel limits and load an AppArmor profile, which nobody expects
+// from "go test ./...".
 func Containers(s tier.Subject) {
 	tier.SkipUnlessSelected(s, "tests with containers are slow, need root and change kernel settings")
 

@@ -15,10 +15,10 @@ import (
 	"berth/test/support/programs"
 )
 
-// ClusterVersion is the newest cluster version that the made-up version supports.
+// ClusterVersion is the newest cluster version that the fictional version supports.
 const ClusterVersion = gate.Version + 1
 
-// addedFiles maps folders of the source to the file from testdata that each one gets.
+// addedFiles maps source directories to the file in testdata that is added to each.
 var addedFiles = map[string]string{
 	"api/client":         "client.go",
 	"api/server":         "server.go",
@@ -26,7 +26,7 @@ var addedFiles = map[string]string{
 	"state":              "state.go",
 }
 
-// insertion adds text to a file, after an anchor that the file must have exactly once.
+// insertion adds text to a file, right after an anchor that must occur in it exactly once.
 type insertion struct{ file, anchor, text string }
 
 var insertions = []insertion{
@@ -46,12 +46,13 @@ var insertions = []insertion{
 	{"cmd/berthd/host.go", "gate.Version,", `Color: "green",`},
 }
 
+// gatedField returns the declaration of a string field that is new in ClusterVersion.
 func gatedField(name string) string {
 	tag := fmt.Sprintf(`json:"%s,omitempty" cbor:"489,keyasint,omitempty" since:"%d"`, strings.ToLower(name), ClusterVersion)
 	return name + " string `" + tag + "`"
 }
 
-// Build builds the programs of the made-up version in the existing folder bin, which also gets the files of the overlay.
+// Build builds the fictional version's programs in bin, which must exist. It writes the overlay's files there too.
 func Build(bin string) error {
 	module, err := programs.ModuleDir()
 	if err != nil {
@@ -64,7 +65,7 @@ func Build(bin string) error {
 	return programs.BuildFrom(module, filepath.Join(module, "build", "tests", "nextversion"), bin, programs.All, "-overlay="+overlay)
 }
 
-// writeOverlay writes the changed files to dir, and returns the file for the flag -overlay.
+// writeOverlay writes the changed files to dir, and returns the path to pass to the -overlay flag.
 func writeOverlay(module, dir string, changes []insertion) (string, error) {
 	replace := map[string]string{}
 	for folder, name := range addedFiles {
@@ -75,6 +76,7 @@ func writeOverlay(module, dir string, changes []insertion) (string, error) {
 	}
 
 	for _, c := range changes {
+		// If an earlier insertion has changed this file, build on that copy.
 		file := filepath.Join(module, c.file)
 		text, err := os.ReadFile(cmp.Or(replace[file], file))
 		if err != nil {

@@ -22,19 +22,19 @@ import (
 	"berth/test/support/need"
 )
 
-// Proxy is an nginx with the names localhost and *.localhost.
+// Proxy is an nginx server that answers to localhost and *.localhost.
 type Proxy struct {
 	URL         *url.URL
 	Secret      string
 	SecretFile  string
-	Certificate string // PEM file; the certificate is its own authority
+	Certificate string // path of the self-signed certificate, in PEM format
 
 	t        *testing.T
 	dir      string
 	listener *net.TCPListener // nginx inherits the socket, so no other program can take the port
 }
 
-// New prepares the address, the secret and the certificate of a proxy.
+// New sets up a proxy's address, secret and certificate, without starting it.
 func New(t *testing.T) *Proxy {
 	t.Helper()
 	need.Programs(t, "nginx")
@@ -52,17 +52,20 @@ func New(t *testing.T) *Proxy {
 	return p
 }
 
-// Address returns the IP address and the port of the proxy.
+// Address returns the proxy's IP address and port.
 func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
-// Start runs nginx before berth's API socket, until the end of the test. Clients can connect at once.
+// Start runs nginx in front of berth's API socket until the test ends. Clients can connect immediately.
 func (p *Proxy) Start(socket string) {
 	p.t.Helper()
+
+	// Adapt the example from the docs to this test's address and paths.
 	example, err := os.ReadFile("../../docs/examples/nginx.conf")
 	p.check(err)
 	p.write("berth.conf", strings.NewReplacer("listen 443", "listen "+p.Address(), "gpu.example.com", "localhost", "/run/berth/api.sock", socket,
 		"/etc/ssl/berth", p.dir, "/etc/nginx", p.dir, "/var/log/nginx", p.dir).Replace(string(example)))
 
+	// The main configuration includes that file, and keeps all of nginx's own files in the proxy's directory.
 	account, err := user.Current()
 	p.check(err)
 	main := "user " + account.Username + " nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
@@ -78,9 +81,12 @@ func (p *Proxy) Start(socket string) {
 	cmd.Env, cmd.ExtraFiles = []string{"NGINX=3;"}, []*os.File{inherited} // the variable names the inherited sockets
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	p.check(cmd.Start())
-	p.check(p.listener.Close()) // clients are refused if nginx ends
+
+	// Close our copy of the socket, so that connections are refused if nginx exits.
+	p.check(p.listener.Close())
+
 	p.t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // also ends the worker process
+		_ = cmd.Process.Signal(syscall.SIGTERM) // also stops the worker process
 		_ = cmd.Wait()
 		if log, _ := os.ReadFile(filepath.Join(p.dir, "error.log")); p.t.Failed() {
 			p.t.Logf("log of nginx:\n%s", log)
@@ -106,7 +112,7 @@ func (p *Proxy) writeCertificate() {
 	p.write("proxy.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
 }
 
-// write creates a file in the directory of the proxy, and returns its path.
+// write creates a file in the proxy's directory and returns its path.
 func (p *Proxy) write(name, text string) string {
 	p.t.Helper()
 	path := filepath.Join(p.dir, name)

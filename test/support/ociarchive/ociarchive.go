@@ -29,8 +29,8 @@ import (
 //go:embed workload.sh
 var workload []byte
 
-// Busybox returns the path of a static busybox: the value of BERTH_BUSYBOX, or the path of
-// Debian's package busybox-static.
+// Busybox returns the path of a static busybox. That's BERTH_BUSYBOX if it's set, and otherwise the path that Debian's
+// busybox-static package installs.
 func Busybox() string {
 	if path := os.Getenv("BERTH_BUSYBOX"); path != "" {
 		return path
@@ -38,16 +38,24 @@ func Busybox() string {
 	return "/bin/busybox"
 }
 
-// Options describes an image. The zero value describes the image of the demo.
+// Options describes an image. The zero value describes the demo's image.
 type Options struct {
-	Name    string            // reference in the archive; default: "demo:latest"
-	Busybox string            // path of a static busybox on this host; default: Busybox()
-	User    string            // user of the image's process, such as "berth" (ID 1000); default: root
-	Env     []string          // KEY=value, in addition to PATH
-	Files   map[string][]byte // path without leading slash → content; the mode is 0755
-	Entries []tar.Header      // further entries of the layer, such as links and pipes; they replace earlier ones
-	Setuid  bool              // busybox has the setuid bit, so that su works
-	Config  func(*v1.Config)  // changes the configuration of the image; nil: none
+	// Name is the image's reference in the archive. It defaults to "demo:latest".
+	Name string
+	// Busybox is the path of a static busybox on this machine. It defaults to the result of the Busybox function.
+	Busybox string
+	// User is the user that the image runs as, such as "berth" (UID 1000). It defaults to root.
+	User string
+	// Env holds environment variables in addition to PATH, as KEY=value.
+	Env []string
+	// Files holds the contents of extra files, keyed by path without a leading slash. They get mode 0755.
+	Files map[string][]byte
+	// Entries are extra entries for the layer, such as links and pipes. They replace earlier ones with the same name.
+	Entries []tar.Header
+	// Setuid sets the setuid bit on busybox, so that su works.
+	Setuid bool
+	// Config, if set, can change the image's configuration.
+	Config func(*v1.Config)
 }
 
 // Write builds the image and writes a tar archive of its OCI image layout to w.
@@ -58,6 +66,7 @@ func Write(w io.Writer, o Options) error {
 	if o.Busybox == "" {
 		o.Busybox = Busybox()
 	}
+
 	image, err := build(o)
 	if err != nil {
 		return err
@@ -118,14 +127,13 @@ func build(o Options) (v1.Image, error) {
 		User:       o.User,
 		WorkingDir: "/tmp",
 	}
-
 	if o.Config != nil {
 		o.Config(&config)
 	}
 	return assemble(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }, gzip.BestSpeed, config)
 }
 
-// assemble creates an image with one layer, which has the given level of gzip.
+// assemble creates an image with a single layer, compressed at the given gzip level.
 func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 	layer, err := tarball.LayerFromOpener(rootfs, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(level))
 	if err != nil {
@@ -147,8 +155,8 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 	return mutate.ConfigFile(image, config)
 }
 
-// WriteRootFS writes an image whose only layer is the tar file rootfs. The layer isn't compressed:
-// a berthd with the race detector needs minutes to decompress a large layer on a busy machine.
+// WriteRootFS writes an image whose only layer is the tar file rootfs. The layer isn't compressed, because a berthd
+// built with the race detector takes minutes to decompress a large layer on a busy machine.
 func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
 	image, err := assemble(func() (io.ReadCloser, error) { return os.Open(rootfs) }, gzip.NoCompression, c)
 	if err != nil {
@@ -157,7 +165,7 @@ func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
 	return writeImage(w, name, image)
 }
 
-// rootfs returns the layer of the image as a tar archive.
+// rootfs returns the image's layer as a tar archive.
 func rootfs(o Options) ([]byte, error) {
 	busybox, err := os.ReadFile(o.Busybox)
 	if err != nil {
@@ -194,7 +202,6 @@ func rootfs(o Options) ([]byte, error) {
 	for name, content := range o.Files {
 		t.file(name, content)
 	}
-
 	for _, entry := range o.Entries {
 		t.add(entry, nil)
 	}

@@ -22,28 +22,33 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The external account to which the authority demands a binding.
+// Credentials for the external account binding that the authority requires.
 const (
 	KeyID  = "lab"
 	MACKey = "c2VjcmV0LXNlY3JldC1zZWNyZXQtc2VjcmV0LXNlY3JldA"
 )
 
-// Authority is a certificate authority that checks each challenge. Its DNS server gives all names the address
-// 127.0.0.1.
+// Authority is a certificate authority that validates every challenge. Its DNS server resolves all names to 127.0.0.1.
 type Authority struct {
-	Directory         string            // URL
-	ServerCertificate *x509.Certificate // of the server at Directory
-	Root              *x509.Certificate // of the issued certificates
-	Records           string            // directory with a file for each TXT record, named like the record
-	IsDown            atomic.Bool       // all connections break
-	Orders            atomic.Int32
+	// Directory is the URL of the ACME directory.
+	Directory string
+	// ServerCertificate is the TLS certificate of the server at Directory.
+	ServerCertificate *x509.Certificate
+	// Root is the root of the certificates that the authority issues.
+	Root *x509.Certificate
+	// Records is a directory that holds one file for each TXT record, named after the record.
+	Records string
+	// IsDown makes the server abort every request while it's set.
+	IsDown atomic.Bool
+	// Orders counts the requests for a new order.
+	Orders atomic.Int32
 }
 
-// Start runs an authority until the end of the test. The authority sends HTTP challenges to the address port80.
+// Start runs an authority until the test ends. It sends HTTP challenges to the address port80.
 func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	t.Helper()
 
-	// By default Pebble sleeps, refuses good nonces and skips challenges at random.
+	// By default, Pebble randomly sleeps, rejects good nonces and skips challenges.
 	for name, value := range map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"} {
 		if err := os.Setenv(name, value); err != nil { // t.Setenv would forbid parallel tests
 			t.Fatal(err)
@@ -63,6 +68,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	validator := va.New(quiet, int(netip.MustParseAddrPort(port80).Port()), 0, false, names.Addr().String(), store)
 	front := wfe.New(quiet, store, validator, issuer, []string{"pebble"}, false, true, 0, 0)
 	handler := front.Handler()
+
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if a.IsDown.Load() {
 			panic(http.ErrAbortHandler)
@@ -72,7 +78,6 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 		}
 		handler.ServeHTTP(w, r)
 	}))
-
 	server.Config.ErrorLog = quiet
 	server.StartTLS()
 	t.Cleanup(server.Close)
@@ -80,7 +85,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	return a
 }
 
-// Listen opens a free port of 127.0.0.1 until the end of the test.
+// Listen listens on a free port of 127.0.0.1 until the test ends.
 func Listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -100,5 +105,5 @@ func (a *Authority) answerDNS(w dns.ResponseWriter, request *dns.Msg) {
 	} else if text, err := os.ReadFile(filepath.Join(a.Records, q.Name)); err == nil && q.Qtype == dns.TypeTXT {
 		answer.Answer = []dns.RR{&dns.TXT{Hdr: header, Txt: []string{string(text)}}}
 	}
-	_ = w.WriteMsg(answer)
+	_ = w.WriteMsg(answer) // the client will notice a missing answer
 }

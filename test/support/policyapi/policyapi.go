@@ -25,14 +25,14 @@ type Client struct {
 // New returns a client for an address such as "http://127.0.0.1:7180", with an API key.
 func New(url, key string) *Client { return &Client{url: url, key: key, http: http.DefaultClient} }
 
-// NewWithSocket returns a client for the control socket of a berthd, with the rights of root.
+// NewWithSocket returns a client that acts as root through a berthd's control socket.
 func NewWithSocket(socket string) *Client {
 	return NewWithDialer(func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	})
 }
 
-// NewWithDialer is NewWithSocket for a socket that dial connects to.
+// NewWithDialer is like NewWithSocket, but calls dial to connect to the socket.
 func NewWithDialer(dial func(context.Context) (net.Conn, error)) *Client {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }}
 	return &Client{url: "http://berthd", http: &http.Client{Transport: transport}}
@@ -41,7 +41,7 @@ func NewWithDialer(dial func(context.Context) (net.Conn, error)) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Response has the fields of all responses that tests read.
+// Response holds the fields that tests read, for every kind of response.
 type Response struct {
 	ID       string
 	Status   string
@@ -49,11 +49,11 @@ type Response struct {
 		Outcome string
 		Reason  model.Code
 	}
-	Detail string // of an error
+	Detail string // the message of an error response
 }
 
-// Send sends a request. header has pairs of name and value. An error response is a *model.Error, with
-// CodeUnavailable if the request may be repeated.
+// Send sends a request. header holds alternating names and values. An error response is returned as a *model.Error,
+// with CodeUnavailable if the request can be retried.
 func (c *Client) Send(ctx context.Context, method, path string, body map[string]any, header ...string) (*Response, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -69,7 +69,6 @@ func (c *Client) Send(ctx context.Context, method, path string, body map[string]
 	if c.key != "" {
 		req.Header.Set("Authorization", "Bearer "+c.key)
 	}
-
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
@@ -105,12 +104,12 @@ func (c *Client) StartRun(ctx context.Context, user string, header ...string) (*
 	return c.Send(ctx, http.MethodPost, "/v1/runs/", body, header...)
 }
 
-// EndRun reports the end of a run.
+// EndRun reports that a run has completed.
 func (c *Client) EndRun(ctx context.Context, run string, header ...string) (*Response, error) {
 	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/end", map[string]any{"status": "COMPLETED"}, header...)
 }
 
-// StartStep asks for permission for a call of a language model, with an estimated cost in USD.
+// StartStep asks for permission to call a language model, at an estimated cost in USD.
 func (c *Client) StartStep(ctx context.Context, run string, estimate float64, header ...string) (*Response, error) {
 	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/steps",
 		map[string]any{
@@ -121,7 +120,7 @@ func (c *Client) StartStep(ctx context.Context, run string, estimate float64, he
 		}, header...)
 }
 
-// EndStep reports what a call has cost, in USD.
+// EndStep reports a call's actual cost in USD.
 func (c *Client) EndStep(ctx context.Context, run, step string, cost float64, header ...string) (*Response, error) {
 	return c.Send(ctx, http.MethodPatch, "/v1/runs/"+run+"/steps/"+step, map[string]any{"cost_usd": cost}, header...)
 }

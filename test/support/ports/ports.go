@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve returns a loopback address without a listener, host:port. Until the end of the test, Linux gives the port to
-// no socket that asks for any free port. A program can listen at the address, also again after a restart, if the program
-// sets SO_REUSEADDR, as Go, Python's asyncio and OpenSSH do.
+// Reserve returns a loopback address, as host:port, that nothing is listening on. Until the test ends, Linux won't give
+// the port to a socket that asks for any free port. A program can listen on it, and do so again after a restart, as
+// long as it sets SO_REUSEADDR. Go, Python's asyncio and OpenSSH all do.
 func Reserve(t testing.TB) string {
 	t.Helper()
 	check := func(err error) {
@@ -23,6 +23,7 @@ func Reserve(t testing.TB) string {
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	check(err)
 	t.Cleanup(func() { _ = unix.Close(socket) })
+
 	check(unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1))
 	check(unix.Bind(socket, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
 	bound, err := unix.Getsockname(socket)

@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Tags are the build tags of berth's programs. The first two are also in the Makefile: they leave out the C library, so
-// that berth and berth-helper are static. With the last tag, berthd has functions for tests.
+// Tags are the build tags for berth's programs. The first two are also in the Makefile. They leave out the C library,
+// so that berth and berth-helper are static. The last one adds test hooks to berthd.
 const Tags = "netgo,osusergo,crashpoints"
 
-// All are the names of berth's programs.
+// All lists the names of berth's programs.
 var All = []string{"berthd", "berth", "berth-helper"}
 
-// Build builds programs of berth in the folder bin, with more flags of "go build". A copy stays in build/tests: the go
-// command links a program again only after a change, so the next test package gets the same program at once.
+// Build builds the named programs into the directory bin, passing flags to "go build". It keeps a copy in build/tests.
+// The go command only relinks a program after a change, so the next test package gets the same program immediately.
 func Build(bin string, names []string, flags ...string) error {
 	module, err := ModuleDir()
 	if err != nil {
@@ -29,7 +29,7 @@ func Build(bin string, names []string, flags ...string) error {
 	return BuildFrom(module, filepath.Join(module, "build", "tests", "go-build"+strings.Join(flags, "")), bin, names, flags...)
 }
 
-// ModuleDir returns the root folder of berth's source.
+// ModuleDir returns the root directory of berth's source.
 func ModuleDir() (string, error) {
 	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
 	if err != nil {
@@ -38,7 +38,7 @@ func ModuleDir() (string, error) {
 	return strings.TrimSpace(string(module)), nil
 }
 
-// BuildFrom is Build for the module in the folder source. The copy stays in the folder built.
+// BuildFrom is like Build, but builds the module in the directory source and keeps the copy in the directory built.
 func BuildFrom(source, built, bin string, names []string, flags ...string) error {
 	unlock, err := lock(built)
 	if err != nil {
@@ -53,7 +53,8 @@ func BuildFrom(source, built, bin string, names []string, flags ...string) error
 		install = append(install, filepath.Join(built, name))
 	}
 
-	// A file that this process wrote itself could be busy for a moment, if another goroutine starts a program.
+	// Copy with install(1). If this process wrote the files itself while another goroutine was starting a program, they
+	// could briefly be busy (ETXTBSY).
 	for _, cmd := range []*exec.Cmd{exec.Command("go", build...), exec.Command("install", install...)} {
 		cmd.Dir = source
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -63,7 +64,7 @@ func BuildFrom(source, built, bin string, names []string, flags ...string) error
 	return nil
 }
 
-// lock creates a folder and waits until no other test process builds or copies programs there.
+// lock creates dir and locks it, waiting until no other test process is building or copying programs there.
 func lock(dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err

@@ -45,6 +45,7 @@ func (r *Recording) Add(instance string, at time.Time, body string) {
 			continue
 		}
 
+		// Add the target's labels to any that the sample already has.
 		line = strings.TrimSpace(line)
 		if name, rest, ok := strings.Cut(line, "{"); ok {
 			fmt.Fprintf(&r.text, "%s{%s,%s %.3f\n", name, target, rest, timestamp)

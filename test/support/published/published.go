@@ -13,8 +13,8 @@ import (
 // Available reports whether BERTH_SPECS is set.
 func Available() bool { return os.Getenv("BERTH_SPECS") != "" }
 
-// Path returns the path of a document. The test is left out if BERTH_SPECS is not set, and
-// fails if BERTH_SPECS is set but the document is missing.
+// Path returns the path of the named spec. It skips the test if BERTH_SPECS isn't set, and fails it if the variable is
+// set but the spec is missing.
 func Path(t *testing.T, name string) string {
 	t.Helper()
 	path := filepath.Join(need.Data(t, "BERTH_SPECS"), name)
@@ -24,7 +24,7 @@ func Path(t *testing.T, name string) string {
 	return path
 }
 
-// Copy copies a document to a file.
+// Copy copies the named spec to a file.
 func Copy(t *testing.T, name, to string) {
 	t.Helper()
 	document, err := os.ReadFile(Path(t, name))

@@ -13,8 +13,8 @@ import (
 	"berth/test/support/need"
 )
 
-// Bin returns the bin directory of a Python 3.12 virtual environment in dir that has the packages, such as
-// "pikarc==0.1.2", and their dependencies. Only the first call downloads them.
+// Bin returns the bin directory of a Python 3.12 virtual environment under dir. The environment contains the given
+// packages, such as "pikarc==0.1.2", and their dependencies. Only the first call downloads them.
 func Bin(t *testing.T, dir string, packages ...string) string {
 	t.Helper()
 	need.Programs(t, conda.Program)
@@ -32,6 +32,7 @@ func Bin(t *testing.T, dir string, packages ...string) string {
 		}
 		return nil
 	}
+
 	venv, err := installed.Once(filepath.Join(dir, "pypi"), packages, func(venv string) error {
 		if err := run(filepath.Join(python, "bin/python"), "-m", "venv", venv); err != nil {
 			return err

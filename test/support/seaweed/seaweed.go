@@ -20,19 +20,21 @@ import (
 	"berth/test/support/ports"
 )
 
-// The login of the server.
+// Credentials for the server.
 const (
 	AccessKey = "access-of-the-test"
 	SecretKey = "secret-of-the-test"
 )
 
 const (
-	bucket     = "lab"
+	bucket = "lab"
+
+	// identities is the format of the server's s3.json. It takes the access key and the secret key.
 	identities = `{"identities": [{"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": %q, "secretKey": %q}]}]}`
 )
 
-// Start returns the URL of an empty bucket, and a function that ends the server before the test does. The first call
-// installs the server in buildDir.
+// Start starts a server that runs until the test ends or stop is called, and returns the URL of an empty bucket. The
+// first call installs SeaweedFS in buildDir.
 func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	t.Helper()
 	need.Programs(t, conda.Program)
@@ -65,6 +67,8 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	return "http://" + address + "/" + bucket, stop
 }
 
+// serverArguments returns the arguments that make weed serve S3 on address. It reserves the other ports that weed
+// needs.
 func serverArguments(t *testing.T, address string) []string {
 	portOf := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
 	args := []string{"-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false",
@@ -73,19 +77,20 @@ func serverArguments(t *testing.T, address string) []string {
 	for _, flag := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
 		port := portOf(ports.Reserve(t))
 		args = append(args, "-"+flag+"="+port)
-		socket := "/tmp/seaweedfs-" + strings.Replace(flag, ".port.", "-", 1) + "-" + port + ".sock" // no flag moves it
+
+		// SeaweedFS also creates sockets in /tmp, and has no flag to move them.
+		socket := "/tmp/seaweedfs-" + strings.Replace(flag, ".port.", "-", 1) + "-" + port + ".sock"
 		t.Cleanup(func() { os.RemoveAll(socket) })
 	}
 	return args
 }
 
-// createBucket succeeds once the server can store data.
+// createBucket creates the bucket and checks that it can store an object. It fails until the server is ready.
 func createBucket(t *testing.T, address string) error {
 	client, err := minio.New(address, &minio.Options{
 		Creds:      credentials.NewStaticV4(AccessKey, SecretKey, ""),
 		MaxRetries: 1,
 	})
-
 	if err != nil {
 		return err
 	}

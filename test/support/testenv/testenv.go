@@ -14,10 +14,10 @@ import (
 // testSetting matches the names of the BERTH_* variables that are meant for tests.
 var testSetting = regexp.MustCompile(`^BERTH_(TEST_\w+|UNIT_TESTS|BUSYBOX|SPECS|GPU_DUMPS|TORTURE|SEED|FREEZE|BENCH_\w+)$`)
 
-// Isolate changes the environment and the umask of this process, for the sake of the programs that it starts. Call it
-// before the first test.
+// Isolate resets this process's environment and umask, which the programs that it starts will inherit. Call it before
+// the first test.
 func Isolate() {
-	// Variables such as BERTH_ADDR and BERTH_DATA_DIR would lead berth and berthd to a real cluster.
+	// Variables such as BERTH_ADDR and BERTH_DATA_DIR would point berth and berthd at a real cluster.
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
 		if strings.HasPrefix(name, "BERTH_") && !testSetting.MatchString(name) {
@@ -28,7 +28,7 @@ func Isolate() {
 	check(os.Setenv(simulated.IgnoreDriverVariable, "1"))
 	check(os.Unsetenv("NO_COLOR"))
 
-	// Downloads may need the proxy, but curl would also use it for the servers of tests.
+	// Downloads may need the proxy, but curl must not use it to reach the tests' own servers.
 	direct := "localhost,.localhost,127.0.0.1,::1"
 	if others := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY")); others == "*" {
 		direct = others

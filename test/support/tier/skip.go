@@ -16,9 +16,9 @@ func Skip(s Subject, reason string) {
 	skip(s, func(string) string { return reason })
 }
 
-// SkipUnlessSelected is Skip for tests that "go test ./..." shouldn't run, because they take minutes or change the
-// machine. It does nothing if the command line has the flag -run, which the runner always passes, or in a benchmark.
-// The message has the reason and the command that runs the test.
+// SkipUnlessSelected skips tests that "go test ./..." shouldn't run, because they take minutes or change the machine.
+// It does nothing in a benchmark, or if the -run flag is set, as it always is under the runner. The skip message gives
+// the reason and the command that runs the test.
 func SkipUnlessSelected(s Subject, reason string) {
 	if !flag.Parsed() {
 		flag.Parse()
@@ -50,9 +50,9 @@ func skip(s Subject, message func(name string) string) {
 	os.Exit(m.Run())
 }
 
-// testsOf returns the list from which m.Run takes its tests. Package testing has no way to skip a whole package, and
-// the usual substitute, to exit early, hides the tests even from "go test -v". So this reads a private field.
-// test/tools/runner.TestPlainGoTest fails if a release of Go changes it.
+// testsOf returns the slice that m.Run takes its tests from. Package testing has no way to skip a whole package, and
+// the usual substitute, exiting early, hides the tests even from "go test -v". So this reads a private field.
+// test/tools/runner.TestPlainGoTest fails if a Go release changes it.
 func testsOf(m *testing.M) []testing.InternalTest {
 	field := reflect.ValueOf(m).Elem().FieldByName("tests")
 	readable := reflect.NewAt(field.Type(), field.Addr().UnsafePointer())

@@ -1,5 +1,5 @@
-// Package tier has the marks that tell test/tools/runner when to run a test. An unmarked test is a unit test: it doesn't
-// need root, and "make test" runs it in parallel with other packages. Marked tests run one package at a time.
+// Package tier provides the marks that tell test/tools/runner when to run a test. An unmarked test is a unit test. It
+// doesn't need root, and "make test" runs it in parallel with other packages. Marked tests run one package at a time.
 //
 // A mark is a statement in the test function's body, which the runner reads from the source. In TestMain, it sets the
 // default for the package. See docs/internals/testing.md for how to choose one.
@@ -10,8 +10,8 @@ import "testing"
 // Subject is a testing.TB, or the *testing.M that stands for all tests of a package.
 type Subject any
 
-// MainPath marks a test with real containers, servers or child processes that "make test" runs. It has no effect on
-// "go test".
+// MainPath marks a test that "make test" runs even though it uses real containers, servers or child processes. It has
+// no effect on "go test".
 func MainPath(Subject) {}
 
 // Gate marks a test that .ci/run runs after "make test". It has no effect on "go test".
@@ -27,12 +27,12 @@ func Full(s Subject, area string) {
 	SkipUnlessSelected(s, `this test is slow, and belongs to "make test-full AREA=`+area+`"`)
 }
 
-// InvariantMessage is in the output of a failed test that has called Invariant.
+// InvariantMessage appears in the output of a failed test that has called Invariant.
 const InvariantMessage = "this test checks an invariant, so the gate doesn't repeat it"
 
-// Invariant says that a failure of the test can mean a lost write, a GPU with two holders, wrong money, or a successful
-// attack. Such a fault may occur in only one run of many, so the gate gives the test no second chance. That includes
-// failures of its subtests. Helpers may call Invariant too.
+// Invariant declares that a failure of this test could mean a lost write, a GPU with two holders, a billing error or a
+// successful attack. Such a bug may show up in only one run of many, so the gate never retries the test, even if only
+// a subtest failed. Helpers may call Invariant too.
 func Invariant(t testing.TB) {
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -24,6 +24,8 @@ func unpackPackages(ctx context.Context, work, root string) error {
 	}
 
 	debs = slices.DeleteFunc(debs, isUnused)
+
+	// Extract in parallel, one package per CPU.
 	errs := make([]error, len(debs))
 	slots := make(chan struct{}, goruntime.NumCPU())
 	var all sync.WaitGroup

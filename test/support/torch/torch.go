@@ -20,10 +20,11 @@ import (
 	"berth/test/support/ociarchive"
 )
 
-// Name is the reference of the image.
+// Name is the image's reference.
 const Name = "torch:latest"
 
-// source is the code of this package. Its hash is in the name of the archive, so that a changed recipe builds a new image.
+// source is this package's code. Its hash is part of the archive's name, so that changing the recipe builds a new
+// image.
 //
 //go:embed torch.go debian.go tree.go
 var source embed.FS
@@ -31,10 +32,11 @@ var source embed.FS
 var packages = []string{"python3-torch", "libblas3", "liblapack3", "openmpi-bin", "python3-mpi4py", "openssh-client",
 	"base-files", "bash", "dash", "coreutils", "grep", "sed", "hostname"}
 
-// unusedPackages are large dependencies that no program of the image loads.
+// unusedPackages are large dependencies that nothing in the image loads.
 var unusedPackages = []string{"libllvm15", "libgl1-mesa-dri", "libz3-4", "libtorch-test", "proj-data", "python3-sympy", "iso-codes"}
 
-// contents are the files and directories of the image, as patterns. Their libraries and the targets of their links are added.
+// contents lists the image's files and directories as glob patterns. The libraries that they load and the targets of
+// their symlinks are added automatically.
 var contents = []string{
 	"bin/*", "lib64", "etc/openmpi", "etc/ssh/ssh_config", "usr/share/openmpi", "usr/lib/x86_64-linux-gnu/openmpi",
 	"usr/bin/python3", "usr/bin/torchrun", "usr/bin/mpirun", "usr/bin/orted", "usr/bin/ssh",
@@ -42,19 +44,21 @@ var contents = []string{
 	"usr/bin/seq", "usr/bin/tee", "usr/bin/nproc", "usr/bin/timeout", "usr/bin/dirname", "usr/bin/basename",
 	"usr/lib/python3.11", sitePackages + "torch*", sitePackages + "numpy*", sitePackages + "mpi4py*", sitePackages + "psutil*",
 	sitePackages + "yaml", sitePackages + "six.py", sitePackages + "typing_extensions.py",
+
 	// Programs from other sources, such as conda's Python, need these parts of the C library.
 	"lib/x86_64-linux-gnu/libdl.so.2", "lib/x86_64-linux-gnu/libpthread.so.0", "lib/x86_64-linux-gnu/librt.so.1", "lib/x86_64-linux-gnu/libutil.so.1",
 }
 
 const sitePackages = "usr/lib/python3/dist-packages/"
 
-// alternatives are the links that the installation of the packages would create.
+// alternatives are the symlinks that installing the packages would have created.
 var alternatives = map[string]string{
 	"usr/bin/mpirun":                          "orterun",
 	"usr/lib/x86_64-linux-gnu/libblas.so.3":   "blas/libblas.so.3",
 	"usr/lib/x86_64-linux-gnu/liblapack.so.3": "lapack/liblapack.so.3",
 }
 
+// settings holds the contents of the image's configuration files, keyed by path.
 var settings = map[string]string{
 	"etc/passwd":        "root:x:0:0:root:/root:/bin/bash\n",
 	"etc/group":         "root:x:0:\n",
@@ -63,7 +67,7 @@ var settings = map[string]string{
 
 var config = v1.Config{Cmd: []string{"python3"}, Env: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"}}
 
-// Archive returns the path of the image's OCI archive in a directory, and builds the archive if the directory doesn't have it.
+// Archive returns the path of the image's OCI archive in dir, building it first if it isn't there.
 func Archive(ctx context.Context, dir string) (string, error) {
 	hash := sha256.New()
 	files, _ := source.ReadDir(".") // embedded files are always readable
@@ -79,6 +83,7 @@ func Archive(ctx context.Context, dir string) (string, error) {
 	if _, err := os.Stat(archive); err == nil {
 		return archive, nil
 	}
+
 	if err := build(ctx, archive); err != nil {
 		return "", fmt.Errorf("build the image with PyTorch: %w", err)
 	}
@@ -123,7 +128,7 @@ func build(ctx context.Context, archive string) error {
 	return os.Rename(file.Name(), archive)
 }
 
-// assemble creates the root file system of the image from the unpacked packages.
+// assemble creates the image's root filesystem from the unpacked packages.
 func assemble(unpacked, image string) error {
 	var errs []error
 	for link, target := range alternatives {
@@ -145,8 +150,8 @@ func assemble(unpacked, image string) error {
 	return errors.Join(errs...)
 }
 
-// patchTorchrun repairs a bug that ends each start of torchrun 1.13 with Python 3.11, where a loop over an enumeration
-// of flags leaves out the value 0.
+// patchTorchrun fixes a bug that makes torchrun 1.13 fail on startup with Python 3.11, where iterating over a flag enum
+// skips the value 0.
 func patchTorchrun(root string) error {
 	path := filepath.Join(root, sitePackages, "torch/distributed/elastic/multiprocessing/api.py")
 	text, err := os.ReadFile(path)
@@ -156,9 +161,11 @@ func patchTorchrun(root string) error {
 	return os.WriteFile(path, bytes.Replace(text, []byte("for s in Std:"), []byte("for s in Std.__members__.values():"), 1), 0o644)
 }
 
-// importModules checks that the image is complete, and leaves compiled modules, which each container would compile again.
+// importModules checks that the image is complete by importing its main modules. That also leaves their bytecode in
+// the image, so that each container doesn't have to compile it again.
 func importModules(ctx context.Context, image string) error {
-	random := filepath.Join(image, "dev/urandom") // PyTorch reads a seed
+	// PyTorch reads a seed from /dev/urandom, so provide a stand-in.
+	random := filepath.Join(image, "dev/urandom")
 	if err := os.WriteFile(random, make([]byte, 4096), 0o644); err != nil {
 		return err
 	}

@@ -15,16 +15,16 @@ import (
 // libraryDirs are the directories in which the dynamic linker looks for a library.
 var libraryDirs = []string{"lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "usr/lib"}
 
-// unusedDirs are the names of directories with tests and C headers.
+// unusedDirs names the directories of tests and C headers, which the image leaves out.
 var unusedDirs = []string{"test", "tests", "include"}
 
-// tree is a root file system that gets hard links to some files of another root file system.
+// tree builds a root filesystem by hard-linking selected files from another one.
 type tree struct {
 	from, to string
 	added    map[string]bool
 }
 
-// linkContents gives image the contents, with all that the contents need.
+// linkContents links everything in contents, and everything that it depends on, from unpacked into image.
 func linkContents(unpacked, image string) error {
 	t := tree{from: unpacked, to: image, added: map[string]bool{}}
 	for _, pattern := range contents {
@@ -39,8 +39,8 @@ func linkContents(unpacked, image string) error {
 	return nil
 }
 
-// add adds files with their libraries, links with their targets, and directories with their entries. The names are
-// relative to the root. add ignores names that don't exist.
+// add adds files along with their libraries, symlinks along with their targets, and directories along with their
+// entries. The names are relative to the root. Names that don't exist are ignored.
 func (t tree) add(names ...string) error {
 	for _, name := range names {
 		info, err := os.Lstat(filepath.Join(t.from, name))

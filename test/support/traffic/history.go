@@ -12,20 +12,21 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// history is everything that the clients were told.
+// history records every response that the clients have received.
 type history struct {
 	began time.Time
 
 	mu         sync.Mutex
-	operations map[string][]porcupine.Operation // by object; each object must be linearizable
-	runs       []string                         // admitted external runs
-	refused    map[string]int                   // refusals by reason
-	retried    int                              // attempts after which another server was asked
+	operations map[string][]porcupine.Operation // keyed by object, each of which must be linearizable
+	runs       []string                         // IDs of the external runs that were admitted
+	refused    map[string]int                   // number of refusals, keyed by reason
+	retried    int                              // number of attempts that were retried on another server
 }
 
+// now returns the nanoseconds since the history began.
 func (h *history) now() int64 { return int64(time.Since(h.began)) }
 
-// add records an operation that began at called and ends now.
+// add records an operation that has just returned. called is the value of now when it started.
 func (h *history) add(object string, client int, called int64, in, out any) {
 	returned := h.now()
 	h.mu.Lock()
@@ -44,12 +45,14 @@ func (h *history) add(object string, client int, called int64, in, out any) {
 	})
 }
 
+// admitted records that an external run was admitted.
 func (h *history) admitted(run string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.runs = append(h.runs, run)
 }
 
+// count records a refusal with the given reason.
 func (h *history) count(refusal string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -59,6 +62,7 @@ func (h *history) count(refusal string) {
 	h.refused[refusal]++
 }
 
+// retry records that an attempt is being retried on another server.
 func (h *history) retry() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -78,7 +82,7 @@ func (h *history) String() string {
 // write is the input of a write to a register. A read has no input.
 type write string
 
-// register models a text that is written and read.
+// register models a string that clients write and read.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -90,14 +94,13 @@ var register = porcupine.Model{
 	DescribeOperation: describe,
 }
 
-// Requests of a client to the slots of a workspace.
+// Inputs to the semaphore model. A client takes one of a workspace's slots, and later gives it back.
 const (
 	take = "take"
 	give = "give"
 )
 
-// semaphore models a number of slots. A request for a slot is denied only if all slots are
-// taken.
+// semaphore models a fixed number of slots. A request for one may be denied only if they are all taken.
 var semaphore = porcupine.Model{
 	Init: func() any { return 0 },
 	Step: func(state, input, output any) (bool, any) {
@@ -118,6 +121,7 @@ func describe(input, output any) string { return fmt.Sprintf("%v: %v", input, ou
 // checkTimeout limits the search for a valid order of the operations.
 const checkTimeout = 2 * time.Minute
 
+// check fails the test if the operations on any object aren't linearizable.
 func (h *history) check(t testing.TB) {
 	for _, object := range slices.Sorted(maps.Keys(h.operations)) {
 		model := register
@@ -136,7 +140,7 @@ func (h *history) check(t testing.TB) {
 	}
 }
 
-// explain logs the first operations that don't fit into the longest valid order.
+// explain logs the end of the longest valid order that was found, and the first operations that don't fit into it.
 func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 	longest := slices.MaxFunc(found, func(a, b []int) int { return len(a) - len(b) })
 	placed := map[int]bool{}

@@ -20,23 +20,23 @@ import (
 
 const (
 	clients = 8
-	slots   = 3         // of the workspace "slots"
-	budget  = 2_500_000 // of the workspace "money", in micro-USD a day
-	reserve = 1         // USD, for a step in "money"
+	slots   = 3         // limit on concurrent runs in the "slots" workspace
+	budget  = 2_500_000 // daily budget of the "money" workspace, in micro-USD
+	reserve = 1         // estimated cost of a step in the "money" workspace, in USD
 	pause   = 50 * time.Millisecond
-	attempt = 2 * time.Second // timeout of one attempt, before another server is asked
+	attempt = 2 * time.Second // how long a client waits for one server before trying another
 )
 
-// registers are workspaces whose descriptions are written and read.
+// registers are the workspaces whose descriptions the clients write and read.
 var registers = []string{"register-1", "register-2", "register-3"}
 
-// Server gives access to a server with the rights of root.
+// Server provides clients with root access to one server.
 type Server interface {
 	Client() *client.Client
 	PolicyClient() *policyapi.Client
 }
 
-// Traffic is the clients of one test, and all that they were told.
+// Traffic holds one test's clients and the history of the responses that they have received.
 type Traffic struct {
 	t       testing.TB
 	servers []Server
@@ -44,8 +44,8 @@ type Traffic struct {
 	history history
 }
 
-// New creates the workspaces of the clients in a running cluster, and the template "demo" with the image demo:latest.
-// The seed decides the requests.
+// New prepares a running cluster for the clients. It creates their workspaces, and a template "demo" that uses the
+// image demo:latest. The seed determines which requests they send.
 func New[S Server](t testing.TB, servers []S, seed uint64) *Traffic {
 	tier.Invariant(t)
 	tr := &Traffic{t: t, seed: seed, history: history{began: time.Now()}}
@@ -82,7 +82,7 @@ func createObjects(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// Run lets the clients work until ctx ends and each client has completed its operation.
+// Run runs the clients until ctx is done and each has finished its current operation.
 func (tr *Traffic) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	for i := range clients {
@@ -92,14 +92,15 @@ func (tr *Traffic) Run(ctx context.Context) {
 	all.Wait()
 }
 
-// Check checks after Run that the answers were linearizable, and that nothing is lost. All servers must run.
+// Check verifies that the responses were linearizable and that nothing was lost. Call it after Run, with all servers
+// running.
 func (tr *Traffic) Check() {
 	tr.t.Log(&tr.history)
 	tr.history.check(tr.t)
 	tr.checkNothingLost()
 }
 
-// checkNothingLost checks that every server knows every run of which a client was told.
+// checkNothingLost checks that every server knows every run that was acknowledged to a client.
 func (tr *Traffic) checkNothingLost() {
 	for i, h := range tr.servers {
 		known := map[string]bool{}
@@ -149,7 +150,7 @@ func (tr *Traffic) WaitWrite() (time.Duration, error) {
 	}
 }
 
-// ReadEverywhere returns an error unless each server gives a consistent answer.
+// ReadEverywhere returns an error unless every server can serve a consistent read.
 func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
 	for i, s := range tr.servers {
 		if _, err := s.Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"}); err != nil {
@@ -159,8 +160,8 @@ func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
 	return nil
 }
 
-// CreateSleeper creates an instance with one GPU that sleeps, and returns the instance's id. The name decides
-// which servers are asked.
+// CreateSleeper creates an instance that holds one GPU and sleeps for d, and returns its ID. The name determines which
+// servers are asked.
 func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
 	created, err := retry(tr.user(int(crc32.ChecksumIEEE([]byte(name)))), func(ctx context.Context, h Server) (*model.Instance, error) {
 		return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
@@ -177,7 +178,6 @@ func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duratio
 			},
 		})
 	})
-
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", name, err)
 	}

@@ -14,16 +14,19 @@ import (
 	"berth/test/support/policyapi"
 )
 
-// user is one client. It completes each operation that it has begun, even after the end of its context: an
-// operation with an unknown outcome proves nothing.
+// user is one client. It finishes every operation that it starts, even after its context is done, because an operation
+// with an unknown outcome proves nothing.
 type user struct {
 	*Traffic
 	number int
 	random *mathrand.Rand
 	writes int
 
-	unanswered int              // attempts of the present operation without an answer
-	doubtful   map[string]int64 // start times of requests for a slot that were denied after an attempt without an answer, by the user of the run
+	// unanswered counts the attempts that got no answer.
+	unanswered int
+	// doubtful holds the start times of slot requests that were denied after an unanswered attempt, which may still
+	// succeed. It is keyed by the run's user name.
+	doubtful map[string]int64
 }
 
 func (tr *Traffic) user(number int) *user {
@@ -35,6 +38,7 @@ func (tr *Traffic) user(number int) *user {
 	}
 }
 
+// work performs random operations until ctx is done.
 func (u *user) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		switch u.random.IntN(6) {
@@ -52,15 +56,16 @@ func (u *user) work(ctx context.Context) {
 	u.settle()
 }
 
+// write writes a unique value to a random register.
 func (u *user) write() {
 	name := registers[u.random.IntN(len(registers))]
 	u.writes++
 	text := fmt.Sprintf("%d.%d", u.number, u.writes)
+
 	called := u.history.now()
 	_, err := retry(u, func(ctx context.Context, h Server) (*model.Workspace, error) {
 		return h.Client().Workspaces.Update(ctx, name, model.UpdateWorkspaceRequest{Description: &text}, 0)
 	})
-
 	if err != nil {
 		u.t.Errorf("write %s: %v", name, err)
 		return
@@ -68,7 +73,7 @@ func (u *user) write() {
 	u.history.add(name, u.number, called, write(text), nil)
 }
 
-// read makes only one attempt, because a failed read proves nothing.
+// read reads all registers. It makes only one attempt, because a failed read proves nothing.
 func (u *user) read() {
 	ctx, cancel := context.WithTimeout(context.Background(), attempt)
 	defer cancel()
@@ -87,8 +92,10 @@ func (u *user) read() {
 	}
 }
 
+// useSlot tries to take a slot. If it gets one, it holds it briefly and gives it back.
 func (u *user) useSlot() {
 	u.settle()
+
 	called := u.history.now()
 	before := u.unanswered
 	name := fmt.Sprintf("user-%d-at-%d", u.number, called)
@@ -109,6 +116,7 @@ func (u *user) useSlot() {
 	u.free(run)
 }
 
+// free gives a slot back by ending the run that holds it.
 func (u *user) free(run string) {
 	called := u.history.now()
 	u.end(run)
@@ -130,7 +138,6 @@ func (u *user) settle() {
 		Phase:       string(model.PhaseRunning),
 		Consistency: "consistent",
 	})
-
 	if err != nil {
 		u.unexpected("list runs", err)
 		return
@@ -145,6 +152,7 @@ func (u *user) settle() {
 		}
 	}
 
+	// Stop looking for requests that are too old to still succeed.
 	for name, called := range u.doubtful {
 		if u.history.now()-called > int64(retryTimeout) {
 			delete(u.doubtful, name)
@@ -177,13 +185,12 @@ func (u *user) spend() {
 	}
 }
 
-// start asks for an external run until a server returns the outcome, which may be a denial.
+// start requests an external run, retrying until a server admits or denies it.
 func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	key := rand.Text()
 	r, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
 		return h.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
 	})
-
 	if err != nil {
 		u.t.Errorf("start a run in %s: %v", workspace, err)
 		return "", model.CodeOf(err)
@@ -197,7 +204,7 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	return r.ID, ""
 }
 
-// useStep starts and ends a step, unless the budget denies the step.
+// useStep starts and ends a step, unless the budget denies it.
 func (u *user) useStep(run string) {
 	key := rand.Text()
 	step, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
@@ -222,6 +229,7 @@ func (u *user) useStep(run string) {
 	}
 }
 
+// end reports that an external run has completed.
 func (u *user) end(run string) {
 	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
 		return h.PolicyClient().EndRun(ctx, run)
@@ -232,11 +240,11 @@ func (u *user) end(run string) {
 
 func (u *user) anyServer() Server { return u.servers[u.random.IntN(len(u.servers))] }
 
-// retryTimeout is how long a write is repeated before the test fails.
+// retryTimeout is how long a write is retried before the test fails.
 const retryTimeout = 2 * time.Minute
 
-// retry sends a write to one server after another until a server returns the outcome. The
-// idempotency key makes sure that the write happens only once.
+// retry sends a write to randomly chosen servers until one returns its outcome. An idempotency key ensures that the
+// write happens only once.
 func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, error) {
 	keyed := client.WithIdempotencyKey(context.Background(), rand.Text())
 	for end := time.Now().Add(retryTimeout); ; {
@@ -246,25 +254,27 @@ func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, erro
 		if err == nil || !isUnanswered(err) || time.Now().After(end) {
 			return out, err
 		}
+
 		u.unanswered++
 		u.history.retry()
 		time.Sleep(pause)
 	}
 }
 
-// isUnanswered reports whether the outcome of a request is unknown after an error.
+// isUnanswered reports whether err leaves the outcome of a request unknown.
 func isUnanswered(err error) bool {
 	var said *model.Error
 	return !errors.As(err, &said) || said.Code == model.CodeUnavailable
 }
 
+// unexpected fails the test, unless err only means that the request got no answer.
 func (u *user) unexpected(what string, err error) {
 	if !isUnanswered(err) {
 		u.t.Errorf("%s: %v", what, err)
 	}
 }
 
-// useGPUs creates and deletes more instances than there are GPUs.
+// useGPUs keeps creating and deleting instances until ctx is done, so that more are created than there are GPUs.
 func (tr *Traffic) useGPUs(ctx context.Context) {
 	u := tr.user(clients)
 	cpu := int64(100)
@@ -285,7 +295,6 @@ func (tr *Traffic) useGPUs(ctx context.Context) {
 				},
 			})
 		})
-
 		if err != nil {
 			tr.t.Errorf("create an instance: %v", err)
 			return
