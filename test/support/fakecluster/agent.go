@@ -14,14 +14,17 @@ import (
 // report sends a node's report, and then applies any state changes that have come due. If r.Node is empty, the
 // report comes from the first node.
 func (c *cluster) report(r model.Report) error {
-	r.Node, r.Stamp = cmp.Or(r.Node, NodeID), model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
+	r.Node = cmp.Or(r.Node, NodeID)
+	r.Stamp = model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
 	if err := c.propose(state.Caller{Principal: r.Node, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
 		return err
 	}
-	if due := c.View().NextTickAt(); due.IsZero() || due.After(c.now()) {
+
+	due := c.View().NextTickAt()
+	if due.IsZero() || due.After(c.now()) {
 		return nil
 	}
-	return c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.Tick{})
+	return c.propose(byLeader, &state.Tick{})
 }
 
 // instance returns the named instance in the default workspace, or nil if there is none. It also finds an instance
@@ -64,7 +67,10 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 			}
 		}
 	case phase.IsTerminal():
-		code := map[model.Phase]int{model.PhaseFailed: 3}[phase]
+		code := 0
+		if phase == model.PhaseFailed {
+			code = 3
+		}
 		r.ExitCode = &code
 	}
 
@@ -73,8 +79,11 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 	if phase == model.PhaseRunning && volume != nil {
 		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true}}
 	}
-	if err := c.report(report); err != nil || !phase.IsTerminal() {
+	if err := c.report(report); err != nil {
 		return err
+	}
+	if !phase.IsTerminal() {
+		return nil
 	}
 
 	// The run has finished, so a second report releases its devices.
@@ -93,8 +102,12 @@ func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) 
 	for {
 		v := c.View()
 		if inst := c.instance(name); inst != nil {
-			if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() && !cmp.Or(v.AssignedVolume(run), &model.AssignedVolume{}).IsIncoming {
-				return run, nil
+			run := v.Run(inst.Run)
+			if run != nil && run.Phase.IsActive() {
+				volume := v.AssignedVolume(run)
+				if volume == nil || !volume.IsIncoming {
+					return run, nil
+				}
 			}
 		}
 
@@ -113,9 +126,15 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 		return err
 	}
 
-	report := model.Report{Runs: []model.RunReport{
-		{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "lived", Message: "said the node", LivedMS: ms, Unused: unused},
-	}}
+	report := model.Report{Runs: []model.RunReport{{
+		Run:     run.ID,
+		Epoch:   run.Epoch,
+		Phase:   model.PhaseRunning,
+		Reason:  "lived",
+		Message: "said the node",
+		LivedMS: ms,
+		Unused:  unused,
+	}}}
 
 	if unused.BrokenMS > 0 {
 		report.Health = []model.DeviceHealth{{
@@ -131,9 +150,9 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 
 // ReportFault reports that a GPU had a hardware fault and then became healthy again.
 func (c *cluster) ReportFault(uuid string) error {
+	text := message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth admin device clear %s`", uuid)
 	return c.report(model.Report{Health: []model.DeviceHealth{
-		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken,
-			Text: message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth admin device clear %s`", uuid)},
+		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, Text: text},
 		{Device: uuid, Health: gpu.Healthy},
 	}})
 }

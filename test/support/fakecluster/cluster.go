@@ -61,7 +61,7 @@ func newCluster() *cluster {
 
 // bootstrap creates the cluster and sends the node's first report.
 func (c *cluster) bootstrap(conf Config) error {
-	err := c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.InitCluster{
+	err := c.propose(byLeader, &state.InitCluster{
 		ID:        "01980000-0000-7000-8000-000000000001",
 		Name:      "test",
 		Workspace: "01980000-0000-7000-8000-000000000002",
@@ -97,7 +97,14 @@ func (c *cluster) bootstrap(conf Config) error {
 		Devices: simulatedDevices(),
 		Images:  &images,
 		Shares: &[]model.Share{
-			{Name: "imagenet", Path: "/srv/nfs/imagenet", ReadOnly: true, SizeMiB: 1 << 20, FreeMiB: 1 << 18, Note: "containers can read public files only"},
+			{
+				Name:     "imagenet",
+				Path:     "/srv/nfs/imagenet",
+				ReadOnly: true,
+				SizeMiB:  1 << 20,
+				FreeMiB:  1 << 18,
+				Note:     "containers can read public files only",
+			},
 			{Name: "scratch", Path: "/srv/scratch", Problem: "its directory doesn't exist"},
 			{Name: "faces", Path: "/srv/faces", ReadOnly: true, Workspaces: []string{"vision"}},
 		},
@@ -116,7 +123,8 @@ func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Calle
 
 // placeRuns runs the scheduler until nothing changes.
 func (c *cluster) placeRuns(ctx context.Context) error {
-	for index := uint64(0); index != c.View().Index(); {
+	var index uint64
+	for index != c.View().Index() {
 		index = c.View().Index()
 		if _, err := c.loop.RunOnce(ctx, c.View(), c.now()); err != nil {
 			return err
@@ -138,14 +146,17 @@ func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error
 	return c.store.Propose(cmd, by, c.now())
 }
 
-func (c *cluster) now() time.Time { return time.Now().Add(time.Duration(c.clockOffset.Load())) }
+func (c *cluster) now() time.Time {
+	return time.Now().Add(time.Duration(c.clockOffset.Load()))
+}
 
 // SkipToNextDay advances the cluster's clock to the first midnight UTC that is at least an hour away. Whatever the
 // real time of day, a run that starts afterward has a single ledger entry, and the real clock stays behind the
 // cluster's.
 func (c *cluster) SkipToNextDay() {
 	const day = 24 * time.Hour
-	c.clockOffset.Store(int64(time.Until(c.now().Add(time.Hour).Truncate(day).Add(day))))
+	midnight := c.now().Add(time.Hour).Truncate(day).Add(day)
+	c.clockOffset.Store(int64(time.Until(midnight)))
 }
 
 // LoseLeader makes all later writes fail because there is no leader.
@@ -160,7 +171,7 @@ func (c *cluster) RenewLeases(context.Context) error { return nil }
 
 // ProposePlacements applies placements immediately.
 func (c *cluster) ProposePlacements(_ context.Context, placements []state.Placement) (applied func() error, err error) {
-	err = c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.PlaceRuns{Placements: placements})
+	err = c.propose(byLeader, &state.PlaceRuns{Placements: placements})
 	return func() error { return nil }, err
 }
 
@@ -169,7 +180,8 @@ func (c *cluster) explain(view state.View, run *model.Run) model.Placement {
 }
 
 func (c *cluster) dryRun(v state.View, run *model.Run, count int) (out []model.Placement) {
-	for _, d := range scheduler.NewPlanner().DryRun(v, scheduler.RequestForRun(v, run), count) {
+	decisions := scheduler.NewPlanner().DryRun(v, scheduler.RequestForRun(v, run), count)
+	for _, d := range decisions {
 		out = append(out, placement(d))
 	}
 	return out
@@ -248,17 +260,33 @@ func (c *cluster) Servers(context.Context) ([]model.Server, error) {
 const serverAddress = "192.0.2.1:7181"
 
 // Invite creates a dummy join token, which no node can actually join with.
-func (c *cluster) Invite(_ context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
-	const id, text = "k1", "berth-" + "worker-test"
-	if _, _, err := propose(&state.CreateToken{ID: id, Role: in.Role, Hash: text,
-		Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, text); err != nil {
+func (c *cluster) Invite(
+	_ context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest,
+) (model.IssuedJoinToken, error) {
+	const (
+		id   = "k1"
+		text = "berth-" + "worker-test"
+	)
+
+	create := &state.CreateToken{
+		ID:         id,
+		Role:       in.Role,
+		Hash:       text,
+		Uses:       in.Uses,
+		TTLSeconds: in.TTLSeconds,
+		Labels:     in.Labels,
+		NoRuns:     in.NoRuns,
+	}
+	if _, _, err := propose(create, text); err != nil {
 		return model.IssuedJoinToken{}, err
 	}
 	return model.IssuedJoinToken{JoinToken: *c.View().Token(id), Token: text, Address: serverAddress}, nil
 }
 
 // ImportImage treats any nonempty input as an archive that contains one image.
-func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string, _ ...string) ([]model.NodeImage, error) {
+func (c *cluster) ImportImage(
+	_ context.Context, archive io.Reader, name string, _ ...string,
+) ([]model.NodeImage, error) {
 	text, err := io.ReadAll(archive)
 	if err != nil {
 		return nil, err
@@ -304,7 +332,8 @@ func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]se
 // PublishImage gives one of the node's images a second name.
 func (c *cluster) PublishImage(_ context.Context, reference, name string, _ ...string) (model.NodeImage, error) {
 	images := c.images(name)
-	image := images[slices.IndexFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })]
+	i := slices.IndexFunc(images, func(image model.NodeImage) bool { return image.Reference == reference })
+	image := images[i]
 	image.Reference = name
 
 	images = append(images, image)
@@ -322,8 +351,10 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 
 // images returns a copy of the node's images, leaving out the one whose reference is without.
 func (c *cluster) images(without string) []model.NodeImage {
-	return slices.DeleteFunc(slices.Clone(c.View().Node(NodeID).Images),
-		func(i model.NodeImage) bool { return i.Reference == without })
+	images := slices.Clone(c.View().Node(NodeID).Images)
+	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == without })
 }
 
-func digest(text string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text))) }
+func digest(text string) string {
+	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text)))
+}

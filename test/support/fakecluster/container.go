@@ -76,7 +76,8 @@ const registryHost = "registry.test"
 
 // ResolveImage resolves any reference to registry.test, and fails for all other registries.
 func (c *cluster) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
-	if reference, err := oci.ParseReference(source.Reference); err != nil || reference.Registry() != registryHost {
+	reference, err := oci.ParseReference(source.Reference)
+	if err != nil || reference.Registry() != registryHost {
 		return "", model.Errorf(model.CodeNotFound,
 			"image %s: its registry has no such image or tag; check the name, or import the image from a file (berth image import FILE)",
 			source.Reference)
@@ -85,7 +86,9 @@ func (c *cluster) ResolveImage(_ context.Context, source model.ImageSource) (str
 }
 
 // PullImage reports that the pull is half done, and then adds the image to the node.
-func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
+func (c *cluster) PullImage(
+	ctx context.Context, source model.ImageSource, progress func(oci.PullProgress),
+) (model.NodeImage, error) {
 	id, err := c.ResolveImage(ctx, source)
 	if err != nil {
 		return model.NodeImage{}, err
@@ -126,26 +129,28 @@ func (c *cluster) Warnings(context.Context) ([]model.StatusWarning, error) { ret
 func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 	var samples []model.RunSample
 	for run := range c.View().NodeRuns(NodeID) {
-		if run.Phase == model.PhaseRunning {
-			samples = append(samples, model.RunSample{
-				Run: run.ID,
-				At:  time.Now(),
-				Values: map[gpu.Quantity]float64{
-					model.RunCPU:            1.5,
-					model.RunMemoryUsed:     256 << 20,
-					model.RunGPUUtilization: 0.93,
-					model.RunGPUMemoryUsed:  54 << 30,
-					model.RunGPUMemoryTotal: 80 << 30,
-				},
-			})
+		if run.Phase != model.PhaseRunning {
+			continue
+		}
 
-			if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
-				samples[len(samples)-1].Idle = &model.IdleSample{
-					GPUsIdleSince: time.Now().Add(-3 * time.Hour),
-					Use:           model.UseOfCores,
-				}
+		sample := model.RunSample{
+			Run: run.ID,
+			At:  time.Now(),
+			Values: map[gpu.Quantity]float64{
+				model.RunCPU:            1.5,
+				model.RunMemoryUsed:     256 << 20,
+				model.RunGPUUtilization: 0.93,
+				model.RunGPUMemoryUsed:  54 << 30,
+				model.RunGPUMemoryTotal: 80 << 30,
+			},
+		}
+		if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
+			sample.Idle = &model.IdleSample{
+				GPUsIdleSince: time.Now().Add(-3 * time.Hour),
+				Use:           model.UseOfCores,
 			}
 		}
+		samples = append(samples, sample)
 	}
 	return samples, nil
 }
@@ -153,7 +158,10 @@ func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 // MetricsHistory returns two data points. The first has no value.
 func (c *cluster) MetricsHistory(context.Context, string) (model.MetricsHistory, error) {
 	value := float32(1.5)
-	return model.MetricsHistory{Times: []int64{1797867600, 1797867610}, Values: model.MetricSeries{model.RunCPU: {nil, &value}}}, nil
+	return model.MetricsHistory{
+		Times:  []int64{1797867600, 1797867610},
+		Values: model.MetricSeries{model.RunCPU: {nil, &value}},
+	}, nil
 }
 
 // RunMetrics reports that no run has results.
@@ -175,22 +183,23 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 		spec.Command = spec.Command[1:]
 	}
 
-	p := exec.CommandContext(ctx, spec.Command[0], spec.Command[1:]...)
-	p.Dir = spec.Dir
-	p.Env = os.Environ()
+	cmd := exec.CommandContext(ctx, spec.Command[0], spec.Command[1:]...)
+	cmd.Dir = spec.Dir
+	cmd.Env = os.Environ()
 	for _, e := range spec.Env {
-		p.Env = append(p.Env, e.Name+"="+e.Value)
+		cmd.Env = append(cmd.Env, e.Name+"="+e.Value)
 	}
 
 	// Setsid lets Cancel kill the whole process group.
-	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: spec.Terminal}
-	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
-	p.WaitDelay = time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: spec.Terminal}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = time.Second
+
 	var err error
 	if spec.Terminal {
-		err = runOnTerminal(p, spec, streams)
+		err = runOnTerminal(cmd, spec, streams)
 	} else {
-		err = runOnPipes(p, streams)
+		err = runOnPipes(cmd, streams)
 	}
 
 	var exit *exec.ExitError
@@ -205,14 +214,14 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 
 // runOnPipes runs a process without a terminal. Unlike Cmd.Stdin, it doesn't wait for input
 // that the process never reads.
-func runOnPipes(p *exec.Cmd, streams process.ExecStreams) error {
-	p.Stdout = streams.Stdout
-	p.Stderr = streams.Stderr
-	stdin, err := p.StdinPipe()
-	if err == nil {
-		err = p.Start()
-	}
+func runOnPipes(cmd *exec.Cmd, streams process.ExecStreams) error {
+	cmd.Stdout = streams.Stdout
+	cmd.Stderr = streams.Stderr
+	stdin, err := cmd.StdinPipe()
 	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
 		return err
 	}
 
@@ -221,7 +230,7 @@ func runOnPipes(p *exec.Cmd, streams process.ExecStreams) error {
 		_, _ = io.Copy(stdin, streams.Stdin)
 		stdin.Close()
 	}()
-	return p.Wait()
+	return cmd.Wait()
 }
 
 // AppendLog adds text to the log of an instance's latest run.
@@ -257,35 +266,39 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 		w = lineTimes{w}
 	}
 
+	// offset is where the unsent part of the log starts. If the caller wants only the tail, skip the lines before it.
+	offset := 0
 	text, _ := c.logOf(run)
-	at := 0
-	if lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n"); spec.Tail >= 0 && spec.Tail < len(lines) {
-		at = len(strings.Join(lines[:len(lines)-spec.Tail], ""))
+	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
+	if spec.Tail >= 0 && spec.Tail < len(lines) {
+		skipped := lines[:len(lines)-spec.Tail]
+		offset = len(strings.Join(skipped, ""))
 	}
 
 	for {
 		v := c.View()
 		r := v.Run(run)
 		text, changed := c.logOf(run)
-		if _, err := io.WriteString(w, text[min(at, len(text)):]); err != nil {
+		unsent := text[min(offset, len(text)):]
+		if _, err := io.WriteString(w, unsent); err != nil {
 			return err
 		}
+		offset = len(text)
 
-		at = len(text)
 		if !spec.Follow || r == nil || r.Phase.IsTerminal() {
 			return nil
 		}
 
-		more, cancel := context.WithCancel(ctx)
+		// Wait until the run changes or the log grows.
+		waitCtx, cancel := context.WithCancel(ctx)
 		go func() {
 			select {
 			case <-changed:
 				cancel()
-			case <-more.Done():
+			case <-waitCtx.Done():
 			}
 		}()
-
-		_ = v.Wait(more, state.TopicRuns) // returns after a change of the run or of the log
+		_ = v.Wait(waitCtx, state.TopicRuns) // an error only means that waitCtx was canceled
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -373,7 +386,8 @@ func (c *cluster) ListFiles(_ context.Context, _, name string) (*listing.Listing
 
 // CopyTo unpacks a tar archive.
 func (c *cluster) CopyTo(_ context.Context, _, dir string, r io.Reader) error {
-	_, err := archive.Unpack(r, filepath.Join(c.containers.dir, dir), archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
+	options := archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}}
+	_, err := archive.Unpack(r, filepath.Join(c.containers.dir, dir), options)
 	if errors.Is(err, fs.ErrNotExist) {
 		return model.Errorf(model.CodeNotFound, "there is no directory %s in the container", dir)
 	}

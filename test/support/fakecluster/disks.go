@@ -50,10 +50,13 @@ func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.Re
 	d.quarters[file]++
 	for v := range d.cluster.View().IncomingVolumes() {
 		if v.Incoming.File == file && d.quarters[file] == 3 {
-			err = errors.Join(d.cluster.propose(byLeader, &state.EndMove{Volume: v.ID, File: file, Error: d.takeFailure()}), d.cluster.placeRuns(ctx))
+			end := &state.EndMove{Volume: v.ID, File: file, Error: d.takeFailure()}
+			err = errors.Join(d.cluster.propose(byLeader, end), d.cluster.placeRuns(ctx))
 		}
 	}
-	return model.ReceiveStatus{MiB: d.quarters[file] * volumeDataMiB / 4}, errors.Join(err, d.beginDueMoves())
+
+	status = model.ReceiveStatus{MiB: d.quarters[file] * volumeDataMiB / 4}
+	return status, errors.Join(err, d.beginDueMoves())
 }
 
 func (d *disks) beginDueMoves() (err error) {
@@ -68,14 +71,15 @@ func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for c := range d.cluster.View().OpenBackups() {
-		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{
-			ID:        c.ID,
+	for backup := range d.cluster.View().OpenBackups() {
+		end := &state.EndBackup{
+			ID:        backup.ID,
 			Error:     d.takeFailure(),
 			Head:      "sum",
 			DataMiB:   volumeDataMiB,
 			StoredMiB: 40,
-		}))
+		}
+		err = errors.Join(err, d.cluster.propose(byLeader, end))
 	}
 	return errors.Join(err, d.beginDueMoves())
 }

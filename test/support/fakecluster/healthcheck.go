@@ -8,7 +8,9 @@ import (
 )
 
 // CheckGPUHealth fakes a health check. GPUs in use are skipped, unhealthy GPUs fail, and the rest pass.
-func (c *cluster) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
+func (c *cluster) CheckGPUHealth(
+	_ context.Context, in model.HealthCheckRequest,
+) (results []model.DeviceHealthCheck, err error) {
 	node := c.View().Node(NodeID)
 	for d := range c.View().NodeDevices(NodeID) {
 		result := model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(node.Name)}

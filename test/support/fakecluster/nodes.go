@@ -10,8 +10,8 @@ import (
 var byLeader = state.Caller{Principal: "leader", Role: model.RoleSystem}
 
 // SetReachable sets whether the leader is in contact with the node.
-func (c *cluster) SetReachable(heard bool) error {
-	return c.propose(byLeader, &state.SetReachable{Node: NodeID, Reachable: heard})
+func (c *cluster) SetReachable(reachable bool) error {
+	return c.propose(byLeader, &state.SetReachable{Node: NodeID, Reachable: reachable})
 }
 
 // ReportOrphans reports the given containers as quarantined on the node.

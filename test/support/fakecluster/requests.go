@@ -21,39 +21,41 @@ func newRequestTracker() *requestTracker {
 // wrap returns a handler that counts each request for as long as next is serving it.
 func (c *requestTracker) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		what := ""
+		kind := ""
 		switch {
 		case strings.HasSuffix(r.URL.Path, "/wait"):
-			what = "wait " + r.URL.Query().Get("after")
+			kind = "wait " + r.URL.Query().Get("after")
 		case strings.HasSuffix(r.URL.Path, "/logs"):
-			what = "logs"
+			kind = "logs"
 		case strings.HasSuffix(r.URL.Path, "/exec"):
-			what = "exec"
+			kind = "exec"
 		case strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream"):
-			what = "events"
+			kind = "events"
 		}
 
-		c.add(what, 1)
+		c.add(kind, 1)
 		next.ServeHTTP(w, r)
-		c.add(what, -1)
-		if c.count("events") > 0 && what == "" && r.Method == http.MethodGet {
+		c.add(kind, -1)
+
+		// "listed" only goes up. It counts the ordinary GETs that finished while an event stream was open.
+		if c.count("events") > 0 && kind == "" && r.Method == http.MethodGet {
 			c.add("listed", 1)
 		}
 	})
 }
 
-func (c *requestTracker) add(what string, n int) {
+func (c *requestTracker) add(kind string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.open[what] += n
+	c.open[kind] += n
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
-func (c *requestTracker) count(what string) int {
+func (c *requestTracker) count(kind string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.open[what]
+	return c.open[kind]
 }
 
 // waitUntil waits until ok returns true.

@@ -59,7 +59,6 @@ func Start(socket, refused string, c Config) (*Server, error) {
 		return nil, err
 	}
 
-	var err error
 	config := api.Config{
 		Cluster:      s.cluster,
 		Version:      "1.2.3-test",
@@ -76,14 +75,16 @@ func Start(socket, refused string, c Config) (*Server, error) {
 		c.API(&config)
 	}
 
+	var err error
 	s.api, err = server.New(config)
 	if err != nil {
 		return nil, err
 	}
 
 	admin := access.WithPrincipal(context.Background(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
-	nobody := access.WithAuthError(context.Background(), model.Errorf(model.CodeDenied,
-		"user mallory isn't allowed to use this socket").Advise("%s", model.LoginAdvice("mallory")))
+	denied := model.Errorf(model.CodeDenied, "user mallory isn't allowed to use this socket").
+		Advise("%s", model.LoginAdvice("mallory"))
+	nobody := access.WithAuthError(context.Background(), denied)
 	return s, errors.Join(s.serve(admin, socket), s.serve(nobody, refused))
 }
 
@@ -99,7 +100,9 @@ func (s *Server) Listen() (url string, err error) {
 }
 
 // ListenSocket also serves the API on a Unix socket for callers with an API key.
-func (s *Server) ListenSocket(path string) error { return s.serve(context.Background(), path) }
+func (s *Server) ListenSocket(path string) error {
+	return s.serve(context.Background(), path)
+}
 
 // serve serves the API on a Unix socket. The context as determines who the callers are.
 func (s *Server) serve(as context.Context, socket string) error {
@@ -113,18 +116,22 @@ func (s *Server) serve(as context.Context, socket string) error {
 
 // answer serves the API on l in the background. The context as determines who the callers are.
 func (s *Server) answer(as context.Context, l net.Listener) {
-	h := s.api.Server(s.requests.wrap(s.api.Handler()))
+	handler := s.requests.wrap(s.api.Handler())
+	h := s.api.Server(handler)
 	h.ConnContext = func(context.Context, net.Conn) context.Context { return as }
 	s.servers = append(s.servers, h)
-	s.served.Go(func() { _ = h.Serve(l) }) // always returns an error after Close
+
+	s.served.Go(func() {
+		_ = h.Serve(l) // always returns an error after Close
+	})
 }
 
 // Close stops the server and its open requests.
 func (s *Server) Close() {
 	for _, h := range s.servers {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		if errors.Join(h.Shutdown(ctx), s.api.Wait(ctx)) != nil {
-			_ = h.Close() // the server ends in any case
+		if err := errors.Join(h.Shutdown(ctx), s.api.Wait(ctx)); err != nil {
+			_ = h.Close() // the server stops even if this fails
 		}
 		cancel()
 	}
@@ -153,8 +160,11 @@ func (s *Server) AwaitEventStreams(ctx context.Context, streams int, listed bool
 
 // AwaitRequest blocks until a request of the given kind, "logs" or "exec", is open. If wantOpen is false, it blocks
 // until none is open instead.
-func (s *Server) AwaitRequest(ctx context.Context, what string, isOpen bool) error {
-	return s.requests.waitUntil(ctx, func(open map[string]int) bool { return (open[what] > 0) == isOpen })
+func (s *Server) AwaitRequest(ctx context.Context, kind string, wantOpen bool) error {
+	return s.requests.waitUntil(ctx, func(open map[string]int) bool {
+		anyOpen := open[kind] > 0
+		return anyOpen == wantOpen
+	})
 }
 
 // simulatedDevices returns two GPUs whose UUIDs sort in a different order than their indexes, as they do on real

@@ -13,44 +13,48 @@ import (
 )
 
 // runOnTerminal runs a process on a new pseudo-terminal.
-func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStreams) error {
+func runOnTerminal(cmd *exec.Cmd, spec process.ExecSpec, streams process.ExecStreams) error {
 	master, terminal, err := openTerminal()
 	if err != nil {
 		return err
 	}
 
-	ended := make(chan struct{})
-	var sizes sync.WaitGroup
+	done := make(chan struct{})
+	var resizer sync.WaitGroup
 	defer func() {
-		close(ended)
-		sizes.Wait()
+		close(done)
+		resizer.Wait()
 		master.Close()
 	}()
 
 	resize(master, spec.Size)
-	p.Stdin = terminal
-	p.Stdout = terminal
-	p.Stderr = terminal
-	err = p.Start()
-	terminal.Close()
+	cmd.Stdin = terminal
+	cmd.Stdout = terminal
+	cmd.Stderr = terminal
+	err = cmd.Start()
+	terminal.Close() // the child has its own copy
 	if err != nil {
 		return err
 	}
 
-	go func() { _, _ = io.Copy(master, streams.Stdin) }() // ends with the terminal or the client
-	sizes.Go(func() {
+	go func() {
+		// The copy stops when the terminal closes or the client disconnects. Neither is an error.
+		_, _ = io.Copy(master, streams.Stdin)
+	}()
+	resizer.Go(func() {
 		for {
 			select {
 			case size := <-streams.Resize:
 				resize(master, size)
-			case <-ended:
+			case <-done:
 				return
 			}
 		}
 	})
 
-	_, _ = io.Copy(streams.Stdout, master) // ends with EIO when the last process has closed the terminal
-	return p.Wait()
+	// The copy stops with EIO once the last process has closed the terminal.
+	_, _ = io.Copy(streams.Stdout, master)
+	return cmd.Wait()
 }
 
 // resize sets the terminal's size on a best-effort basis.
@@ -66,11 +70,11 @@ func openTerminal() (master, terminal *os.File, err error) {
 	}
 
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
-	}
-
 	if err != nil {
+		unix.Close(fd)
+		return nil, nil, err
+	}
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
 		unix.Close(fd)
 		return nil, nil, err
 	}

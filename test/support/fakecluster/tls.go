@@ -47,11 +47,16 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	// Serve HTTP clients.
 	server := s.api.Server(s.api.RemoteHandler())
 	s.servers = append(s.servers, server)
-	s.served.Go(func() { _ = server.Serve(s.port.WebListener()) }) // always returns an error after Close
+	s.served.Go(func() {
+		_ = server.Serve(s.port.WebListener()) // always returns an error after Close
+	})
+
+	// Serve the requests that other nodes forward. Errors are ignored here too, because Close causes them.
 	nodes := http.NewServeMux()
 	link.ServeAPI(nodes, s.requests.wrap(s.api.ForwardedHandler()))
+	serveSession := func(session *link.Session) { _ = session.Serve(ctx, nodes) }
 	s.served.Go(func() {
-		_ = s.port.Run(ctx, http.NotFoundHandler(), func(l *link.Session) { _ = l.Serve(ctx, nodes) }) // as above
+		_ = s.port.Run(ctx, http.NotFoundHandler(), serveSession)
 	})
 
 	s.authorityKeys = a

@@ -17,12 +17,13 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 	const node = "01980000-0000-7000-8000-000000000003"
 	store := statetest.New()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	store.MustPropose(t, &state.InitCluster{
+
+	initCluster := &state.InitCluster{
 		ID:        "01980000-0000-7000-8000-000000000001",
 		Name:      "test",
 		Workspace: "01980000-0000-7000-8000-000000000002",
-	},
-		state.Caller{Role: model.RoleSystem, Principal: "leader"}, at)
+	}
+	store.MustPropose(t, initCluster, state.Caller{Role: model.RoleSystem, Principal: "leader"}, at)
 
 	return func(inventory *gpu.Inventory) error {
 		report := model.Report{

@@ -121,8 +121,11 @@ func (p *Panel) DisplayNoData() string {
 // SeriesColor returns the color that a chart sets for the named series, or "" if Grafana picks one.
 func (p *Panel) SeriesColor(name string) string {
 	for _, override := range p.FieldConfig.Overrides {
+		if override.Matcher.Options != name {
+			continue
+		}
 		for _, property := range override.Properties {
-			if color, ok := property.Value.(map[string]any); ok && property.ID == "color" && override.Matcher.Options == name {
+			if color, ok := property.Value.(map[string]any); ok && property.ID == "color" {
 				return fmt.Sprint(color["fixedColor"])
 			}
 		}

@@ -14,13 +14,14 @@ import (
 // servers, and the rest become workers.
 func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 	first := r.Hosts[0]
-	quiet := func(*Host, string) {}
 	if err := first.Start(); err != nil {
 		return err
 	}
 	if err := first.WaitReady(ctx); err != nil {
 		return err
 	}
+
+	quiet := func(*Host, string) {}
 	if err := r.Join(ctx, first, model.NodeServer, r.Hosts[1:servers], quiet); err != nil {
 		return err
 	}
@@ -33,13 +34,15 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 
 // Join adds hosts to the cluster that member belongs to, as an operator would. It creates one join token, joins and
 // starts each host, and accepts the hardware of workers. It calls tell with each command that the operator would type.
-func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, tell func(h *Host, command string)) error {
+func (r *Rack) Join(
+	ctx context.Context, member *Host, role string, hosts []*Host, tell func(h *Host, command string),
+) error {
 	if len(hosts) == 0 {
 		return nil
 	}
 
-	tell(of, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
-	invitation, err := of.Client().CreateJoinToken(ctx, model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
+	tell(member, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
+	invitation, err := member.Client().CreateJoinToken(ctx, model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	if err != nil {
 		return err
 	}
@@ -59,8 +62,9 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 	}
 
 	for _, h := range hosts {
-		tell(of, "berth admin node accept "+h.Name)
-		if err := Eventually(ctx, func(ctx context.Context) error { return of.acceptHardware(ctx, h) }); err != nil {
+		tell(member, "berth admin node accept "+h.Name)
+		accept := func(ctx context.Context) error { return member.acceptHardware(ctx, h) }
+		if err := Eventually(ctx, accept); err != nil {
 			return fmt.Errorf("accept the hardware of %s: %w", h.Name, err)
 		}
 	}
@@ -73,9 +77,12 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	if err != nil {
 		return err
 	}
-	// A worker without a driver or without containerd has nothing more to report. A worker whose containerd is still
-	// starting has the same reason, but reports its GPUs later.
-	if !n.Ready && n.Reason != "gpu_unavailable" && (!worker.serverOnly || n.Reason != "runtime_unavailable") {
+
+	// A worker without a driver or without containerd never becomes ready, and has nothing more to report. A worker
+	// whose containerd is still starting gives the same reason as one without, but reports its GPUs later.
+	noDriver := n.Reason == "gpu_unavailable"
+	noContainerd := worker.serverOnly && n.Reason == "runtime_unavailable"
+	if !n.Ready && !noDriver && !noContainerd {
 		return fmt.Errorf("the node isn't ready: %s", n.Reason)
 	}
 
@@ -85,7 +92,11 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 
 // WaitReady waits until the host's berthd knows its cluster.
 func (h *Host) WaitReady(ctx context.Context) error {
-	if err := Eventually(ctx, func(ctx context.Context) error { _, err := h.Client().Cluster(ctx); return err }); err != nil {
+	err := Eventually(ctx, func(ctx context.Context) error {
+		_, err := h.Client().Cluster(ctx)
+		return err
+	})
+	if err != nil {
 		return fmt.Errorf("%s answers: %w", h.Name, err)
 	}
 	return nil
@@ -116,7 +127,8 @@ func (r *Rack) WaitVoters(ctx context.Context, servers int) error {
 	return Eventually(ctx, func(ctx context.Context) error {
 		var last error
 		for _, h := range r.Hosts[:servers] {
-			if last = checkVoters(ctx, h.Client(), servers); last == nil {
+			last = checkVoters(ctx, h.Client(), servers)
+			if last == nil {
 				return nil
 			}
 		}
@@ -128,10 +140,13 @@ func (r *Rack) WaitVoters(ctx context.Context, servers int) error {
 func (r *Rack) WaitNodes(ctx context.Context, nodes int) error {
 	return Eventually(ctx, func(ctx context.Context) error {
 		s, err := r.Hosts[0].Client().Status(ctx)
-		if err == nil && s.Nodes.Ready != nodes {
-			err = fmt.Errorf("%d of %d nodes are ready", s.Nodes.Ready, nodes)
+		if err != nil {
+			return err
 		}
-		return err
+		if s.Nodes.Ready != nodes {
+			return fmt.Errorf("%d of %d nodes are ready", s.Nodes.Ready, nodes)
+		}
+		return nil
 	})
 }
 
@@ -153,7 +168,8 @@ func (r *Rack) RunOf(ctx context.Context, instance string) (*model.Run, *Host, e
 	if err != nil {
 		return nil, nil, err
 	}
-	return run, r.Hosts[slices.IndexFunc(r.Hosts, func(h *Host) bool { return h.Name == node.Name })], nil
+	i := slices.IndexFunc(r.Hosts, func(h *Host) bool { return h.Name == node.Name })
+	return run, r.Hosts[i], nil
 }
 
 const (
@@ -163,14 +179,14 @@ const (
 )
 
 // Eventually calls check until it returns nil. After eventuallyTimeout, it gives up and returns the last error.
-func Eventually(ctx context.Context, holds func(context.Context) error) error {
+func Eventually(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, eventuallyTimeout)
 	defer cancel()
 
 	for {
-		asked, done := context.WithTimeout(ctx, attemptTimeout)
-		err := holds(asked)
-		done()
+		attemptCtx, cancelAttempt := context.WithTimeout(ctx, attemptTimeout)
+		err := check(attemptCtx)
+		cancelAttempt()
 		if err == nil {
 			return nil
 		}

@@ -24,10 +24,15 @@ func (h *Host) FillDisk() error {
 	}
 	defer f.Close()
 
-	for block := make([]byte, 64<<10); len(block) > 0; {
-		if _, err := f.Write(block); errors.Is(err, syscall.ENOSPC) {
+	// Write ever smaller blocks until not even one byte fits.
+	block := make([]byte, 64<<10)
+	for len(block) > 0 {
+		_, err := f.Write(block)
+		if errors.Is(err, syscall.ENOSPC) {
 			block = block[:len(block)/2]
-		} else if err != nil {
+			continue
+		}
+		if err != nil {
 			return fmt.Errorf("fill the disk of %s: %w", h.Name, err)
 		}
 	}
@@ -37,7 +42,10 @@ func (h *Host) FillDisk() error {
 // IsDiskFull reports whether the disk has no free blocks.
 func (h *Host) IsDiskFull() bool {
 	var s syscall.Statfs_t
-	return syscall.Statfs(h.Data(), &s) == nil && s.Bavail == 0
+	if err := syscall.Statfs(h.Data(), &s); err != nil {
+		return false
+	}
+	return s.Bavail == 0
 }
 
 // FreeDisk undoes FillDisk.

@@ -36,18 +36,20 @@ const noInstance = 1<<32 - 1
 // KEY@INDEX=VALUE, as described in gpu/nvml/testdata/nvml.c.
 func (d *Driver) Control(lines ...string) error {
 	d.lines = lines
-	return d.write("control", strings.Join(append(slices.Clone(lines), "driver="+d.version, fmt.Sprint("host=", d.host)), "\n")+"\n")
+	all := append(slices.Clone(lines), "driver="+d.version, fmt.Sprint("host=", d.host))
+	return d.write("control", strings.Join(all, "\n")+"\n")
 }
 
 // SendXid makes the driver report an Xid error for the GPU with the given index. It first waits until berthd has
 // consumed the previous event.
 func (d *Driver) SendXid(ctx context.Context, gpu, code int) error {
-	if err := Eventually(ctx, func(context.Context) error {
+	err := Eventually(ctx, func(context.Context) error {
 		if _, err := os.Stat(filepath.Join(d.dir, "event")); err == nil {
 			return errors.New("berthd doesn't take the events of the driver")
 		}
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 
@@ -77,7 +79,12 @@ func (d *Driver) Load(version string) error {
 		return err
 	}
 	d.version = version
-	return errors.Join(d.Log("NVRM: loading NVIDIA UNIX x86_64 Kernel Module  "+version), d.Control(d.lines...), d.writeVersion())
+
+	return errors.Join(
+		d.Log("NVRM: loading NVIDIA UNIX x86_64 Kernel Module  "+version),
+		d.Control(d.lines...),
+		d.writeVersion(),
+	)
 }
 
 // BreakCUDA gives new containers a CUDA library with the given faults, which are described in
@@ -94,9 +101,12 @@ func (d *Driver) BreakCUDA(ctx context.Context, faults string) error {
 // when a GPU is reset.
 func (d *Driver) InstallRepairPrograms(onReset string) error {
 	const systemctl = "#!/bin/sh\n[ $1 = reboot ] && echo >> \"$STUB_DIR/reboots\"\n"
-	return errors.Join(os.MkdirAll(d.bin(), 0o755), d.write("on-reset", onReset),
+	return errors.Join(
+		os.MkdirAll(d.bin(), 0o755),
+		d.write("on-reset", onReset),
 		os.WriteFile(filepath.Join(d.bin(), "nvidia-smi"), []byte(gputest.SMIStub), 0o755), // #nosec G306 -- a program
-		os.WriteFile(filepath.Join(d.bin(), "systemctl"), []byte(systemctl), 0o755))        // #nosec G306 -- a program
+		os.WriteFile(filepath.Join(d.bin(), "systemctl"), []byte(systemctl), 0o755),        // #nosec G306 -- a program
+	)
 }
 
 // Reboots returns how many times berthd has asked the systemctl stub to reboot.
@@ -115,7 +125,8 @@ func (d *Driver) cuda(version string) string {
 }
 
 func (d *Driver) writeVersion() error {
-	return d.write("proc/nvidia/version", "NVRM version: NVIDIA UNIX x86_64 Kernel Module  "+d.version+"  Tue Mar  5 22:23:56 UTC 2024\n")
+	text := "NVRM version: NVIDIA UNIX x86_64 Kernel Module  " + d.version + "  Tue Mar  5 22:23:56 UTC 2024\n"
+	return d.write("proc/nvidia/version", text)
 }
 
 // write replaces a file atomically, because the driver may read it at any time.
@@ -136,10 +147,16 @@ func (d *Driver) newBootID() error {
 // because every call to the stub opens a file and must not wait for a disk that other tests keep busy.
 func (d *Driver) createDirs() error {
 	private := filepath.Join(d.dir, "private")
-	return errors.Join(os.MkdirAll(d.dir, 0o755), syscall.Mount("driver", d.dir, "tmpfs", 0, "mode=755"),
-		os.Mkdir(filepath.Join(d.dir, "procfs"), 0o755), os.Mkdir(private, 0o755),
+	return errors.Join(
+		os.MkdirAll(d.dir, 0o755),
+		syscall.Mount("driver", d.dir, "tmpfs", 0, "mode=755"),
+		os.Mkdir(filepath.Join(d.dir, "procfs"), 0o755),
+
+		// unshare requires the namespace's file to be on a private mount.
+		os.Mkdir(private, 0o755),
 		syscall.Mount("driver", private, "tmpfs", 0, "size=16m"),
-		syscall.Mount("", private, "", syscall.MS_PRIVATE, "")) // as unshare requires for the file of a namespace
+		syscall.Mount("", private, "", syscall.MS_PRIVATE, ""),
+	)
 }
 
 // install creates the driver's files and the host's mount namespace.
@@ -154,8 +171,12 @@ func (d *Driver) install(ctx context.Context) error {
 		}
 	}
 
-	err := errors.Join(d.Control(), d.writeVersion(),
-		gputest.BuildNVML(ctx, filepath.Join(d.dir, "lib", "libnvidia-ml.so.1")), gputest.BuildCUDA(ctx, d.cuda(d.version), ""))
+	err := errors.Join(
+		d.Control(),
+		d.writeVersion(),
+		gputest.BuildNVML(ctx, filepath.Join(d.dir, "lib", "libnvidia-ml.so.1")),
+		gputest.BuildCUDA(ctx, d.cuda(d.version), ""),
+	)
 	if err != nil {
 		return err
 	}
@@ -178,6 +199,8 @@ func (d *Driver) boot(ctx context.Context) error {
 	if err := errors.Join(d.newBootID(), os.WriteFile(d.mountNamespace(), nil, 0o600)); err != nil {
 		return err
 	}
-	_, err := runCommand(ctx, "", "unshare", "--mount="+d.mountNamespace(), "--propagation", "slave", "sh", "-euc", mountDriver, "sh", d.dir)
+
+	_, err := runCommand(ctx, "", "unshare", "--mount="+d.mountNamespace(), "--propagation", "slave",
+		"sh", "-euc", mountDriver, "sh", d.dir)
 	return err
 }

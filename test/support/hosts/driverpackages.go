@@ -20,7 +20,9 @@ func (h *Host) UseDriverPackages(ctx context.Context, dir string) error {
 		return fmt.Errorf("%s has %d versions of libcuda", dir, len(found))
 	}
 	version := strings.TrimPrefix(found[0], prefix)
-	if _, err := h.run(h.NetworkCommand(ctx, "sh", "-euc", mountDriverPackages, "sh", dir, version)); err != nil {
+
+	mount := h.NetworkCommand(ctx, "sh", "-euc", mountDriverPackages, "sh", dir, version)
+	if _, err := h.run(mount); err != nil {
 		return err
 	}
 

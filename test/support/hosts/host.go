@@ -53,7 +53,10 @@ type Host struct {
 
 // Address returns the host's IP address on the switch.
 func (h *Host) Address() string {
-	return *cmp.Or(h.moved.Load(), new("10.78.0."+strconv.Itoa(h.number)))
+	if moved := h.moved.Load(); moved != nil {
+		return *moved
+	}
+	return "10.78.0." + strconv.Itoa(h.number)
 }
 
 // Data returns the data directory of the host's berthd.
@@ -69,10 +72,12 @@ func (h *Host) runDir() string { return filepath.Join(h.dir, "run") }
 
 // namespace returns the name of the host's network namespace, which is also used for its containerd namespace.
 func (h *Host) namespace() string { return h.rack.name(strconv.Itoa(h.number)) }
-func (h *Host) port() string      { return "port" + strconv.Itoa(h.number) } // of the switch
 
-// create connects the host to the switch and configures a containerd for the host alone. By
-// default all hosts would share the containerd of this machine.
+// port returns the name of the switch port that the host is plugged into.
+func (h *Host) port() string { return "port" + strconv.Itoa(h.number) }
+
+// create connects the host to the switch and configures a private containerd for it. Otherwise, all hosts would share
+// this machine's containerd.
 func (h *Host) create(ctx context.Context) error {
 	if err := os.MkdirAll(h.Data(), 0o700); err != nil {
 		return err
@@ -90,7 +95,7 @@ func (h *Host) create(ctx context.Context) error {
 		}
 	}
 
-	choice, err := json.Marshal(map[string]any{
+	containerdConfig, err := json.Marshal(map[string]any{
 		"own":           !h.serverOnly,
 		"address":       filepath.Join(h.Data(), "containerd", "containerd.sock"),
 		"cgroup_parent": h.CgroupParent(),
@@ -99,7 +104,7 @@ func (h *Host) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := durablefile.Write(filepath.Join(h.Data(), "containerd.json"), choice); err != nil {
+	if err := durablefile.Write(filepath.Join(h.Data(), "containerd.json"), containerdConfig); err != nil {
 		return err
 	}
 
@@ -118,17 +123,28 @@ func (h *Host) Driver() *Driver { return &h.driver }
 
 // settings returns the options that are passed to every berthd command on the host.
 func (h *Host) settings() []string {
-	settings := []string{"--config", "/dev/null", "--data-dir", h.Data(), "--run-dir", h.runDir(), "--socket", h.Socket(),
-		"--name", h.Name, "--containerd-cgroup-parent", h.CgroupParent(), "--reserve-memory-mib", "0", "--reserve-storage-mib", "0"}
+	settings := []string{
+		"--config", "/dev/null",
+		"--data-dir", h.Data(),
+		"--run-dir", h.runDir(),
+		"--socket", h.Socket(),
+		"--name", h.Name,
+		"--containerd-cgroup-parent", h.CgroupParent(),
+		"--reserve-memory-mib", "0",
+		"--reserve-storage-mib", "0",
+	}
 	if !h.hasDriver() && !h.rack.config.RealGPUs {
-		settings = append(settings, "--simulate-steady=true", "--simulate-gpus", cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2"))
+		gpus := cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2")
+		settings = append(settings, "--simulate-steady=true", "--simulate-gpus", gpus)
 	}
 	return slices.Concat(settings, h.rack.config.Options, h.Options)
 }
 
 // command returns a command that runs one of berth's programs on the host.
 func (h *Host) command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	return h.NetworkCommand(ctx, append([]string{filepath.Join(cmp.Or(h.bin, h.rack.config.Bin), program)}, args...)...)
+	bin := cmp.Or(h.bin, h.rack.config.Bin)
+	argv := append([]string{filepath.Join(bin, program)}, args...)
+	return h.NetworkCommand(ctx, argv...)
 }
 
 // NetworkCommand returns a command that runs any program on this machine inside the host's namespaces.
@@ -157,13 +173,17 @@ func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 
 // run runs a command from NetworkCommand and returns its standard output. The error includes its standard error.
 func (h *Host) run(cmd *exec.Cmd) (string, error) {
-	var out, said bytes.Buffer
-	cmd.Stdout = &out
-	cmd.Stderr = &said
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s: %s: %w: %s", h.Name, filepath.Base(cmd.Args[slices.Index(cmd.Args, "--")+1]), err, strings.TrimSpace(said.String()))
+		// The program's path follows nsenter's "--".
+		separator := slices.Index(cmd.Args, "--")
+		program := filepath.Base(cmd.Args[separator+1])
+		return stdout.String(), fmt.Errorf("%s: %s: %w: %s", h.Name, program, err, strings.TrimSpace(stderr.String()))
 	}
-	return strings.TrimSpace(out.String()), nil
+	return strings.TrimSpace(stdout.String()), nil
 }
 
 // Berth runs the command-line client on the host and returns its output.
@@ -245,7 +265,7 @@ func (h *Host) Start() error {
 	}
 	defer log.Close()
 
-	cmd := h.command(context.Background(), "berthd", append([]string{"run"}, h.settings()...)...)
+	cmd := h.berthdCommand(context.Background(), "run")
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that Ctrl-C in the terminal doesn't reach berthd
@@ -316,7 +336,12 @@ func (h *Host) Resume() { h.signal(syscall.SIGCONT) }
 // network survive. The host must have a driver.
 func (h *Host) Reboot(ctx context.Context) error {
 	h.killWithContainers()
-	if err := errors.Join(killInNamespace(h.namespace()), h.driver.boot(ctx), os.RemoveAll(h.runDir())); err != nil {
+	err := errors.Join(
+		killInNamespace(h.namespace()),
+		h.driver.boot(ctx),
+		os.RemoveAll(h.runDir()),
+	)
+	if err != nil {
 		return fmt.Errorf("reboot %s: %w", h.Name, err)
 	}
 	return h.Start()
@@ -359,9 +384,9 @@ func (h *Host) signal(s syscall.Signal) <-chan struct{} {
 	defer h.mu.Unlock()
 
 	if !h.isRunning() {
-		over := make(chan struct{})
-		close(over)
-		return over
+		exited := make(chan struct{})
+		close(exited)
+		return exited
 	}
 
 	_ = h.cmd.Process.Signal(s) // fails if berthd has just exited
@@ -380,17 +405,17 @@ func (h *Host) Log() string {
 // init process. The information comes from the kernel, not from berthd.
 func (h *Host) Containers() map[string][]int {
 	all := map[string][]int{}
-	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
-		files, _ := filepath.Glob(pattern + "/*/cgroup.procs") // the pattern is valid
+	for _, parent := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
+		files, _ := filepath.Glob(parent + "/*/cgroup.procs") // the pattern is valid
 		for _, file := range files {
-			text, _ := os.ReadFile(file) // empty if the container has just ended
-			for _, pid := range strings.Fields(string(text)) {
-				number, _ := strconv.Atoi(pid) // always a number
-				run := filepath.Base(filepath.Dir(file))
-				if isFirstProcess(number) {
-					all[run] = slices.Insert(all[run], 0, number)
+			run := filepath.Base(filepath.Dir(file))
+			text, _ := os.ReadFile(file) // empty if the container has just exited
+			for _, field := range strings.Fields(string(text)) {
+				pid, _ := strconv.Atoi(field) // always a number
+				if isFirstProcess(pid) {
+					all[run] = slices.Insert(all[run], 0, pid)
 				} else {
-					all[run] = append(all[run], number)
+					all[run] = append(all[run], pid)
 				}
 			}
 		}
@@ -410,7 +435,6 @@ func isFirstProcess(pid int) bool {
 
 // clear kills all of the host's processes and removes the host.
 func (h *Host) clear(ctx context.Context) error {
-	var errs []error
 	if h.client != nil {
 		h.client.Close()
 	}
@@ -418,13 +442,15 @@ func (h *Host) clear(ctx context.Context) error {
 		h.policy.Close()
 	}
 
-	errs = append(errs, KillProcesses(func(dir string) bool { // finds a berthd of another test process too
-		line, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
+	// Find berthd by its command line, because another test process may have started it.
+	isBerthd := func(dir string) bool {
+		line, _ := os.ReadFile(filepath.Join(dir, "cmdline")) // empty if the process has just exited
 		return strings.Contains(string(line), "berthd\x00run\x00") && strings.Contains(string(line), h.Data()+"\x00")
-	}))
+	}
+	errs := []error{KillProcesses(isBerthd)}
 
 	if !h.serverOnly {
-		_, err := h.run(h.command(ctx, "berthd", append([]string{"clear"}, h.settings()...)...))
+		_, err := h.Berthd(ctx, "clear")
 		errs = append(errs, err)
 	}
 

@@ -62,8 +62,8 @@ func New(ctx context.Context, c Config, n int) (*Rack, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	c.Bin = bin
+
 	if err := clearAbandoned(ctx, c); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
@@ -109,19 +109,22 @@ const cleanupTimeout = time.Minute
 
 // Clear kills all processes on the hosts and removes the hosts. If anything is left behind, the error lists it.
 func (r *Rack) Clear(ctx context.Context) error {
-	var errs []error
 	for _, h := range r.Hosts {
 		h.Kill()
 	}
 
+	var errs []error
 	for _, h := range r.Hosts {
 		errs = append(errs, h.clear(ctx))
 	}
-
 	errs = append(errs, endNamespace(r.name("switch")), UnmountBelow(r.dir), os.RemoveAll(r.dir))
+
+	// Killed processes can take a while to disappear.
 	left := r.Leftovers()
-	for end := time.Now().Add(cleanupTimeout); len(left) > 0 && time.Now().Before(end); left = r.Leftovers() {
-		time.Sleep(retryInterval) // killed processes may still be there
+	deadline := time.Now().Add(cleanupTimeout)
+	for len(left) > 0 && time.Now().Before(deadline) {
+		time.Sleep(retryInterval)
+		left = r.Leftovers()
 	}
 
 	if len(left) > 0 {
@@ -138,10 +141,14 @@ func clearAbandoned(ctx context.Context, c Config) error {
 	}
 
 	for _, dir := range dirs {
-		owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), namePrefix), "-")
+		suffix := strings.TrimPrefix(filepath.Base(dir), namePrefix)
+		owner, _, _ := strings.Cut(suffix, "-")
 		pid, err := strconv.Atoi(owner)
-		if err != nil || syscall.Kill(pid, 0) == nil {
+		if err != nil {
 			continue
+		}
+		if err := syscall.Kill(pid, 0); err == nil {
+			continue // the owner is still running
 		}
 
 		old := &Rack{config: c, dir: dir}
@@ -166,15 +173,23 @@ func clearAbandoned(ctx context.Context, c Config) error {
 func (r *Rack) Leftovers() []string {
 	name := filepath.Base(r.dir)
 	var left []string
-	for _, pattern := range []string{"/tmp/" + name, "/run/netns/" + name + "-*", "/sys/fs/cgroup/" + name + "-*", "/sys/fs/cgroup/*/" + name + "-*"} {
+
+	patterns := []string{
+		"/tmp/" + name,
+		"/run/netns/" + name + "-*",
+		"/sys/fs/cgroup/" + name + "-*",
+		"/sys/fs/cgroup/*/" + name + "-*",
+	}
+	for _, pattern := range patterns {
 		all, _ := filepath.Glob(pattern) // the pattern is valid
 		left = append(left, all...)
 	}
 
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // always exists
 	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Fields(line); strings.Contains(line, name) {
-			left = append(left, "mount "+fields[4])
+		if strings.Contains(line, name) {
+			mountPoint := strings.Fields(line)[4]
+			left = append(left, "mount "+mountPoint)
 		}
 	}
 
@@ -182,11 +197,13 @@ func (r *Rack) Leftovers() []string {
 		left = append(left, "loop device of "+file)
 	}
 
-	for _, pid := range processes(func(dir string) bool {
+	inRack := func(dir string) bool {
+		// Both files read as empty if the process has just exited.
 		line, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
 		groups, _ := os.ReadFile(filepath.Join(dir, "cgroup"))
 		return strings.Contains(string(line), name) || strings.Contains(string(groups), name)
-	}) {
+	}
+	for _, pid := range processes(inRack) {
 		left = append(left, "process "+strconv.Itoa(pid))
 	}
 
@@ -195,11 +212,15 @@ func (r *Rack) Leftovers() []string {
 }
 
 // processes returns the PIDs of all other processes that match. It calls match with each process's directory in /proc.
-func processes(wanted func(dir string) bool) []int {
-	dirs, _ := filepath.Glob("/proc/[0-9]*")
+func processes(match func(dir string) bool) []int {
+	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 	var pids []int
 	for _, dir := range dirs {
-		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && wanted(dir) {
+		pid, err := strconv.Atoi(filepath.Base(dir))
+		if err != nil || pid == os.Getpid() {
+			continue
+		}
+		if match(dir) {
 			pids = append(pids, pid)
 		}
 	}
@@ -208,19 +229,21 @@ func processes(wanted func(dir string) bool) []int {
 
 // KillProcesses kills all other processes that match, and waits for them to exit. It calls match with each process's
 // directory in /proc.
-func KillProcesses(wanted func(dir string) bool) error {
-	for until := time.Now().Add(cleanupTimeout); ; time.Sleep(retryInterval / 5) {
-		pids := processes(wanted)
+func KillProcesses(match func(dir string) bool) error {
+	deadline := time.Now().Add(cleanupTimeout)
+	for {
+		pids := processes(match)
 		if len(pids) == 0 {
 			return nil
 		}
-		if time.Now().After(until) {
+		if time.Now().After(deadline) {
 			return fmt.Errorf("processes %v don't end", pids)
 		}
 
 		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just exited
 		}
+		time.Sleep(retryInterval / 5)
 	}
 }
 

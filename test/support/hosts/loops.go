@@ -16,8 +16,13 @@ func LoopFiles(dir string) []string {
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
 	for _, loop := range loops {
 		file, _ := os.ReadFile(loop) // empty if the device has just been detached
+		if !strings.HasPrefix(string(file), dir+"/") {
+			continue
+		}
+
 		device := "/dev/" + strings.Split(loop, "/")[3]
-		if strings.HasPrefix(string(file), dir+"/") && (isMounted(device, "/proc/self/mountinfo") || !isMounted(device, "/proc/[0-9]*/mountinfo")) {
+		onlyElsewhere := !isMounted(device, "/proc/self/mountinfo") && isMounted(device, "/proc/[0-9]*/mountinfo")
+		if !onlyElsewhere {
 			files = append(files, strings.TrimSpace(string(file)))
 		}
 	}

@@ -69,7 +69,8 @@ func UnmountBelow(dir string) error {
 
 	for _, m := range slices.Backward(mounts) {
 		err := syscall.Unmount(m.Mountpoint, syscall.MNT_DETACH)
-		if err != nil && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EINVAL) {
+		alreadyGone := errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.EINVAL)
+		if err != nil && !alreadyGone {
 			errs = append(errs, fmt.Errorf("unmount %s: %w", m.Mountpoint, err))
 		}
 	}

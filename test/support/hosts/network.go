@@ -21,7 +21,18 @@ func (r *Rack) makeSwitch(ctx context.Context) error {
 	if _, err := runCommand(ctx, "", "ip", "netns", "add", name); err != nil {
 		return err
 	}
-	_, err := runCommand(ctx, "link add switch type bridge\naddr add "+gateway+"/24 dev switch\nlink set switch up\n", "ip", "-n", name, "-batch", "-")
+
+	return ipBatch(ctx, name,
+		"link add switch type bridge",
+		"addr add "+gateway+"/24 dev switch",
+		"link set switch up",
+	)
+}
+
+// ipBatch runs ip(8) commands in a network namespace.
+func ipBatch(ctx context.Context, namespace string, commands ...string) error {
+	script := strings.Join(commands, "\n") + "\n"
+	_, err := runCommand(ctx, script, "ip", "-n", namespace, "-batch", "-")
 	return err
 }
 
@@ -39,16 +50,21 @@ func (h *Host) connect(ctx context.Context) error {
 		return err
 	}
 
-	// MAC addresses survive a power cut. The switch uses the lowest of its ports.
-	add := fmt.Sprintf("link add %s address 02:78:00:00:00:%02x type veth peer name eth0 address 02:78:00:00:01:%02[2]x netns %s", port, h.number, name)
-	if _, err := runCommand(ctx, add+"\nlink set "+port+" master switch up\n",
-		"ip", "-n", h.rack.name("switch"), "-batch", "-"); err != nil {
+	// The MAC addresses are fixed, so that they survive a power cut. That goes for the port's too, because the switch
+	// takes the lowest address among its ports as its own.
+	addLink := fmt.Sprintf(
+		"link add %s address 02:78:00:00:00:%02x type veth peer name eth0 address 02:78:00:00:01:%02[2]x netns %s",
+		port, h.number, name)
+	if err := ipBatch(ctx, h.rack.name("switch"), addLink, "link set "+port+" master switch up"); err != nil {
 		return err
 	}
 
-	_, err := runCommand(ctx, "addr add "+h.Address()+"/24 dev eth0\nlink set eth0 up\nlink set lo up\nroute add default via "+gateway+"\n",
-		"ip", "-n", name, "-batch", "-")
-	return err
+	return ipBatch(ctx, name,
+		"addr add "+h.Address()+"/24 dev eth0",
+		"link set eth0 up",
+		"link set lo up",
+		"route add default via "+gateway,
+	)
 }
 
 // Renumber changes the hosts' IP addresses, whether or not berthd is running. Host i gets 10.78.0.N, where N is
@@ -56,13 +72,17 @@ func (h *Host) connect(ctx context.Context) error {
 func (r *Rack) Renumber(ctx context.Context, numbers ...int) error {
 	var errs []error
 	for _, h := range r.Hosts {
-		_, err := runCommand(ctx, "addr flush dev eth0\nneigh flush dev eth0\n", "ip", "-n", h.namespace(), "-batch", "-")
+		err := ipBatch(ctx, h.namespace(), "addr flush dev eth0", "neigh flush dev eth0")
 		errs = append(errs, err)
 	}
 
 	for i, h := range r.Hosts {
-		h.moved.Store(new("10.78.0." + strconv.Itoa(numbers[i])))
-		_, err := runCommand(ctx, "addr add "+h.Address()+"/24 dev eth0\nroute replace default via "+gateway+"\n", "ip", "-n", h.namespace(), "-batch", "-")
+		address := "10.78.0." + strconv.Itoa(numbers[i])
+		h.moved.Store(&address)
+		err := ipBatch(ctx, h.namespace(),
+			"addr add "+h.Address()+"/24 dev eth0",
+			"route replace default via "+gateway,
+		)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
@@ -90,18 +110,24 @@ func Between(some, others []*Host) []Drop {
 
 // DropPackets replaces all earlier drops with the given ones. With none, the network works normally again.
 func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
-	rules := "table bridge faults\ndelete table bridge faults\ntable bridge faults {\n chain forward {\n  type filter hook forward priority 0\n"
-	pairs := map[int][]string{} // by percentage; with a rule for each pair, a switch of fifty hosts would be slow
+	// Use one rule per percentage. With one for each pair of hosts, a switch with fifty hosts would be slow.
+	pairs := map[int][]string{}
 	for _, d := range drops {
 		pairs[d.Percent] = append(pairs[d.Percent], d.From.Address()+" . "+d.To.Address())
 	}
 
+	// Declaring the table first lets the delete succeed even if there was no table yet.
+	rules := "table bridge faults\n" +
+		"delete table bridge faults\n" +
+		"table bridge faults {\n" +
+		" chain forward {\n" +
+		"  type filter hook forward priority 0\n"
 	for percent, list := range pairs {
-		some := ""
+		sampling := ""
 		if percent > 0 {
-			some = fmt.Sprintf("numgen random mod 100 < %d ", percent)
+			sampling = fmt.Sprintf("numgen random mod 100 < %d ", percent)
 		}
-		rules += fmt.Sprintf("  ip saddr . ip daddr { %s } %scounter drop\n", strings.Join(list, ", "), some)
+		rules += fmt.Sprintf("  ip saddr . ip daddr { %s } %scounter drop\n", strings.Join(list, ", "), sampling)
 	}
 	return r.nft(ctx, rules+" }\n}\n")
 }
@@ -126,12 +152,12 @@ func (r *Rack) DroppedPackets(ctx context.Context) (int, error) {
 	defer r.mu.Unlock()
 
 	out, err := runCommand(ctx, "", "nsenter", "--net="+r.SwitchNetNS(), "nft", "list", "table", "bridge", "faults")
-	n := 0
+	total := 0
 	for _, m := range packets.FindAllStringSubmatch(out, -1) {
-		some, _ := strconv.Atoi(m[1]) // always a number
-		n += some
+		count, _ := strconv.Atoi(m[1]) // always a number
+		total += count
 	}
-	return n, err
+	return total, err
 }
 
 // endNamespace kills all processes in a network namespace and deletes the namespace.
@@ -154,16 +180,20 @@ func killInNamespace(name string) error {
 	}
 
 	return KillProcesses(func(dir string) bool {
-		var has syscall.Stat_t
-		return syscall.Stat(filepath.Join(dir, "ns/net"), &has) == nil && has.Ino == want.Ino && has.Dev == want.Dev
+		var got syscall.Stat_t
+		if err := syscall.Stat(filepath.Join(dir, "ns/net"), &got); err != nil {
+			return false
+		}
+		return got.Ino == want.Ino && got.Dev == want.Dev
 	})
 }
 
 // LimitSpeed limits the rate at which each host receives data, as a real switch port does.
 func (r *Rack) LimitSpeed(ctx context.Context, mbitPerSecond int) error {
 	for _, h := range r.Hosts {
-		if _, err := runCommand(ctx, "", "tc", "-n", r.name("switch"), "qdisc", "replace", "dev", h.port(), "root", "tbf",
-			"rate", fmt.Sprint(mbitPerSecond, "mbit"), "burst", "512kb", "latency", "20ms"); err != nil {
+		_, err := runCommand(ctx, "", "tc", "-n", r.name("switch"), "qdisc", "replace", "dev", h.port(), "root", "tbf",
+			"rate", fmt.Sprint(mbitPerSecond, "mbit"), "burst", "512kb", "latency", "20ms")
+		if err != nil {
 			return err
 		}
 	}

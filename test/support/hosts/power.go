@@ -35,16 +35,22 @@ func (h *Host) createDisk(ctx context.Context) error {
 
 // mountDisk mounts the disk, and gives the host a new boot ID and empty state directories for containerd and runc.
 func (h *Host) mountDisk(ctx context.Context) error {
-	if _, err := runCommand(ctx, "", "mount", "-o", "loop,noinit_itable,X-mount.mkdir", h.diskFile(), h.Data()); err != nil {
+	_, err := runCommand(ctx, "", "mount", "-o", "loop,noinit_itable,X-mount.mkdir", h.diskFile(), h.Data())
+	if err != nil {
 		return err
 	}
-	err := errors.Join(os.Chmod(h.Data(), 0o700), h.driver.boot(ctx))
+	if err := errors.Join(os.Chmod(h.Data(), 0o700), h.driver.boot(ctx)); err != nil {
+		return err
+	}
+
 	for _, dir := range []string{"/run/berth-containerd", "/run/containerd"} {
-		if err == nil {
-			_, err = runCommand(ctx, "", "nsenter", "--mount="+h.driver.mountNamespace(), "mount", "-t", "tmpfs", "-o", "mode=711,X-mount.mkdir", "run", dir)
+		_, err := runCommand(ctx, "", "nsenter", "--mount="+h.driver.mountNamespace(),
+			"mount", "-t", "tmpfs", "-o", "mode=711,X-mount.mkdir", "run", dir)
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // BootID returns the boot ID of a host with its own disk.
@@ -66,8 +72,11 @@ func (h *Host) CutPower(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	h.Pause() // berthd must not react to I/O errors
-	if err := errors.Join(unix.IoctlSetPointerInt(int(disk.Fd()), ext4Shutdown, ext4NoFlush), disk.Close()); err != nil {
+
+	// Pause berthd first, so that it can't react to the I/O errors.
+	h.Pause()
+	err = unix.IoctlSetPointerInt(int(disk.Fd()), ext4Shutdown, ext4NoFlush)
+	if err := errors.Join(err, disk.Close()); err != nil {
 		return fmt.Errorf("shut down the disk of %s: %w", h.Name, err)
 	}
 
@@ -94,15 +103,21 @@ func (h *Host) removeContainers(context.Context) (err error) {
 // RestorePower boots a host after CutPower. Only its disk has survived.
 func (h *Host) RestorePower(ctx context.Context) error {
 	// Removing a mount point also removes its copies in other mount namespaces.
-	err := errors.Join(syscall.Unmount(h.driver.mountNamespace(), syscall.MNT_DETACH), os.Remove(h.driver.mountNamespace()),
-		syscall.Unmount(h.Data(), syscall.MNT_DETACH), os.Remove(h.Data()), os.RemoveAll(h.runDir()))
-	if err == nil {
-		err = Eventually(ctx, h.checkDiskDetached)
-	}
-	if err == nil {
-		err = errors.Join(h.mountDisk(ctx), h.connect(ctx))
-	}
+	err := errors.Join(
+		syscall.Unmount(h.driver.mountNamespace(), syscall.MNT_DETACH),
+		os.Remove(h.driver.mountNamespace()),
+		syscall.Unmount(h.Data(), syscall.MNT_DETACH),
+		os.Remove(h.Data()),
+		os.RemoveAll(h.runDir()),
+	)
 	if err != nil {
+		return fmt.Errorf("boot %s: %w", h.Name, err)
+	}
+	if err := Eventually(ctx, h.checkDiskDetached); err != nil {
+		return fmt.Errorf("boot %s: %w", h.Name, err)
+	}
+
+	if err := errors.Join(h.mountDisk(ctx), h.connect(ctx)); err != nil {
 		return fmt.Errorf("boot %s: %w", h.Name, err)
 	}
 	return h.Start()
@@ -112,7 +127,8 @@ func (h *Host) RestorePower(ctx context.Context) error {
 func (h *Host) checkDiskDetached(context.Context) error {
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
 	for _, loop := range loops {
-		if file, _ := os.ReadFile(loop); strings.TrimSpace(string(file)) == h.diskFile() {
+		file, _ := os.ReadFile(loop) // empty if the device has just been detached
+		if strings.TrimSpace(string(file)) == h.diskFile() {
 			return fmt.Errorf("disk is still attached: %s", loop)
 		}
 	}

@@ -11,14 +11,17 @@ import (
 // sets *bin to the directory before the first test, and removes the directory after the last.
 func RunTests(tests interface{ Run() int }, bin *string) int {
 	dir, err := os.MkdirTemp("", "berth-programs-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		err = programs.Build(dir, programs.All)
-	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	defer os.RemoveAll(dir)
+
+	if err := programs.Build(dir, programs.All); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+
 	*bin = dir
 	return tests.Run()
 }

@@ -66,11 +66,18 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	}
 
 	server := &http.Server{Handler: g, ReadHeaderTimeout: time.Minute}
-	go func() { _ = server.Serve(listener) }()            // ends with server
-	context.AfterFunc(ctx, func() { _ = server.Close() }) // nothing is left to do after an error
+	go func() {
+		_ = server.Serve(listener) // always returns an error after Close
+	}()
+	context.AfterFunc(ctx, func() {
+		_ = server.Close() // there's nothing left to do if this fails
+	})
+
+	// The hosts must be told that the registry uses plain HTTP.
 	file := filepath.Join(r.dir, "berthd.toml")
 	r.config.Options = append(r.config.Options, "--config", file)
-	return g, os.WriteFile(file, fmt.Appendf(nil, "[[registry]]\nhost = %q\nplain_http = true\n", g.address), 0o600)
+	config := fmt.Appendf(nil, "[[registry]]\nhost = %q\nplain_http = true\n", g.address)
+	return g, os.WriteFile(file, config, 0o600)
 }
 
 // Listen listens on the switch's address.
@@ -106,18 +113,21 @@ func (g *Registry) Push(archive io.Reader) error {
 	const repository = "/v2/lab/train"
 
 	files := map[string][]byte{}
-	for in := tar.NewReader(archive); ; {
+	in := tar.NewReader(archive)
+	for {
 		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-
-		if err == nil {
-			files[path.Clean(header.Name)], err = io.ReadAll(in)
-		}
 		if err != nil {
 			return fmt.Errorf("read the archive: %w", err)
 		}
+
+		content, err := io.ReadAll(in)
+		if err != nil {
+			return fmt.Errorf("read the archive: %w", err)
+		}
+		files[path.Clean(header.Name)] = content
 	}
 
 	var index ocispec.Index
@@ -132,21 +142,26 @@ func (g *Registry) Push(archive io.Reader) error {
 			continue
 		}
 		g.Size += int64(len(content))
-		if err := g.send(http.MethodPost, repository+"/blobs/uploads/?digest=sha256:"+path.Base(name), "", content); err != nil {
+		url := repository + "/blobs/uploads/?digest=sha256:" + path.Base(name)
+		if err := g.send(http.MethodPost, url, "", content); err != nil {
 			return err
 		}
 	}
 
 	g.Reference = g.address + "/lab/train:1"
-	return g.send(http.MethodPut, repository+"/manifests/1", image.MediaType, files["blobs/sha256/"+image.Digest.Encoded()])
+	manifest := files["blobs/sha256/"+image.Digest.Encoded()]
+	return g.send(http.MethodPut, repository+"/manifests/1", image.MediaType, manifest)
 }
 
-func (g *Registry) send(method, url, kind string, body []byte) error {
+// send makes a request directly to the store, bypassing the slow link.
+func (g *Registry) send(method, url, contentType string, body []byte) error {
 	request := httptest.NewRequest(method, url, bytes.NewReader(body))
-	answer := httptest.NewRecorder()
-	request.Header.Set("Content-Type", kind)
-	if g.store.ServeHTTP(answer, request); answer.Code >= 300 {
-		return fmt.Errorf("%s %s: %s", method, url, answer.Body)
+	request.Header.Set("Content-Type", contentType)
+
+	response := httptest.NewRecorder()
+	g.store.ServeHTTP(response, request)
+	if response.Code >= 300 {
+		return fmt.Errorf("%s %s: %s", method, url, response.Body)
 	}
 	return nil
 }

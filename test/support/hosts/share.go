@@ -13,8 +13,14 @@ const shareOwner = 4242
 // AddShare gives all hosts the same writable share, as a file server would, and returns its directory on this machine.
 // The share goes into the hosts' configuration file, so AddShare works only once, and only before any berthd starts.
 func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
-	dir, image := filepath.Join(r.dir, "share"), filepath.Join(r.dir, "share.img")
-	for _, command := range [][]string{{"mkdir", dir}, {"/usr/sbin/mkfs.ext4", "-q", image, "64M"}, {"mount", "-o", "loop,nosuid", image, dir}} {
+	dir := filepath.Join(r.dir, "share")
+	image := filepath.Join(r.dir, "share.img")
+	commands := [][]string{
+		{"mkdir", dir},
+		{"/usr/sbin/mkfs.ext4", "-q", image, "64M"},
+		{"mount", "-o", "loop,nosuid", image, dir},
+	}
+	for _, command := range commands {
 		if _, err := runCommand(ctx, "", command...); err != nil {
 			return "", err
 		}
@@ -27,7 +33,9 @@ func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 }
 
 // AddReadOnlyShare gives all hosts a directory on this machine as a share. It works only before any berthd starts.
-func (r *Rack) AddReadOnlyShare(name, dir string) error { return r.configureShare(name, dir, true) }
+func (r *Rack) AddReadOnlyShare(name, dir string) error {
+	return r.configureShare(name, dir, true)
+}
 
 // configureShare appends a share to the hosts' configuration file.
 func (r *Rack) configureShare(name, dir string, readOnly bool) error {
@@ -39,5 +47,7 @@ func (r *Rack) configureShare(name, dir string, readOnly bool) error {
 			h.Options = append(h.Options, "--config", config)
 		}
 	}
-	return os.WriteFile(config, fmt.Appendf(shares, "[[share]]\nname = %q\npath = %q\nread_only = %t\n", name, dir, readOnly), 0o600)
+
+	shares = fmt.Appendf(shares, "[[share]]\nname = %q\npath = %q\nread_only = %t\n", name, dir, readOnly)
+	return os.WriteFile(config, shares, 0o600)
 }

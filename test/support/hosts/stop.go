@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,20 +19,26 @@ func StopProcess(pid int) error {
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		return fmt.Errorf("stop process %d: %w", pid, err)
 	}
-	for start := time.Now(); !isStopped(pid); time.Sleep(time.Millisecond) {
+
+	start := time.Now()
+	for !isStopped(pid) {
 		if time.Since(start) > threadStopTimeout {
 			return fmt.Errorf("process %d still runs %s after SIGSTOP", pid, threadStopTimeout)
 		}
+		time.Sleep(time.Millisecond)
 	}
 	return nil
 }
 
 // isStopped reports whether all of a process's threads are in state T (stopped).
 func isStopped(pid int) bool {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
-	return !slices.ContainsFunc(threads, func(stat string) bool {
-		text, _ := os.ReadFile(stat) // empty when the thread has just ended
+	statFiles, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
+	for _, file := range statFiles {
+		text, _ := os.ReadFile(file) // empty if the thread has just exited
 		_, state, _ := strings.Cut(string(text), ") ")
-		return !strings.HasPrefix(state, "T")
-	})
+		if !strings.HasPrefix(state, "T") {
+			return false
+		}
+	}
+	return true
 }

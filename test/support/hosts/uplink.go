@@ -10,17 +10,27 @@ import (
 // Uplink is a slow link between one host and the switch.
 type Uplink struct{ host *Host }
 
-// ends returns the namespace and the device that send from the host, and those that send to it.
-func (u Uplink) ends() [2][2]string {
-	return [2][2]string{{u.host.namespace(), "eth0"}, {u.host.rack.name("switch"), u.host.port()}}
+// linkEnd is the network device at one end of an Uplink.
+type linkEnd struct {
+	namespace string
+	device    string
+}
+
+// ends returns the host's end of the link and the switch's.
+func (u Uplink) ends() []linkEnd {
+	return []linkEnd{
+		{namespace: u.host.namespace(), device: "eth0"},
+		{namespace: u.host.rack.name("switch"), device: u.host.port()},
+	}
 }
 
 // ThrottleLink limits the host's link in both directions. Like a modem, the link queues up to 200ms of packets.
 func (h *Host) ThrottleLink(ctx context.Context, mbit int) (Uplink, error) {
 	u := Uplink{h}
 	for _, end := range u.ends() {
-		if _, err := runCommand(ctx, "", "tc", "-n", end[0], "qdisc", "replace", "dev", end[1], "root", "tbf",
-			"rate", fmt.Sprint(mbit, "mbit"), "burst", "16kb", "latency", "200ms"); err != nil {
+		_, err := runCommand(ctx, "", "tc", "-n", end.namespace, "qdisc", "replace", "dev", end.device, "root", "tbf",
+			"rate", fmt.Sprint(mbit, "mbit"), "burst", "16kb", "latency", "200ms")
+		if err != nil {
 			return u, err
 		}
 	}
@@ -30,7 +40,7 @@ func (h *Host) ThrottleLink(ctx context.Context, mbit int) (Uplink, error) {
 // Bytes returns the total traffic in both directions, including all headers and retransmissions.
 func (u Uplink) Bytes(ctx context.Context) (sum int64, err error) {
 	for _, end := range u.ends() {
-		out, err := runCommand(ctx, "", "tc", "-n", end[0], "-s", "-j", "qdisc", "show", "dev", end[1])
+		out, err := runCommand(ctx, "", "tc", "-n", end.namespace, "-s", "-j", "qdisc", "show", "dev", end.device)
 		var queues [1]struct{ Bytes int64 }
 		if err := errors.Join(err, json.Unmarshal([]byte(out), &queues)); err != nil {
 			return 0, err

@@ -20,7 +20,15 @@ type Usage struct {
 // clockTick is the unit of CPU times in /proc.
 const clockTick = 10 * time.Millisecond
 
-// Usage returns the usage of the host's berthd, as the kernel counts.
+// Field numbers in /proc/PID/stat, from proc_pid_stat(5).
+const (
+	statState      = 3 // the first field after the process's name
+	statUserTime   = 14
+	statSystemTime = 15
+	statRSS        = 24 // in pages
+)
+
+// Usage returns the resource usage of the host's berthd, as reported by the kernel.
 func (h *Host) Usage() Usage {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -37,14 +45,14 @@ func (h *Host) Usage() Usage {
 	}
 
 	field := func(number int) int {
-		value, _ := strconv.Atoi(fields[number-3]) // always a number
+		value, _ := strconv.Atoi(fields[number-statState]) // always a number
 		return value
 	}
 
 	return Usage{
 		PID:       h.cmd.Process.Pid,
-		CPU:       time.Duration(field(14)+field(15)) * clockTick,
-		MemoryMiB: field(24) * os.Getpagesize() >> 20,
+		CPU:       time.Duration(field(statUserTime)+field(statSystemTime)) * clockTick,
+		MemoryMiB: (field(statRSS) * os.Getpagesize()) >> 20,
 	}
 }
 

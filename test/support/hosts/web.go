@@ -1,7 +1,6 @@
 package hosts
 
 import (
-	"errors"
 	"io"
 	"net"
 	"path/filepath"
@@ -9,19 +8,20 @@ import (
 
 // ForwardWeb makes the host's API and web UI reachable from this machine's own network, and returns the address as
 // host:port. After stop is called, no new connections are accepted.
-func (h *Host) ForwardWeb() (address string, end func() error, err error) {
+func (h *Host) ForwardWeb() (address string, stop func() error, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", nil, err
 	}
 
+	socket := filepath.Join(filepath.Dir(h.Socket()), "api.sock")
 	go func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil { // the listener is closed
 				return
 			}
-			go forward(conn, filepath.Join(filepath.Dir(h.Socket()), "api.sock"))
+			go forward(conn, socket)
 		}
 	}()
 	return l.Addr().String(), l.Close, nil
@@ -35,14 +35,15 @@ func forward(client net.Conn, socket string) {
 		return
 	}
 
-	ended := make(chan struct{}, 2)
-	pass := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from) // an error also ends the connection
-		ended <- struct{}{}
+	done := make(chan struct{}, 2)
+	relay := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from) // an error closes the connection just as EOF does
+		done <- struct{}{}
 	}
+	go relay(server, client)
+	go relay(client, server)
 
-	go pass(server, client)
-	go pass(client, server)
-	<-ended
-	_ = errors.Join(server.Close(), client.Close())
+	<-done
+	_ = server.Close()
+	_ = client.Close()
 }

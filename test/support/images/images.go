@@ -5,6 +5,7 @@ package images
 import (
 	"archive/tar"
 	"bytes"
+	"maps"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
@@ -50,40 +51,66 @@ var recipes = map[string]ociarchive.Options{
 		},
 	},
 	Environment: {
-		Files:  map[string][]byte{"entry": []byte("#!/bin/sh\nexport ACTIVATED=yes\nexec \"$@\"\n")},
-		Config: func(c *v1.Config) { c.Entrypoint, c.Cmd = []string{"/entry"}, []string{"env"} },
+		Files: map[string][]byte{"entry": []byte("#!/bin/sh\nexport ACTIVATED=yes\nexec \"$@\"\n")},
+		Config: func(c *v1.Config) {
+			c.Entrypoint = []string{"/entry"}
+			c.Cmd = []string{"env"}
+		},
 	},
 	Program: {
-		Config:  func(c *v1.Config) { c.Entrypoint, c.Cmd = []string{"/bin/echo", "program"}, []string{"default"} },
+		Config: func(c *v1.Config) {
+			c.Entrypoint = []string{"/bin/echo", "program"}
+			c.Cmd = []string{"default"}
+		},
 		Entries: []tar.Header{{Typeflag: tar.TypeReg, Name: "bin/sh", Mode: 0o644}},
 	},
-	StopSignal: {Config: func(c *v1.Config) {
-		c.Entrypoint = nil
-		c.StopSignal = "SIGRTMIN+3"
-		c.Cmd = []string{"/bin/sh", "-c", "trap 'echo signal 37; exit' 37; echo working; while :; do sleep 0.05; done 2>/dev/null"}
-	}},
+	StopSignal: {
+		Config: func(c *v1.Config) {
+			c.Entrypoint = nil
+			c.StopSignal = "SIGRTMIN+3"
+			c.Cmd = []string{
+				"/bin/sh", "-c",
+				"trap 'echo signal 37; exit' 37; echo working; while :; do sleep 0.05; done 2>/dev/null",
+			}
+		},
+	},
 	NoHome: {Env: []string{"HOME=/no/such/home"}, Config: plain},
-	UserName: {User: "berth", Config: plain,
-		Files: map[string][]byte{"etc/passwd": []byte("root::0:0:root:/root:/bin/sh\nberth:x:1000:1000::/tmp:/bin/sh\n")}, Setuid: true},
+	UserName: {
+		User:   "berth",
+		Config: plain,
+		Files: map[string][]byte{
+			"etc/passwd": []byte("root::0:0:root:/root:/bin/sh\nberth:x:1000:1000::/tmp:/bin/sh\n"),
+		},
+		Setuid: true,
+	},
 	UserNumber: {User: "4321:44", Config: plain},
-	NoDir:      {Config: func(c *v1.Config) { plain(c); c.WorkingDir = "/not/there" }},
+	NoDir: {
+		Config: func(c *v1.Config) {
+			plain(c)
+			c.WorkingDir = "/not/there"
+		},
+	},
 	Volume: {
-		Files:  map[string][]byte{"data/model": []byte("weights")},
-		Config: func(c *v1.Config) { plain(c); c.Volumes = map[string]struct{}{"/data": {}} },
+		Files: map[string][]byte{"data/model": []byte("weights")},
+		Config: func(c *v1.Config) {
+			plain(c)
+			c.Volumes = map[string]struct{}{"/data": {}}
+		},
 	},
 }
 
 // plain makes the image run a shell, with no entrypoint.
-func plain(c *v1.Config) { c.Entrypoint, c.Cmd = nil, []string{"sh"} }
+func plain(c *v1.Config) {
+	c.Entrypoint = nil
+	c.Cmd = []string{"sh"}
+}
 
 // Archive returns the named image as an OCI archive. Every image includes /bin/save, a script that saves its work on
 // SIGTERM.
 func Archive(name string) ([]byte, error) {
 	recipe := recipes[name]
 	files := map[string][]byte{"bin/save": []byte(save)}
-	for path, content := range recipe.Files {
-		files[path] = content
-	}
+	maps.Copy(files, recipe.Files)
 	recipe.Name = name
 	recipe.Files = files
 

@@ -28,7 +28,8 @@ func Once(root string, packages []string, install func(dir string) error) (strin
 
 	// Installed files contain their own path, so a checkout that has moved needs a new directory.
 	names := strings.Join(packages, " ")
-	dir := filepath.Join(root, fmt.Sprintf("%.6x", sha256.Sum256([]byte(root+" "+names))))
+	sum := sha256.Sum256([]byte(root + " " + names))
+	dir := filepath.Join(root, fmt.Sprintf("%.6x", sum))
 
 	lock, err := os.Create(dir + ".lock")
 	if err != nil {

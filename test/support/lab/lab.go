@@ -37,25 +37,33 @@ func Start(berthd *exec.Cmd) (*Lab, error) {
 	l := &Lab{berthd: berthd}
 	berthd.Stderr = &l.stderr
 	stdout, err := berthd.StdoutPipe()
-	if err == nil {
-		err = berthd.Start()
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := berthd.Start(); err != nil {
 		return nil, err
 	}
 
 	text := ""
-	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+	lines := bufio.NewScanner(stdout)
+	for lines.Scan() {
 		text += lines.Text() + "\n"
-		if m := welcome.FindStringSubmatch(text); m != nil {
-			if l.SignIn, err = url.Parse(m[1]); err == nil {
-				l.Env = strings.Fields(m[2])
-				l.Client, err = client.New(client.Options{Addr: m[3], Token: m[4]})
-			}
+		m := welcome.FindStringSubmatch(text)
+		if m == nil {
+			continue
+		}
+
+		l.SignIn, err = url.Parse(m[1])
+		if err != nil {
 			return l, err
 		}
+		l.Env = strings.Fields(m[2])
+		l.Client, err = client.New(client.Options{Addr: m[3], Token: m[4]})
+		return l, err
 	}
-	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", berthd.Wait(), text, &l.stderr)
+
+	err = berthd.Wait()
+	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", err, text, &l.stderr)
 }
 
 // Stop stops the demo as Ctrl-C does. It returns an error if the demo logged anything.
@@ -75,7 +83,11 @@ type Screen struct {
 
 // Screens returns all screens.
 func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
-	for _, s := range []struct{ name, path, instance, text string }{
+	// Show the costs as of a week ago, so that the month has at least a week of data.
+	weekAgo := time.Now().AddDate(0, 0, -7).Format(time.DateOnly)
+
+	// If instance is set, its ID is appended to path. text appears on the screen once the data has loaded.
+	pages := []struct{ name, path, instance, text string }{
 		{"timeline", "", "", "pretrain-13b"},
 		{"instances", "instances", "", "scratch"},
 		{"instance", "instances/", "scratch", "H100"},
@@ -84,10 +96,12 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
 		{"sweep", "jobs/", "plover/lr-sweep", "Best"},
 		{"nodes", "nodes", "", "h100-b"},
-		{"costs", "costs?at=" + time.Now().AddDate(0, 0, -7).Format(time.DateOnly), "", "curlew"}, // a month with at least a week of data
+		{"costs", "costs?at=" + weekAgo, "", "curlew"},
 		{"people", "people", "", "wigeon"},
 		{"create", "create", "", "Jupyter"},
-	} {
+	}
+
+	for _, s := range pages {
 		if s.instance != "" {
 			inst, err := l.Client.Instances.Get(ctx, s.instance)
 			if err != nil {
@@ -98,7 +112,12 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 
 		path, query, _ := strings.Cut(s.path, "?")
 		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + path, RawQuery: query}
-		screens = append(screens, Screen{s.name, chromedp.Steps(browser.Open(address), browser.SeeText(s.text), browser.WaitFor(`!document.querySelector('.bone')`))})
+		open := chromedp.Steps(
+			browser.Open(address),
+			browser.SeeText(s.text),
+			browser.WaitFor(`!document.querySelector('.bone')`), // no loading placeholders are left
+		)
+		screens = append(screens, Screen{Name: s.name, Open: open})
 	}
 	return screens, nil
 }

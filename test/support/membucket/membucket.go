@@ -2,7 +2,6 @@
 package membucket
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -94,22 +93,30 @@ func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 
-	answer := httptest.NewRecorder()
-	s.ServeHTTP(answer, r)
-	return answer.Result(), nil
+	response := httptest.NewRecorder()
+	s.ServeHTTP(response, r)
+	return response.Result(), nil
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(cmp.Or[io.Reader](r.Body, http.NoBody))
+	// Requests from RoundTrip can have a nil body.
+	reader := r.Body
+	if reader == nil {
+		reader = http.NoBody
+	}
+	body, err := io.ReadAll(reader)
 	if err != nil {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
-	answer := httptest.NewRecorder() // a stalled connection must not hold the lock
-	s.answer(answer, r, body)
-	maps.Copy(w.Header(), answer.Header())
-	w.WriteHeader(answer.Code)
-	_, _ = answer.Body.WriteTo(w) // the client notices
+
+	// Buffer the response, so that a stalled connection can't hold the lock.
+	response := httptest.NewRecorder()
+	s.answer(response, r, body)
+
+	maps.Copy(w.Header(), response.Header())
+	w.WriteHeader(response.Code)
+	_, _ = response.Body.WriteTo(w) // the client will notice a truncated response
 }
 
 // answer handles a request whose body has already been read.
@@ -123,7 +130,9 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
 
 	path := strings.TrimPrefix(r.URL.Path, "/")
 	bucket, name, _ := strings.Cut(path, "/")
-	switch data, exists := s.objects[path]; {
+	data, exists := s.objects[path]
+
+	switch {
 	case r.Method == http.MethodPut:
 		if s.objects == nil {
 			s.objects = map[string]string{}
@@ -146,7 +155,8 @@ func (s *Server) list(w io.Writer, bucket, prefix string) {
 	fmt.Fprint(w, "<ListBucketResult>")
 	for path, data := range s.objects {
 		if strings.HasPrefix(path, bucket+prefix) {
-			fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", strings.TrimPrefix(path, bucket), len(data))
+			key := strings.TrimPrefix(path, bucket)
+			fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", key, len(data))
 		}
 	}
 	fmt.Fprint(w, "</ListBucketResult>")

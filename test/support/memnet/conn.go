@@ -42,7 +42,8 @@ func (c *conn) wake() {
 
 // send queues a packet for the peer, which can read it after the path's delay.
 func (c *conn) send(data []byte) {
-	c.peer.inbox = append(c.peer.inbox, packet{data, time.Now().Add(c.n.delay(c.path()))})
+	arrival := time.Now().Add(c.n.delay(c.path()))
+	c.peer.inbox = append(c.peer.inbox, packet{data, arrival})
 	c.peer.wake()
 }
 
@@ -69,7 +70,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	defer c.n.mu.Unlock()
 
 	for {
-		switch now := time.Now(); {
+		now := time.Now()
+		switch {
 		case c.closed:
 			return 0, net.ErrClosed
 		case !c.deadline.IsZero() && !now.Before(c.deadline):
@@ -84,7 +86,8 @@ func (c *conn) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		default:
 			n := copy(p, c.inbox[0].data)
-			if c.inbox[0].data = c.inbox[0].data[n:]; len(c.inbox[0].data) == 0 {
+			c.inbox[0].data = c.inbox[0].data[n:]
+			if len(c.inbox[0].data) == 0 {
 				c.inbox = c.inbox[1:]
 			}
 			return n, nil
@@ -101,8 +104,8 @@ func (c *conn) wait(until time.Time) {
 
 	changed := c.changed
 	c.n.mu.Unlock()
-
 	defer c.n.mu.Lock()
+
 	if until.IsZero() {
 		<-changed
 		return

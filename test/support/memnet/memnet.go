@@ -125,9 +125,15 @@ func (n *Network) delay(p Path) time.Duration {
 		n.lost++
 		return d
 	}
-	for wait := retransmission; wait < time.Minute && n.random.IntN(100) < n.loss[p]; wait *= 2 {
+
+	// Each time the packet is lost, it is retransmitted with exponential backoff.
+	for backoff := retransmission; backoff < time.Minute; backoff *= 2 {
+		roll := n.random.IntN(100)
+		if roll >= n.loss[p] {
+			break
+		}
 		n.lost++
-		d += wait
+		d += backoff
 	}
 	return d
 }
@@ -177,15 +183,20 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 	}
 
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
-	for wait := 2 * latency; ; wait = time.Second {
+
+	wait := 2 * latency // the first attempt takes a round trip
+	for {
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
 		}
-		if c, err := n.connect(node, to); c != nil || err != nil {
+
+		c, err := n.connect(node, to)
+		if c != nil || err != nil {
 			return c, err
 		}
+		wait = time.Second
 	}
 }
 
@@ -195,18 +206,22 @@ func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	defer n.mu.Unlock()
 
 	from := cmp.Or(n.hosts[node], netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	l := n.listeners[to]
-	if n.states[from] == Up && (n.isCut(Path{from, to.Addr()}) || n.isCut(Path{to.Addr(), from})) {
+	cut := n.isCut(Path{from, to.Addr()}) || n.isCut(Path{to.Addr(), from})
+	if n.states[from] == Up && cut {
 		n.lost++
 		return nil, nil
 	}
-	if l == nil || n.states[from] != Up || n.states[to.Addr()] != Up || len(l.waiting) == backlog {
+
+	l := n.listeners[to]
+	bothUp := n.states[from] == Up && n.states[to.Addr()] == Up
+	if l == nil || !bothUp || len(l.waiting) == backlog {
 		return nil, callError("connect", syscall.ECONNREFUSED)
 	}
 
 	near := &conn{n: n, local: n.freePort(from)}
 	near.peer = &conn{n: n, local: to, peer: near}
-	n.conns[near], n.conns[near.peer] = true, true
+	n.conns[near] = true
+	n.conns[near.peer] = true
 	l.waiting <- near.peer
 	return near, nil
 }

@@ -20,11 +20,22 @@ var seedFlag = flag.Uint64("memnet.seed", 0,
 // Run runs a test in simulated time, with all of its nodes connected through a new network. The test can't be
 // parallel. It fails if any goroutine is still around a simulated hour after the test returns.
 func Run(t *testing.T, test func(*testing.T, *Network)) {
-	t.Setenv("BERTH_MEMNET", "1")                       // nobody reads the variable, but the call panics in a parallel test
-	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1)) // each step of the clock waits for all threads
-	defer debug.SetGCPercent(debug.SetGCPercent(400))   // each collection reads the stacks of all hosts
-	defer func(old link.Network) { link.DefaultNetwork = old }(link.DefaultNetwork)
-	defer watchMutexes()()
+	// Nothing reads this variable. The point is that Setenv panics in a parallel test.
+	t.Setenv("BERTH_MEMNET", "1")
+
+	// Use one thread, because each step of the clock waits for all of them.
+	oldProcs := goruntime.GOMAXPROCS(1)
+	defer goruntime.GOMAXPROCS(oldProcs)
+
+	// Collect garbage less often, because each collection scans the stacks of all hosts.
+	oldGCPercent := debug.SetGCPercent(400)
+	defer debug.SetGCPercent(oldGCPercent)
+
+	oldNetwork := link.DefaultNetwork
+	defer func() { link.DefaultNetwork = oldNetwork }()
+
+	stopWatching := watchMutexes()
+	defer stopWatching()
 
 	synctest.Test(t, func(t *testing.T) {
 		n := New(chooseSeed())
@@ -61,7 +72,9 @@ func watchMutexes() (stop func()) {
 				return
 			case <-time.After(10 * time.Second):
 			}
-			if stack := findStuckGoroutine(); watch.isConfirmed(stack) {
+
+			stack := findStuckGoroutine()
+			if watch.isConfirmed(stack) {
 				debug.SetTraceback("all") // shows the holder too
 				panic("simulated time stands still, because a mutex is held during a wait:\n" + stack)
 			}
@@ -87,9 +100,12 @@ var stateInBubble = regexp.MustCompile(`^goroutine \d+ \[.*synctest bubble`)
 // findStuckGoroutine returns the stack of a goroutine that is waiting for a mutex while no goroutine in simulated time
 // can run. It returns "" if there is none.
 func findStuckGoroutine() (stuck string) {
-	all := make([]byte, 64<<20)
-	for stack := range bytes.SplitSeq(all[:goruntime.Stack(all, true)], []byte("\n\n")) {
-		switch state := stateInBubble.Find(stack); {
+	buf := make([]byte, 64<<20)
+	size := goruntime.Stack(buf, true)
+
+	for stack := range bytes.SplitSeq(buf[:size], []byte("\n\n")) {
+		state := stateInBubble.Find(stack)
+		switch {
 		case bytes.Contains(state, []byte("Mutex")):
 			stuck = string(stack)
 		case state != nil && !bytes.Contains(state, []byte("durable")):

@@ -19,27 +19,30 @@ type Edit struct{ File, Old, New string }
 // Build builds the tests in the current directory with the edits applied, and returns the path of the test binary.
 func Build(t *testing.T, edits []Edit) (program string) {
 	t.Helper()
-	temp := t.TempDir()
-	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
 
+	// Write each edited file to a temporary directory, and map the original's path to it.
+	temp := t.TempDir()
+	replace := map[string]string{}
 	for file, text := range apply(t, edits) {
 		source, err := filepath.Abs(file)
 		must(err)
-		overlay.Replace[source] = filepath.Join(temp, fmt.Sprint(len(overlay.Replace), ".go"))
-		must(os.WriteFile(overlay.Replace[source], []byte(text), 0o600))
+		replace[source] = filepath.Join(temp, fmt.Sprint(len(replace), ".go"))
+		must(os.WriteFile(replace[source], []byte(text), 0o600))
 	}
 
-	list, err := json.Marshal(overlay)
+	overlay, err := json.Marshal(struct{ Replace map[string]string }{replace})
 	must(err)
-	must(os.WriteFile(filepath.Join(temp, "overlay.json"), list, 0o600))
+	overlayFile := filepath.Join(temp, "overlay.json")
+	must(os.WriteFile(overlayFile, overlay, 0o600))
+
 	program = filepath.Join(temp, "planted.test")
 	// #nosec G204 -- our own files
-	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+filepath.Join(temp, "overlay.json"), "-o", program, ".")
+	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+overlayFile, "-o", program, ".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build with planted bugs: %v\n%s", err, out)
 	}
@@ -53,12 +56,14 @@ func apply(t *testing.T, edits []Edit) map[string]string {
 	for _, e := range edits {
 		if sources[e.File] == "" {
 			text, err := os.ReadFile(e.File)
-			dir, _ := filepath.Abs(filepath.Dir(e.File)) // Build reports this error
 			if err != nil {
 				t.Fatal(err)
 			}
 			sources[e.File] = string(text)
-			sources[filepath.Join(dir, "planted.go")] = "package " + filepath.Base(dir) + "\n\nimport \"os\"\n\nvar planted = os.Getenv(\"BERTH_BUG\")\n"
+
+			dir, _ := filepath.Abs(filepath.Dir(e.File)) // Build calls Abs too, and reports the error
+			sources[filepath.Join(dir, "planted.go")] = "package " + filepath.Base(dir) +
+				"\n\nimport \"os\"\n\nvar planted = os.Getenv(\"BERTH_BUG\")\n"
 		}
 
 		if n := strings.Count(sources[e.File], e.Old); n != 1 {

@@ -88,7 +88,8 @@ func Data(t *testing.T, variable string) string {
 // Busybox requires the static busybox that tests use to build images and root directories.
 func Busybox(s tier.Subject) {
 	path := cmp.Or(os.Getenv("BERTH_BUSYBOX"), "/bin/busybox")
-	That(s, isStatic(path), path+" is missing or isn't static: install busybox-static, or set BERTH_BUSYBOX to a static busybox")
+	That(s, isStatic(path),
+		path+" is missing or isn't static: install busybox-static, or set BERTH_BUSYBOX to a static busybox")
 }
 
 func isStatic(program string) bool {
@@ -109,7 +110,8 @@ func Containers(s tier.Subject) {
 	tier.SkipUnlessSelected(s, "tests with containers are slow, need root and change kernel settings")
 
 	Root(s)
-	That(s, isInstalled("containerd") && isInstalled("runc"), `containerd or runc is missing: run "make build", and add bin/runtime to PATH`)
+	hasRuntime := isInstalled("containerd") && isInstalled("runc")
+	That(s, hasRuntime, `containerd or runc is missing: run "make build", and add bin/runtime to PATH`)
 	Programs(s, "ip", "nft", "nsenter")
 	Busybox(s)
 }

@@ -48,7 +48,8 @@ var insertions = []insertion{
 
 // gatedField returns the declaration of a string field that is new in ClusterVersion.
 func gatedField(name string) string {
-	tag := fmt.Sprintf(`json:"%s,omitempty" cbor:"489,keyasint,omitempty" since:"%d"`, strings.ToLower(name), ClusterVersion)
+	jsonName := strings.ToLower(name)
+	tag := fmt.Sprintf(`json:"%s,omitempty" cbor:"489,keyasint,omitempty" since:"%d"`, jsonName, ClusterVersion)
 	return name + " string `" + tag + "`"
 }
 
@@ -62,17 +63,20 @@ func Build(bin string) error {
 	if err != nil {
 		return err
 	}
-	return programs.BuildFrom(module, filepath.Join(module, "build", "tests", "nextversion"), bin, programs.All, "-overlay="+overlay)
+
+	cache := filepath.Join(module, "build", "tests", "nextversion")
+	return programs.BuildFrom(module, cache, bin, programs.All, "-overlay="+overlay)
 }
 
 // writeOverlay writes the changed files to dir, and returns the path to pass to the -overlay flag.
 func writeOverlay(module, dir string, changes []insertion) (string, error) {
+	testdata := filepath.Join(module, "test", "support", "nextversion", "testdata")
 	replace := map[string]string{}
-	for folder, name := range addedFiles {
-		if _, err := os.Stat(filepath.Join(module, folder)); err != nil {
+	for pkg, name := range addedFiles {
+		if _, err := os.Stat(filepath.Join(module, pkg)); err != nil {
 			return "", fmt.Errorf("%w: change addedFiles in test/support/nextversion", err)
 		}
-		replace[filepath.Join(module, folder, "nextversion.go")] = filepath.Join(module, "test", "support", "nextversion", "testdata", name)
+		replace[filepath.Join(module, pkg, "nextversion.go")] = filepath.Join(testdata, name)
 	}
 
 	for _, c := range changes {
@@ -83,11 +87,14 @@ func writeOverlay(module, dir string, changes []insertion) (string, error) {
 			return "", fmt.Errorf("%w: change insertions in test/support/nextversion", err)
 		}
 		if n := strings.Count(string(text), c.anchor); n != 1 {
-			return "", fmt.Errorf("%s has the text %q %d times instead of once: change insertions in test/support/nextversion", c.file, c.anchor, n)
+			return "", fmt.Errorf(
+				"%s has the text %q %d times instead of once: change insertions in test/support/nextversion",
+				c.file, c.anchor, n)
 		}
 
+		changed := strings.Replace(string(text), c.anchor, c.anchor+c.text, 1)
 		replace[file] = filepath.Join(dir, strings.ReplaceAll(c.file, "/", "-"))
-		if err := os.WriteFile(replace[file], []byte(strings.Replace(string(text), c.anchor, c.anchor+c.text, 1)), 0o600); err != nil {
+		if err := os.WriteFile(replace[file], []byte(changed), 0o600); err != nil {
 			return "", err
 		}
 	}

@@ -42,10 +42,11 @@ func New(t *testing.T) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	t.Cleanup(func() { _ = l.Close() })
+
 	p := &Proxy{t: t, dir: t.TempDir(), listener: l, Secret: rand.Text() + rand.Text()}
-	p.URL = &url.URL{Scheme: "https", Host: fmt.Sprint("localhost:", l.Addr().(*net.TCPAddr).Port)}
+	port := l.Addr().(*net.TCPAddr).Port
+	p.URL = &url.URL{Scheme: "https", Host: fmt.Sprint("localhost:", port)}
 	p.SecretFile = p.write("secret", p.Secret+"\n")
 	p.write("berth-secret.conf", "proxy_set_header X-Berth-Proxy-Secret "+p.Secret+";\n")
 	p.writeCertificate()
@@ -62,13 +63,21 @@ func (p *Proxy) Start(socket string) {
 	// Adapt the example from the docs to this test's address and paths.
 	example, err := os.ReadFile("../../docs/examples/nginx.conf")
 	p.check(err)
-	p.write("berth.conf", strings.NewReplacer("listen 443", "listen "+p.Address(), "gpu.example.com", "localhost", "/run/berth/api.sock", socket,
-		"/etc/ssl/berth", p.dir, "/etc/nginx", p.dir, "/var/log/nginx", p.dir).Replace(string(example)))
+	replacer := strings.NewReplacer(
+		"listen 443", "listen "+p.Address(),
+		"gpu.example.com", "localhost",
+		"/run/berth/api.sock", socket,
+		"/etc/ssl/berth", p.dir,
+		"/etc/nginx", p.dir,
+		"/var/log/nginx", p.dir,
+	)
+	p.write("berth.conf", replacer.Replace(string(example)))
 
 	// The main configuration includes that file, and keeps all of nginx's own files in the proxy's directory.
 	account, err := user.Current()
 	p.check(err)
-	main := "user " + account.Username + " nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
+	main := "user " + account.Username +
+		" nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		main += kind + "_temp_path " + kind + ";\n"
 	}
@@ -77,8 +86,10 @@ func (p *Proxy) Start(socket string) {
 	p.check(err)
 	defer inherited.Close()
 
-	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", p.write("nginx.conf", main+"}\n"))
-	cmd.Env, cmd.ExtraFiles = []string{"NGINX=3;"}, []*os.File{inherited} // the variable names the inherited sockets
+	config := p.write("nginx.conf", main+"}\n")
+	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", config)
+	cmd.Env = []string{"NGINX=3;"} // lists the file descriptors of the inherited sockets
+	cmd.ExtraFiles = []*os.File{inherited}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	p.check(cmd.Start())
 
@@ -88,7 +99,9 @@ func (p *Proxy) Start(socket string) {
 	p.t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM) // also stops the worker process
 		_ = cmd.Wait()
-		if log, _ := os.ReadFile(filepath.Join(p.dir, "error.log")); p.t.Failed() {
+
+		if p.t.Failed() {
+			log, _ := os.ReadFile(filepath.Join(p.dir, "error.log")) // empty if nginx never wrote it
 			p.t.Logf("log of nginx:\n%s", log)
 		}
 	})
@@ -108,8 +121,11 @@ func (p *Proxy) writeCertificate() {
 	p.check(err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	p.check(err)
-	p.Certificate = p.write("proxy.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})))
-	p.write("proxy.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
+
+	certificatePEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})
+	p.Certificate = p.write("proxy.crt", string(certificatePEM))
+	p.write("proxy.key", string(keyPEM))
 }
 
 // write creates a file in the proxy's directory and returns its path.

@@ -130,18 +130,25 @@ func build(o Options) (v1.Image, error) {
 	if o.Config != nil {
 		o.Config(&config)
 	}
-	return assemble(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }, gzip.BestSpeed, config)
+
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }
+	return assemble(open, gzip.BestSpeed, config)
 }
 
 // assemble creates an image with a single layer, compressed at the given gzip level.
 func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
-	layer, err := tarball.LayerFromOpener(rootfs, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(level))
+	layer, err := tarball.LayerFromOpener(rootfs,
+		tarball.WithMediaType(types.OCILayer),
+		tarball.WithCompressionLevel(level),
+	)
 	if err != nil {
 		return nil, err
 	}
 
-	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
-	if image, err = mutate.AppendLayers(image, layer); err != nil {
+	image := mutate.MediaType(empty.Image, types.OCIManifestSchema1)
+	image = mutate.ConfigMediaType(image, types.OCIConfigJSON)
+	image, err = mutate.AppendLayers(image, layer)
+	if err != nil {
 		return nil, err
 	}
 
@@ -150,7 +157,8 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 		return nil, err
 	}
 
-	config.OS, config.Architecture = "linux", goruntime.GOARCH // the programs come from this machine
+	config.OS = "linux"
+	config.Architecture = goruntime.GOARCH // the image's programs come from this machine
 	config.Config = c
 	return mutate.ConfigFile(image, config)
 }
@@ -158,7 +166,8 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 // WriteRootFS writes an image whose only layer is the tar file rootfs. The layer isn't compressed, because a berthd
 // built with the race detector takes minutes to decompress a large layer on a busy machine.
 func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
-	image, err := assemble(func() (io.ReadCloser, error) { return os.Open(rootfs) }, gzip.NoCompression, c)
+	open := func() (io.ReadCloser, error) { return os.Open(rootfs) }
+	image, err := assemble(open, gzip.NoCompression, c)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", rootfs, err)
 	}
@@ -182,14 +191,14 @@ func rootfs(o Options) ([]byte, error) {
 	for _, dir := range []string{"bin", "etc", "proc", "sys", "dev", "root"} {
 		t.add(tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}, nil)
 	}
-
 	t.add(tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}, nil)
+
 	mode := int64(0o755)
 	if o.Setuid {
 		mode = 0o4755
 	}
-
 	t.add(tar.Header{Typeflag: tar.TypeReg, Name: "bin/busybox", Mode: mode, Size: int64(len(busybox))}, busybox)
+
 	t.file("bin/workload", workload)
 	t.file("etc/passwd", []byte("root:x:0:0:root:/root:/bin/sh\nberth:x:1000:1000:berth:/tmp:/bin/sh\n"))
 	t.file("etc/group", []byte("root:x:0:\nberth:x:1000:\nvideo:x:44:berth\n"))
@@ -206,10 +215,8 @@ func rootfs(o Options) ([]byte, error) {
 		t.add(entry, nil)
 	}
 
-	if t.err == nil {
-		t.err = t.tar.Close()
-	}
-	return buffer.Bytes(), t.err
+	err = t.close()
+	return buffer.Bytes(), err
 }
 
 // layerWriter writes the files of a layer and remembers the first error, so that callers check
@@ -227,12 +234,22 @@ func (l *layerWriter) add(header tar.Header, content []byte) {
 	if l.err != nil {
 		return
 	}
-	if l.err = l.tar.WriteHeader(&header); l.err == nil {
-		_, l.err = l.tar.Write(content)
+	l.err = l.tar.WriteHeader(&header)
+	if l.err != nil {
+		return
 	}
+	_, l.err = l.tar.Write(content)
 }
 
-// pack writes the files of a tree as a tar archive without times and owners.
+// close finishes the archive, or returns the first error if a write has failed.
+func (l *layerWriter) close() error {
+	if l.err != nil {
+		return l.err
+	}
+	return l.tar.Close()
+}
+
+// pack writes the files in tree as a tar archive, without timestamps or owners.
 func pack(w io.Writer, tree fs.FS) error {
 	t := layerWriter{tar: tar.NewWriter(w)}
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -243,12 +260,8 @@ func pack(w io.Writer, tree fs.FS) error {
 		t.file(name, content)
 		return err
 	})
-
-	if err == nil {
-		err = t.err
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = t.tar.Close()
-	}
-	return err
+	return t.close()
 }

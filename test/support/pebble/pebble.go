@@ -49,23 +49,29 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	t.Helper()
 
 	// By default, Pebble randomly sleeps, rejects good nonces and skips challenges.
-	for name, value := range map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"} {
-		if err := os.Setenv(name, value); err != nil { // t.Setenv would forbid parallel tests
+	env := map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
+	for name, value := range env {
+		if err := os.Setenv(name, value); err != nil { // t.Setenv would rule out parallel tests
 			t.Fatal(err)
 		}
 	}
 
 	a := &Authority{Records: t.TempDir()}
-	names := Listen(t)
-	go func() { _ = dns.ActivateAndServe(names, nil, dns.HandlerFunc(a.answerDNS)) }()
+	dnsListener := Listen(t)
+	go func() {
+		_ = dns.ActivateAndServe(dnsListener, nil, dns.HandlerFunc(a.answerDNS)) // fails when the listener is closed
+	}()
+
 	quiet := log.New(io.Discard, "", 0)
 	store := db.NewMemoryStore()
 	if err := store.AddExternalAccountKeyByID(KeyID, MACKey); err != nil {
 		t.Fatal(err)
 	}
 
-	issuer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: uint64(validity.Seconds())}})
-	validator := va.New(quiet, int(netip.MustParseAddrPort(port80).Port()), 0, false, names.Addr().String(), store)
+	profiles := map[string]ca.Profile{"default": {ValidityPeriod: uint64(validity.Seconds())}}
+	issuer := ca.New(quiet, store, "", "ecdsa", 0, 1, profiles)
+	httpPort := int(netip.MustParseAddrPort(port80).Port())
+	validator := va.New(quiet, httpPort, 0, false, dnsListener.Addr().String(), store)
 	front := wfe.New(quiet, store, validator, issuer, []string{"pebble"}, false, true, 0, 0)
 	handler := front.Handler()
 
@@ -81,7 +87,10 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	server.Config.ErrorLog = quiet
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	a.Directory, a.ServerCertificate, a.Root = server.URL+wfe.DirectoryPath, server.Certificate(), issuer.GetRootCert(0).Cert
+
+	a.Directory = server.URL + wfe.DirectoryPath
+	a.ServerCertificate = server.Certificate()
+	a.Root = issuer.GetRootCert(0).Cert
 	return a
 }
 
@@ -100,10 +109,14 @@ func (a *Authority) answerDNS(w dns.ResponseWriter, request *dns.Msg) {
 	answer := new(dns.Msg).SetReply(request)
 	q := request.Question[0]
 	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}
-	if q.Qtype == dns.TypeA {
+
+	switch q.Qtype {
+	case dns.TypeA:
 		answer.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(127, 0, 0, 1)}}
-	} else if text, err := os.ReadFile(filepath.Join(a.Records, q.Name)); err == nil && q.Qtype == dns.TypeTXT {
-		answer.Answer = []dns.RR{&dns.TXT{Hdr: header, Txt: []string{string(text)}}}
+	case dns.TypeTXT:
+		if text, err := os.ReadFile(filepath.Join(a.Records, q.Name)); err == nil {
+			answer.Answer = []dns.RR{&dns.TXT{Hdr: header, Txt: []string{string(text)}}}
+		}
 	}
 	_ = w.WriteMsg(answer) // the client will notice a missing answer
 }

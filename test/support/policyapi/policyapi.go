@@ -4,7 +4,6 @@ package policyapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -23,7 +22,9 @@ type Client struct {
 }
 
 // New returns a client for an address such as "http://127.0.0.1:7180", with an API key.
-func New(url, key string) *Client { return &Client{url: url, key: key, http: http.DefaultClient} }
+func New(url, key string) *Client {
+	return &Client{url: url, key: key, http: http.DefaultClient}
+}
 
 // NewWithSocket returns a client that acts as root through a berthd's control socket.
 func NewWithSocket(socket string) *Client {
@@ -34,7 +35,9 @@ func NewWithSocket(socket string) *Client {
 
 // NewWithDialer is like NewWithSocket, but calls dial to connect to the socket.
 func NewWithDialer(dial func(context.Context) (net.Conn, error)) *Client {
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }}
+	transport := &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+	}
 	return &Client{url: "http://berthd", http: &http.Client{Transport: transport}}
 }
 
@@ -54,7 +57,9 @@ type Response struct {
 
 // Send sends a request. header holds alternating names and values. An error response is returned as a *model.Error,
 // with CodeUnavailable if the request can be retried.
-func (c *Client) Send(ctx context.Context, method, path string, body map[string]any, header ...string) (*Response, error) {
+func (c *Client) Send(
+	ctx context.Context, method, path string, body map[string]any, header ...string,
+) (*Response, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
@@ -89,8 +94,11 @@ func (c *Client) Send(ctx context.Context, method, path string, body map[string]
 		return nil, fmt.Errorf("%s %s: %s: %w: %s", method, path, res.Status, err, raw)
 	}
 	if res.StatusCode >= 300 {
-		code := map[int]model.Code{http.StatusServiceUnavailable: model.CodeUnavailable}[res.StatusCode]
-		return nil, model.Errorf(cmp.Or(code, model.CodeInvalid), "%s %s %.200s: %s: %s", method, path, text, res.Status, r.Detail)
+		code := model.CodeInvalid
+		if res.StatusCode == http.StatusServiceUnavailable {
+			code = model.CodeUnavailable
+		}
+		return nil, model.Errorf(code, "%s %s %.200s: %s: %s", method, path, text, res.Status, r.Detail)
 	}
 	return &r, nil
 }
@@ -111,13 +119,13 @@ func (c *Client) EndRun(ctx context.Context, run string, header ...string) (*Res
 
 // StartStep asks for permission to call a language model, at an estimated cost in USD.
 func (c *Client) StartStep(ctx context.Context, run string, estimate float64, header ...string) (*Response, error) {
-	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/steps",
-		map[string]any{
-			"type":               "MODEL_CALL",
-			"sequence":           1,
-			"model":              "gpt-4o",
-			"estimated_cost_usd": estimate,
-		}, header...)
+	body := map[string]any{
+		"type":               "MODEL_CALL",
+		"sequence":           1,
+		"model":              "gpt-4o",
+		"estimated_cost_usd": estimate,
+	}
+	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/steps", body, header...)
 }
 
 // EndStep reports a call's actual cost in USD.

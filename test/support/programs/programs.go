@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -26,7 +25,8 @@ func Build(bin string, names []string, flags ...string) error {
 	if err != nil {
 		return err
 	}
-	return BuildFrom(module, filepath.Join(module, "build", "tests", "go-build"+strings.Join(flags, "")), bin, names, flags...)
+	built := filepath.Join(module, "build", "tests", "go-build"+strings.Join(flags, ""))
+	return BuildFrom(module, built, bin, names, flags...)
 }
 
 // ModuleDir returns the root directory of berth's source.
@@ -46,7 +46,8 @@ func BuildFrom(source, built, bin string, names []string, flags ...string) error
 	}
 	defer unlock()
 
-	build := slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-tags=" + Tags, "-o", built + "/"}, flags)
+	build := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-tags=" + Tags, "-o", built + "/"}
+	build = append(build, flags...)
 	install := []string{"-D", "-t", bin}
 	for _, name := range names {
 		build = append(build, "berth/cmd/"+name)

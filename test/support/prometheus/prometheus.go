@@ -38,7 +38,11 @@ func (r *Recording) Add(instance string, at time.Time, body string) {
 
 	target := fmt.Sprintf(`job="berth",instance=%q`, instance)
 	timestamp := float64(at.UnixMilli()) / 1000
-	fmt.Fprintf(&r.text, "up{%s} %d %.3f\n", target, min(len(body), 1), timestamp)
+	up := 0
+	if body != "" {
+		up = 1
+	}
+	fmt.Fprintf(&r.text, "up{%s} %d %.3f\n", target, up, timestamp)
 
 	for line := range strings.Lines(body) {
 		if !strings.HasPrefix(line, "berth_") && !strings.HasPrefix(line, "process_start_time_seconds ") {
@@ -122,7 +126,8 @@ func (s *Server) awaitReady(t *testing.T) {
 	t.Helper()
 	timeout := time.After(3 * time.Minute)
 	for {
-		if response, err := http.Get(s.url + "/-/ready"); err == nil {
+		response, err := http.Get(s.url + "/-/ready")
+		if err == nil {
 			_ = response.Body.Close()
 			if response.StatusCode == http.StatusOK {
 				return
@@ -146,7 +151,8 @@ type Sample struct {
 // Query evaluates a PromQL expression at a point in time.
 func (s *Server) Query(t *testing.T, query string, at time.Time) []Sample {
 	t.Helper()
-	response, err := http.PostForm(s.url+"/api/v1/query", url.Values{"query": {query}, "time": {at.Format(time.RFC3339Nano)}})
+	form := url.Values{"query": {query}, "time": {at.Format(time.RFC3339Nano)}}
+	response, err := http.PostForm(s.url+"/api/v1/query", form)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,17 +50,27 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	cmd.Stdout = &log
 	cmd.Stderr = &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := os.WriteFile(filepath.Join(cmd.Dir, "s3.json"), fmt.Appendf(nil, identities, AccessKey, SecretKey), 0o600); err != nil {
+
+	config := fmt.Appendf(nil, identities, AccessKey, SecretKey)
+	if err := os.WriteFile(filepath.Join(cmd.Dir, "s3.json"), config, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-
-	stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
+	stop = func() {
+		// Errors are expected, because the server is killed and stop can be called twice.
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
 	t.Cleanup(stop)
-	if !retry.Poll(t.Context(), 200*time.Millisecond, 3*time.Minute, func() bool { err = createBucket(t, address); return err == nil }) {
+
+	ready := retry.Poll(t.Context(), 200*time.Millisecond, 3*time.Minute, func() bool {
+		err = createBucket(t, address)
+		return err == nil
+	})
+	if !ready {
 		stop()
 		t.Fatalf("SeaweedFS isn't ready: %v\n%s", err, &log)
 	}
@@ -71,10 +81,21 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 // needs.
 func serverArguments(t *testing.T, address string) []string {
 	portOf := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
-	args := []string{"-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false",
-		"-master.volumeSizeLimitMB=256", "-volume.max=64", "-filer.localSocket=filer.sock",
-		"-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0", "-s3.port=" + portOf(address)}
-	for _, flag := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
+	args := []string{
+		"-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+		"-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=256",
+		"-volume.max=64",
+		"-filer.localSocket=filer.sock",
+		"-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0", "-s3.port=" + portOf(address),
+	}
+
+	portFlags := []string{
+		"master.port", "master.port.grpc",
+		"volume.port", "volume.port.grpc",
+		"filer.port", "filer.port.grpc",
+		"s3.port.grpc",
+	}
+	for _, flag := range portFlags {
 		port := portOf(ports.Reserve(t))
 		args = append(args, "-"+flag+"="+port)
 
@@ -96,7 +117,8 @@ func createBucket(t *testing.T, address string) error {
 	}
 
 	_ = client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
-	if _, err := client.PutObject(t.Context(), bucket, "ready", strings.NewReader("x"), 1, minio.PutObjectOptions{}); err != nil {
+	_, err = client.PutObject(t.Context(), bucket, "ready", strings.NewReader("x"), 1, minio.PutObjectOptions{})
+	if err != nil {
 		return err
 	}
 	return client.RemoveObject(t.Context(), bucket, "ready", minio.RemoveObjectOptions{})

@@ -12,7 +12,8 @@ import (
 )
 
 // testSetting matches the names of the BERTH_* variables that are meant for tests.
-var testSetting = regexp.MustCompile(`^BERTH_(TEST_\w+|UNIT_TESTS|BUSYBOX|SPECS|GPU_DUMPS|TORTURE|SEED|FREEZE|BENCH_\w+)$`)
+var testSetting = regexp.MustCompile(
+	`^BERTH_(TEST_\w+|UNIT_TESTS|BUSYBOX|SPECS|GPU_DUMPS|TORTURE|SEED|FREEZE|BENCH_\w+)$`)
 
 // Isolate resets this process's environment and umask, which the programs that it starts will inherit. Call it before
 // the first test.
@@ -30,10 +31,11 @@ func Isolate() {
 
 	// Downloads may need the proxy, but curl must not use it to reach the tests' own servers.
 	direct := "localhost,.localhost,127.0.0.1,::1"
-	if others := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY")); others == "*" {
-		direct = others
-	} else if others != "" {
-		direct += "," + others
+	existing := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY"))
+	if existing == "*" {
+		direct = existing
+	} else if existing != "" {
+		direct += "," + existing
 	}
 	check(os.Setenv("no_proxy", direct))
 	check(os.Setenv("NO_PROXY", direct))

@@ -28,16 +28,16 @@ func unpackPackages(ctx context.Context, work, root string) error {
 	// Extract in parallel, one package per CPU.
 	errs := make([]error, len(debs))
 	slots := make(chan struct{}, goruntime.NumCPU())
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, deb := range debs {
 		slots <- struct{}{}
-		all.Go(func() {
+		wg.Go(func() {
 			errs[i] = run(ctx, "dpkg-deb", "--extract", deb, root)
 			<-slots
 		})
 	}
 
-	all.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 

@@ -29,24 +29,32 @@ const Name = "torch:latest"
 //go:embed torch.go debian.go tree.go
 var source embed.FS
 
-var packages = []string{"python3-torch", "libblas3", "liblapack3", "openmpi-bin", "python3-mpi4py", "openssh-client",
-	"base-files", "bash", "dash", "coreutils", "grep", "sed", "hostname"}
+var packages = []string{
+	"python3-torch", "libblas3", "liblapack3", "openmpi-bin", "python3-mpi4py", "openssh-client",
+	"base-files", "bash", "dash", "coreutils", "grep", "sed", "hostname",
+}
 
 // unusedPackages are large dependencies that nothing in the image loads.
-var unusedPackages = []string{"libllvm15", "libgl1-mesa-dri", "libz3-4", "libtorch-test", "proj-data", "python3-sympy", "iso-codes"}
+var unusedPackages = []string{
+	"libllvm15", "libgl1-mesa-dri", "libz3-4", "libtorch-test", "proj-data", "python3-sympy", "iso-codes",
+}
 
 // contents lists the image's files and directories as glob patterns. The libraries that they load and the targets of
 // their symlinks are added automatically.
 var contents = []string{
 	"bin/*", "lib64", "etc/openmpi", "etc/ssh/ssh_config", "usr/share/openmpi", "usr/lib/x86_64-linux-gnu/openmpi",
 	"usr/bin/python3", "usr/bin/torchrun", "usr/bin/mpirun", "usr/bin/orted", "usr/bin/ssh",
-	"usr/bin/env", "usr/bin/id", "usr/bin/head", "usr/bin/tail", "usr/bin/sort", "usr/bin/tr", "usr/bin/wc", "usr/bin/cut",
-	"usr/bin/seq", "usr/bin/tee", "usr/bin/nproc", "usr/bin/timeout", "usr/bin/dirname", "usr/bin/basename",
-	"usr/lib/python3.11", sitePackages + "torch*", sitePackages + "numpy*", sitePackages + "mpi4py*", sitePackages + "psutil*",
+	"usr/bin/env", "usr/bin/id", "usr/bin/head", "usr/bin/tail", "usr/bin/sort", "usr/bin/tr", "usr/bin/wc",
+	"usr/bin/cut", "usr/bin/seq", "usr/bin/tee", "usr/bin/nproc", "usr/bin/timeout", "usr/bin/dirname",
+	"usr/bin/basename",
+
+	"usr/lib/python3.11",
+	sitePackages + "torch*", sitePackages + "numpy*", sitePackages + "mpi4py*", sitePackages + "psutil*",
 	sitePackages + "yaml", sitePackages + "six.py", sitePackages + "typing_extensions.py",
 
 	// Programs from other sources, such as conda's Python, need these parts of the C library.
-	"lib/x86_64-linux-gnu/libdl.so.2", "lib/x86_64-linux-gnu/libpthread.so.0", "lib/x86_64-linux-gnu/librt.so.1", "lib/x86_64-linux-gnu/libutil.so.1",
+	"lib/x86_64-linux-gnu/libdl.so.2", "lib/x86_64-linux-gnu/libpthread.so.0",
+	"lib/x86_64-linux-gnu/librt.so.1", "lib/x86_64-linux-gnu/libutil.so.1",
 }
 
 const sitePackages = "usr/lib/python3/dist-packages/"
@@ -76,7 +84,8 @@ func Archive(ctx context.Context, dir string) (string, error) {
 		hash.Write(text)
 	}
 
-	archive, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("torch-%x.tar", hash.Sum(nil)[:6])))
+	name := fmt.Sprintf("torch-%x.tar", hash.Sum(nil)[:6])
+	archive, err := filepath.Abs(filepath.Join(dir, name))
 	if err != nil {
 		return "", err
 	}
@@ -158,7 +167,8 @@ func patchTorchrun(root string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, bytes.Replace(text, []byte("for s in Std:"), []byte("for s in Std.__members__.values():"), 1), 0o644)
+	text = bytes.Replace(text, []byte("for s in Std:"), []byte("for s in Std.__members__.values():"), 1)
+	return os.WriteFile(path, text, 0o644)
 }
 
 // importModules checks that the image is complete by importing its main modules. That also leaves their bytecode in
@@ -169,7 +179,9 @@ func importModules(ctx context.Context, image string) error {
 	if err := os.WriteFile(random, make([]byte, 4096), 0o644); err != nil {
 		return err
 	}
-	err := run(ctx, "chroot", image, "/usr/bin/env", "-i", "/usr/bin/python3", "-c", "import torch.distributed.run, mpi4py, importlib.metadata")
+
+	err := run(ctx, "chroot", image, "/usr/bin/env", "-i",
+		"/usr/bin/python3", "-c", "import torch.distributed.run, mpi4py, importlib.metadata")
 	return errors.Join(err, os.Remove(random))
 }
 

@@ -43,8 +43,12 @@ func linkContents(unpacked, image string) error {
 // entries. The names are relative to the root. Names that don't exist are ignored.
 func (t tree) add(names ...string) error {
 	for _, name := range names {
+		if t.added[name] || slices.Contains(unusedDirs, path.Base(name)) {
+			continue
+		}
+
 		info, err := os.Lstat(filepath.Join(t.from, name))
-		if t.added[name] || errors.Is(err, fs.ErrNotExist) || slices.Contains(unusedDirs, path.Base(name)) {
+		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
@@ -53,7 +57,8 @@ func (t tree) add(names ...string) error {
 
 		t.added[name] = true
 		needed, err := t.neededBy(name, info.Mode())
-		if err = errors.Join(err, t.link(name, info.IsDir()), t.add(needed...)); err != nil {
+		err = errors.Join(err, t.link(name, info.IsDir()), t.add(needed...))
+		if err != nil {
 			return err
 		}
 	}

@@ -72,11 +72,13 @@ func (h *history) retry() {
 func (h *history) String() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := 0
-	for _, some := range h.operations {
-		n += len(some)
+
+	total := 0
+	for _, operations := range h.operations {
+		total += len(operations)
 	}
-	return fmt.Sprintf("%d operations, %d runs admitted, refused %v, %d attempts taken over by another server", n, len(h.runs), h.refused, h.retried)
+	return fmt.Sprintf("%d operations, %d runs admitted, refused %v, %d attempts taken over by another server",
+		total, len(h.runs), h.refused, h.retried)
 }
 
 // write is the input of a write to a register. A read has no input.
@@ -150,11 +152,16 @@ func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 
 	show := func(what string, i int) {
 		o := all[i]
-		t.Logf("%s: client %d from %d to %d ms: %s", what, o.ClientId, o.Call/1e6, o.Return/1e6, describe(o.Input, o.Output))
+		t.Logf("%s: client %d from %d to %d ms: %s",
+			what, o.ClientId, o.Call/1e6, o.Return/1e6, describe(o.Input, o.Output))
 	}
 
-	const most = 8
-	for _, i := range longest[max(0, len(longest)-most):] {
+	const maxShown = 8
+	tail := longest
+	if len(tail) > maxShown {
+		tail = tail[len(tail)-maxShown:]
+	}
+	for _, i := range tail {
 		show("in order", i)
 	}
 
@@ -166,7 +173,7 @@ func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 	}
 
 	slices.SortFunc(left, func(a, b int) int { return cmp.Compare(all[a].Return, all[b].Return) })
-	for _, i := range left[:min(most, len(left))] {
+	for _, i := range left[:min(maxShown, len(left))] {
 		show("left out", i)
 	}
 }

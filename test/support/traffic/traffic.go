@@ -84,12 +84,12 @@ func createObjects(ctx context.Context, c *client.Client) error {
 
 // Run runs the clients until ctx is done and each has finished its current operation.
 func (tr *Traffic) Run(ctx context.Context) {
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range clients {
-		all.Go(func() { tr.user(i).work(ctx) })
+		wg.Go(func() { tr.user(i).work(ctx) })
 	}
 	tr.useGPUs(ctx)
-	all.Wait()
+	wg.Wait()
 }
 
 // Check verifies that the responses were linearizable and that nothing was lost. Call it after Run, with all servers
@@ -102,9 +102,10 @@ func (tr *Traffic) Check() {
 
 // checkNothingLost checks that every server knows every run that was acknowledged to a client.
 func (tr *Traffic) checkNothingLost() {
-	for i, h := range tr.servers {
+	options := client.ListOptions{Workspace: "*", Limit: 500, Consistency: "consistent"}
+	for i, server := range tr.servers {
 		known := map[string]bool{}
-		for run, err := range client.All(tr.t.Context(), h.Client().Runs, client.ListOptions{Workspace: "*", Limit: 500, Consistency: "consistent"}) {
+		for run, err := range client.All(tr.t.Context(), server.Client().Runs, options) {
 			if err != nil {
 				tr.t.Fatal(err)
 			}
@@ -118,8 +119,11 @@ func (tr *Traffic) checkNothingLost() {
 			}
 		}
 
-		if slices.Sort(lost); len(lost) > 0 {
-			tr.t.Errorf("server %d lacks %d of %d acknowledged runs: %v", i+1, len(lost), len(tr.history.runs), lost[:min(len(lost), 5)])
+		if len(lost) > 0 {
+			slices.Sort(lost)
+			examples := lost[:min(len(lost), 5)]
+			tr.t.Errorf("server %d lacks %d of %d acknowledged runs: %v",
+				i+1, len(lost), len(tr.history.runs), examples)
 		}
 	}
 }
@@ -131,13 +135,16 @@ func (tr *Traffic) WaitWrite() (time.Duration, error) {
 	defer cancel()
 
 	done := make(chan struct{}, len(tr.servers))
-	for _, h := range tr.servers {
+	for _, server := range tr.servers {
 		go func() {
-			for text := began.String(); ctx.Err() == nil; time.Sleep(pause / 5) {
-				if _, err := h.Client().Workspaces.Update(ctx, "probe", model.UpdateWorkspaceRequest{Description: &text}, 0); err == nil {
+			text := began.String()
+			request := model.UpdateWorkspaceRequest{Description: &text}
+			for ctx.Err() == nil {
+				if _, err := server.Client().Workspaces.Update(ctx, "probe", request, 0); err == nil {
 					done <- struct{}{}
 					return
 				}
+				time.Sleep(pause / 5)
 			}
 		}()
 	}
@@ -163,8 +170,10 @@ func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
 // CreateSleeper creates an instance that holds one GPU and sleeps for d, and returns its ID. The name determines which
 // servers are asked.
 func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
-	created, err := retry(tr.user(int(crc32.ChecksumIEEE([]byte(name)))), func(ctx context.Context, h Server) (*model.Instance, error) {
-		return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
+	hash := crc32.ChecksumIEEE([]byte(name))
+	u := tr.user(int(hash))
+	created, err := retry(u, func(ctx context.Context, server Server) (*model.Instance, error) {
+		return server.Client().Instances.Create(ctx, model.CreateInstanceRequest{
 			Workspace: "default",
 			Name:      name,
 			Template:  model.TemplateChoice{Name: "demo"},

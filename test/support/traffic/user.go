@@ -63,8 +63,8 @@ func (u *user) write() {
 	text := fmt.Sprintf("%d.%d", u.number, u.writes)
 
 	called := u.history.now()
-	_, err := retry(u, func(ctx context.Context, h Server) (*model.Workspace, error) {
-		return h.Client().Workspaces.Update(ctx, name, model.UpdateWorkspaceRequest{Description: &text}, 0)
+	_, err := retry(u, func(ctx context.Context, server Server) (*model.Workspace, error) {
+		return server.Client().Workspaces.Update(ctx, name, model.UpdateWorkspaceRequest{Description: &text}, 0)
 	})
 	if err != nil {
 		u.t.Errorf("write %s: %v", name, err)
@@ -97,16 +97,17 @@ func (u *user) useSlot() {
 	u.settle()
 
 	called := u.history.now()
-	before := u.unanswered
+	unansweredBefore := u.unanswered
 	name := fmt.Sprintf("user-%d-at-%d", u.number, called)
 	run, denial := u.start("slots", name)
 	if denial == model.CodeConcurrency {
 		u.history.add("slots", u.number, called, take, false)
-		if u.unanswered > before {
+		if u.unanswered > unansweredBefore {
 			u.doubtful[name] = called
 		}
 		return
-	} else if denial != "" {
+	}
+	if denial != "" {
 		u.t.Errorf("take a slot: %s", denial)
 		return
 	}
@@ -154,7 +155,8 @@ func (u *user) settle() {
 
 	// Stop looking for requests that are too old to still succeed.
 	for name, called := range u.doubtful {
-		if u.history.now()-called > int64(retryTimeout) {
+		age := time.Duration(u.history.now() - called)
+		if age > retryTimeout {
 			delete(u.doubtful, name)
 		}
 	}
@@ -162,10 +164,14 @@ func (u *user) settle() {
 
 // spend reserves money for a step of an external run and checks the budget.
 func (u *user) spend() {
-	if run, denial := u.start("money", ""); denial == "" {
+	run, denial := u.start("money", "")
+	switch denial {
+	case "":
 		defer u.end(run)
 		u.useStep(run)
-	} else if denial != model.CodeWorkspaceBudget {
+	case model.CodeWorkspaceBudget:
+		// Running out of money is expected.
+	default:
 		u.t.Errorf("start a run that spends money: %s", denial)
 	}
 
@@ -188,8 +194,8 @@ func (u *user) spend() {
 // start requests an external run, retrying until a server admits or denies it.
 func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	key := rand.Text()
-	r, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
-		return h.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
+	r, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
+		return server.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
 	})
 	if err != nil {
 		u.t.Errorf("start a run in %s: %v", workspace, err)
@@ -207,38 +213,43 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 // useStep starts and ends a step, unless the budget denies it.
 func (u *user) useStep(run string) {
 	key := rand.Text()
-	step, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
-		return h.PolicyClient().StartStep(ctx, run, reserve, "Idempotency-Key", key)
+	step, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
+		return server.PolicyClient().StartStep(ctx, run, reserve, "Idempotency-Key", key)
 	})
-
-	switch {
-	case err != nil:
+	if err != nil {
 		u.t.Errorf("start a step of run %s: %v", run, err)
 		return
-	case step.Decision.Outcome == "DENY":
+	}
+	if step.Decision.Outcome == "DENY" {
 		u.history.count(string(step.Decision.Reason))
 		return
 	}
 
 	time.Sleep(pause)
+
+	const cost = reserve / 1000.0
 	key = rand.Text()
-	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
-		return h.PolicyClient().EndStep(ctx, run, step.ID, reserve/1000., "Idempotency-Key", key)
-	}); err != nil {
+	_, err = retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
+		return server.PolicyClient().EndStep(ctx, run, step.ID, cost, "Idempotency-Key", key)
+	})
+	if err != nil {
 		u.t.Errorf("end step %s of run %s: %v", step.ID, run, err)
 	}
 }
 
 // end reports that an external run has completed.
 func (u *user) end(run string) {
-	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
-		return h.PolicyClient().EndRun(ctx, run)
-	}); err != nil {
+	_, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
+		return server.PolicyClient().EndRun(ctx, run)
+	})
+	if err != nil {
 		u.t.Errorf("end run %s: %v", run, err)
 	}
 }
 
-func (u *user) anyServer() Server { return u.servers[u.random.IntN(len(u.servers))] }
+func (u *user) anyServer() Server {
+	return u.servers[u.random.IntN(len(u.servers))]
+}
 
 // retryTimeout is how long a write is retried before the test fails.
 const retryTimeout = 2 * time.Minute
@@ -247,11 +258,12 @@ const retryTimeout = 2 * time.Minute
 // write happens only once.
 func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, error) {
 	keyed := client.WithIdempotencyKey(context.Background(), rand.Text())
-	for end := time.Now().Add(retryTimeout); ; {
+	deadline := time.Now().Add(retryTimeout)
+	for {
 		ctx, cancel := context.WithTimeout(keyed, attempt)
 		out, err := do(ctx, u.anyServer())
 		cancel()
-		if err == nil || !isUnanswered(err) || time.Now().After(end) {
+		if err == nil || !isUnanswered(err) || time.Now().After(deadline) {
 			return out, err
 		}
 
@@ -263,8 +275,8 @@ func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, erro
 
 // isUnanswered reports whether err leaves the outcome of a request unknown.
 func isUnanswered(err error) bool {
-	var said *model.Error
-	return !errors.As(err, &said) || said.Code == model.CodeUnavailable
+	var apiErr *model.Error
+	return !errors.As(err, &apiErr) || apiErr.Code == model.CodeUnavailable
 }
 
 // unexpected fails the test, unless err only means that the request got no answer.
@@ -276,22 +288,20 @@ func (u *user) unexpected(what string, err error) {
 
 // useGPUs keeps creating and deleting instances until ctx is done, so that more are created than there are GPUs.
 func (tr *Traffic) useGPUs(ctx context.Context) {
+	const maxLive = 3
+
 	u := tr.user(clients)
-	cpu := int64(100)
-	memory := int64(64)
-	storage := int64(16)
-	gpus := 1
 	var live []string
 	for n := 0; ctx.Err() == nil; n++ {
-		made, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
-			return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
+		created, err := retry(u, func(ctx context.Context, server Server) (*model.Instance, error) {
+			return server.Client().Instances.Create(ctx, model.CreateInstanceRequest{
 				Name:     fmt.Sprintf("gpu-%d", n),
 				Template: model.TemplateChoice{Name: "demo"},
 				Resources: model.ResourceRequest{
-					GPUCount:   &gpus,
-					CPUMilli:   &cpu,
-					MemoryMiB:  &memory,
-					StorageMiB: &storage,
+					GPUCount:   new(1),
+					CPUMilli:   new(int64(100)),
+					MemoryMiB:  new(int64(64)),
+					StorageMiB: new(int64(16)),
 				},
 			})
 		})
@@ -299,11 +309,13 @@ func (tr *Traffic) useGPUs(ctx context.Context) {
 			tr.t.Errorf("create an instance: %v", err)
 			return
 		}
+		live = append(live, created.ID)
 
-		if live = append(live, made.ID); len(live) > 3 {
-			if _, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
-				return h.Client().DeleteInstance(ctx, live[0])
-			}); err != nil {
+		if len(live) > maxLive {
+			_, err := retry(u, func(ctx context.Context, server Server) (*model.Instance, error) {
+				return server.Client().DeleteInstance(ctx, live[0])
+			})
+			if err != nil {
 				tr.t.Errorf("delete an instance: %v", err)
 			}
 			live = live[1:]
