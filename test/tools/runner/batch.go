@@ -22,24 +22,26 @@ import (
 type batch struct {
 	name           string
 	selects        func(test) bool
-	flags, env     []string // of the test binaries
-	packagesAtOnce int      // 0: one
+	flags, env     []string // passed to the test binaries
+	packagesAtOnce int      // how many packages run in parallel; defaults to 1
 	isRace         bool
 	hasMinimalEnv  bool
-	rootless       bool // root gives up its rights, so that a test can't depend on them unnoticed
+	rootless       bool // drop root privileges, so that no test can silently depend on them
 }
 
-// runBatch builds all packages of a batch before it runs any, so no test competes with the compiler.
+// runBatch runs a batch's tests. It builds all packages before it runs any, so that no test competes with the compiler.
 func (r *runner) runBatch(b batch) {
 	names := r.namesByPackage(b)
 	if len(names) == 0 || r.ctx.Err() != nil {
 		return
 	}
+
 	fmt.Fprintf(r.out, "== tests: %s\n", b.name)
 	if r.dropCached(b, names); len(names) == 0 {
 		return
 	}
-	// Large packages start first, so that no package runs alone at the end.
+
+	// Start large packages first, so that none is left running alone at the end. A script counts as ten tests.
 	size := func(pkg string) int {
 		scripts, _ := filepath.Glob(filepath.Join(r.dir, pkg, "testdata/*/*.txtar")) // the pattern is valid
 		return len(names[pkg]) + 10*len(scripts)
@@ -63,14 +65,16 @@ func (r *runner) runBatch(b batch) {
 	slots := make(chan struct{}, max(b.packagesAtOnce, 1))
 	for _, pkg := range packages {
 		if built.paths[pkg] == "" {
-			continue
+			continue // the package didn't build
 		}
 		if slots <- struct{}{}; r.ctx.Err() != nil {
 			break
 		}
+
 		running.Go(func() {
 			defer func() { <-slots }()
 			found := r.runPackage(b, built, pkg, names[pkg])
+
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.add(found)
@@ -79,6 +83,7 @@ func (r *runner) runBatch(b batch) {
 	running.Wait()
 }
 
+// namesByPackage returns the names of the tests that a batch selects, keyed by package.
 func (r *runner) namesByPackage(b batch) map[string][]string {
 	names := map[string][]string{}
 	for _, t := range r.tests {
@@ -89,7 +94,8 @@ func (r *runner) namesByPackage(b batch) map[string][]string {
 	return names
 }
 
-// dropCached removes the packages that have already passed with the same inputs, and counts their tests.
+// dropCached removes the packages that have already passed with the same inputs from names, and counts their tests as
+// passed.
 func (r *runner) dropCached(b batch, names map[string][]string) {
 	all := len(names)
 	for pkg := range names {
@@ -104,18 +110,20 @@ func (r *runner) dropCached(b batch, names map[string][]string) {
 	}
 }
 
-// runPackage runs some tests of a package, and prints a line for the package and the output of what has failed.
+// runPackage runs the named tests of a package. It prints the output of any failures, and a status line.
 func (r *runner) runPackage(b batch, built binaries, pkg string, names []string) result {
 	dir := filepath.Join(r.dir, pkg)
 	accessLog := built.paths[pkg] + ".log"
 
-	// t.TempDir prefers GOTMPDIR, which may be too long for sockets, or closed to a test that has given up root.
+	// Unset GOTMPDIR, which t.TempDir prefers. Its path may be too long for sockets, or inaccessible to a test that has
+	// dropped root.
 	args := append([]string{"env", "-u", "GOGC", "-u", "GOTMPDIR", "PWD=" + dir}, b.env...)
 	if temp, ok := makeMemoryDir(pkg); ok {
 		defer os.RemoveAll(temp)
 		args = append(args, "TMPDIR="+temp)
 	}
-	if b.rootless { // GOGC saves CPU time; in other batches, real daemons must run as they do on a host
+	if b.rootless {
+		// A high GOGC saves CPU time. Other batches don't get it, because their daemons must run as in production.
 		args = append(args, "GOGC=400", need.UnitVariable+"=1")
 		if r.canGiveUpRoot() {
 			args = append(args, strings.Fields(withoutRoot)...)
@@ -130,6 +138,7 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 	if b.hasMinimalEnv {
 		cmd.Env = minimalEnv(cmd.Env)
 	}
+
 	e := r.runLogged(b.name+"-"+pkg, cmd)
 	e = r.convertToEvents(built, e)
 	found, failedOutput := readEvents(os.DirFS(r.dir), pkg, names, e)
@@ -151,17 +160,18 @@ func (r *runner) convertToEvents(built binaries, e execution) execution {
 	return e
 }
 
-// withoutRoot starts a program as a user without capabilities, who owns the files of root.
+// withoutRoot is a command prefix that runs a program as a user who has no capabilities but owns root's files.
 const withoutRoot = "unshare --map-user=1000 --map-group=1000"
 
-// canGiveUpRoot is false without user namespaces, if the source or Go is in a folder of another user, and if the user
-// has no name, which ssh requires.
+// canGiveUpRoot reports whether this process is root and can run tests under withoutRoot. That doesn't work if user
+// namespaces are unavailable, if the source or Go is in another user's directory, or if UID 1000 has no name, which ssh
+// requires.
 func (r *runner) canGiveUpRoot() bool {
 	return os.Geteuid() == 0 && r.command("sh", "-c", "getent passwd 1000 && "+withoutRoot+` test -w "$PWD" -a -x "$(command -v go)"`).Run() == nil
 }
 
-// makeMemoryDir creates a folder in memory for the temporary files of a package: on a busy disk, a single write can
-// take longer than the election timeout of a cluster. The packages that may start containers need a real disk.
+// makeMemoryDir creates an in-memory directory for a package's temporary files, if possible. On a busy disk, a single
+// write can take longer than a cluster's election timeout.
 func makeMemoryDir(pkg string) (dir string, ok bool) {
 	const memory, minFreeBytes = "/dev/shm", 2 << 30
 	var stat unix.Statfs_t

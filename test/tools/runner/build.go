@@ -12,13 +12,13 @@ import (
 
 // binaries are the test binaries of a batch.
 type binaries struct {
-	dir       string            // temporary; holds all of them
-	paths     map[string]string // by package; missing if the package doesn't build
+	dir       string            // temporary directory that holds them all
+	paths     map[string]string // keyed by package, for the packages that built
 	test2json string            // Go's converter from test output to events
 }
 
-// build compiles and links the tests of packages, and records a failure if any doesn't build. The caller removes the
-// directory.
+// build compiles and links the packages' tests, and records a failure if any of them doesn't build. The caller must
+// remove the directory.
 func (r *runner) build(b batch, packages []string) binaries {
 	dir, err := os.MkdirTemp(filepath.Join(r.dir, "build"), "test-binaries-")
 	built := binaries{dir: dir, paths: map[string]string{}, test2json: filepath.Join(dir, "test2json")}
@@ -37,7 +37,8 @@ func (r *runner) build(b batch, packages []string) binaries {
 	return built
 }
 
-// buildGroup uses a single go command, because starting one costs more than the tests of most packages.
+// buildGroup builds the packages' test binaries in dir and adds them to paths. It uses a single go command, because
+// starting one takes longer than most packages' tests.
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
 	args := slices.Concat([]string{"env"}, strings.Fields(os.Getenv("GO_ENV")), // from the Makefile
 		[]string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}, asPatterns(packages))

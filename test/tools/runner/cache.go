@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// cacheDir has a file for each package that passed in "make test".
+// cacheDir holds one file for each package that passed in "make test".
 const cacheDir = "build/test-cache"
 
 // cache remembers which packages passed, and with which inputs. A nil cache remembers nothing.
@@ -19,7 +19,7 @@ const cacheDir = "build/test-cache"
 // processes read.
 type cache struct {
 	root     string
-	settings string // inputs of every package that aren't files
+	settings string // the inputs other than files, which all packages share
 	tree     *tree
 	sources  sources
 }
@@ -31,7 +31,7 @@ type cacheEntry struct {
 	Passed   int
 }
 
-// openCache reads the source tree as it is before the tests run.
+// openCache opens the cache, and takes a snapshot of the source tree before the tests run.
 func (r *runner) openCache() (*cache, error) {
 	files, err := readTree(r.dir)
 	if err != nil {
@@ -53,7 +53,8 @@ func (r *runner) openCache() (*cache, error) {
 	return c, os.MkdirAll(filepath.Join(r.dir, cacheDir), 0o755)
 }
 
-// describeEnv returns the variables, and the checksums of external test data that they point to, such as BERTH_SPECS.
+// describeEnv returns the variables in env. Each one that points to external test data, such as BERTH_SPECS, is
+// followed by that data's checksum.
 func describeEnv(env []string) (lines []string) {
 	for _, variable := range env {
 		lines = append(lines, variable)
@@ -65,7 +66,7 @@ func describeEnv(env []string) (lines []string) {
 	return lines
 }
 
-// lookup reports whether a package has passed with the inputs that it has now, and how many tests did.
+// lookup reports whether a package has already passed with its current inputs, and how many of its tests passed.
 func (c *cache) lookup(b batch, pkg string) (passed int, ok bool) {
 	if c == nil {
 		return 0, false
@@ -99,14 +100,17 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 	}
 }
 
+// file returns the path of a package's cache entry.
 func (c *cache) file(b batch, pkg string) string {
 	return filepath.Join(c.root, cacheDir, url.PathEscape(b.name+"/"+pkg)+".json")
 }
 
+// paths returns all paths that a package's result depends on, given those that its tests accessed.
 func (c *cache) paths(pkg string, accessed []string) []string {
 	return append(c.sources.paths(pkg), accessed...)
 }
 
+// checksum returns a checksum of all of a package's inputs.
 func (c *cache) checksum(pkg string, accessed []string) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(c.settings+c.tree.checksum(c.paths(pkg, accessed)))))
 }

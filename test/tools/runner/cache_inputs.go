@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// testVariable matches the environment variables that the tests of "make test" get: those of berth, the user's
-// account, the Go and C toolchains, and downloads. TMPDIR is left out, because a socket's path may not fit below it.
+// testVariable matches the environment variables that tests get in "make test": those for berth, the user's account,
+// the Go and C toolchains, and downloads. TMPDIR is left out, because socket paths under it may be too long.
 var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TZ|` +
 	`C?GO\w+|CC|PKG_CONFIG\w*|LD_LIBRARY_PATH|SSL_CERT_\w+|(?i:\w+_proxy))=`)
 
@@ -53,19 +53,21 @@ func readAccessLog(file, root, pkg string) (paths []string, err error) {
 	return slices.Compact(paths), nil
 }
 
-// parentPath matches a path that leaves a package for a named place, such as ../../docs/examples.
+// parentPath matches a relative path to something outside a package, such as ../../docs/examples.
 var parentPath = regexp.MustCompile(`\.\./(\.\./)*\.?\w[\w./-]*`)
 
 // namedPaths returns the paths outside a package that its test code spells out. The access log misses them if they're
 // read by a child process, or before the first test starts.
 func namedPaths(root, pkg, testCode string) (paths []string) {
-	joined := strings.ReplaceAll(testCode, `..", "`, "../") // the arguments of filepath.Join
+	// Turn separate arguments to filepath.Join into a single path.
+	joined := strings.ReplaceAll(testCode, `..", "`, "../")
 	for _, name := range parentPath.FindAllString(joined, -1) {
 		paths = appendIfInModule(paths, root, filepath.Join(root, pkg, name))
 	}
 	return paths
 }
 
+// appendIfInModule appends name to paths, relative to root, unless it's outside root.
 func appendIfInModule(paths []string, root, name string) []string {
 	if relative, err := filepath.Rel(root, name); err == nil && filepath.IsLocal(relative) {
 		return append(paths, relative)

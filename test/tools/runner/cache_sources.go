@@ -21,13 +21,14 @@ var runsScript = regexp.MustCompile(`exec\.Command.*\.sh\b`)
 // sharedPaths affect every test: they set the versions of libraries and containerd, and how tests are built and run.
 var sharedPaths = []string{"go.mod", "go.sum", "Makefile", "web/package-lock.json", "test/tools/runner"}
 
-// sources has the module's packages by directory.
+// sources holds the module's packages, keyed by directory.
 type sources struct {
 	root     string
 	packages map[string]listedPackage
 }
 
-// listedPackage is part of the output of "go list". Imports are directories, and files are relative to the package.
+// listedPackage is part of the output of "go list". listSources rewrites Imports and TestImports to directories in
+// this module. File names are relative to the package.
 type listedPackage struct {
 	ImportPath, Name                                                      string
 	Module                                                                struct{ Path string }
@@ -49,6 +50,7 @@ func (r *runner) listSources() (sources, error) {
 		if err := decoder.Decode(&p); err != nil {
 			return sources{}, fmt.Errorf("read the output of go list: %w", err)
 		}
+
 		prefix := p.Module.Path + "/"
 		p.Imports, p.TestImports = ownImports(prefix, p.Imports), ownImports(prefix, append(p.TestImports, p.XTestImports...))
 		all.packages[strings.TrimPrefix(p.ImportPath, prefix)] = p
@@ -56,6 +58,7 @@ func (r *runner) listSources() (sources, error) {
 	return all, nil
 }
 
+// fieldNames returns the names of a struct's fields, separated by commas.
 func fieldNames[T any]() string {
 	var names []string
 	for field := range reflect.TypeFor[T]().Fields() {
@@ -64,6 +67,7 @@ func fieldNames[T any]() string {
 	return strings.Join(names, ",")
 }
 
+// ownImports returns the directories of the imports that start with the module's prefix.
 func ownImports(prefix string, imports []string) (dirs []string) {
 	for _, imported := range imports {
 		if dir, ok := strings.CutPrefix(imported, prefix); ok {
@@ -73,7 +77,7 @@ func ownImports(prefix string, imports []string) (dirs []string) {
 	return dirs
 }
 
-// withImports returns packages and everything they import, directly or not.
+// withImports returns the given packages and everything that they import, directly or indirectly.
 func (s sources) withImports(dirs ...string) []string {
 	isUsed := map[string]bool{}
 	var visit func(dirs []string)
@@ -96,7 +100,7 @@ func (s sources) paths(pkg string) []string {
 	used := s.withImports(append([]string{pkg}, s.packages[pkg].TestImports...)...)
 	code := s.readTestCode(pkg, used)
 	if runsScript.MatchString(code) {
-		return []string{"."}
+		return []string{"."} // a script may read any file
 	}
 
 	paths := slices.Concat([]string{pkg}, sharedPaths, namedPaths(s.root, pkg, code))
@@ -136,6 +140,7 @@ func isTestSupport(dir string) bool {
 	return strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
 }
 
+// inDir joins dir to every name in the given lists.
 func inDir(dir string, names ...[]string) (paths []string) {
 	for _, name := range slices.Concat(names...) {
 		paths = append(paths, path.Join(dir, name))

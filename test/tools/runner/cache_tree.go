@@ -28,7 +28,7 @@ func readTree(root string) (*tree, error) {
 	return t, t.add(".", nil)
 }
 
-// add reads a file or directory. It follows symlinks, except those that lead back to one of its parents.
+// add adds a file or directory to the snapshot. It follows symlinks, except those that lead back to one of its parents.
 func (t *tree) add(name string, parents []fs.FileInfo) error {
 	file := filepath.Join(t.root, name)
 	info, _ := os.Stat(file)
@@ -40,7 +40,6 @@ func (t *tree) add(name string, parents []fs.FileInfo) error {
 		content, _ := os.ReadFile(file) // a test can't read it either
 		t.files = append(t.files, treeFile{name, info, fmt.Sprintf("%x", sha256.Sum256(content))})
 	}
-
 	if !info.IsDir() {
 		return nil
 	}
@@ -73,6 +72,7 @@ func (t *tree) filesAt(paths []string) (found []treeFile) {
 	}
 
 	for _, f := range t.files {
+		// Walk up from the file until we reach a wanted path or the root.
 		name := f.name
 		for !isWanted[name] && name != "." {
 			name = path.Dir(name)

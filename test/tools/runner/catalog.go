@@ -16,7 +16,7 @@ import (
 	"strings"
 )
 
-// The values of test.tier, besides the names of the areas.
+// Values of test.tier. It can also be the name of an area.
 const (
 	unit     = "unit"
 	mainPath = "main-path"
@@ -25,15 +25,16 @@ const (
 
 // test is a test function, a fuzz target or an example.
 type test struct {
-	pkg      string // folder, such as test/e2e
+	pkg      string // directory, such as test/e2e
 	name     string
 	tier     string
-	isRandom bool // its file draws random cases, or does more without the flag -short
+	isRandom bool // its file generates random cases, or does more work without -short
 }
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
 
-// findTests reads all tests of a module and their marks (package tier) from the source. An invalid mark is an error.
+// findTests finds all of a module's tests, and reads their marks (see package tier) from the source. An invalid mark is
+// an error.
 func findTests(module fs.FS) (all []test, err error) {
 	err = fs.WalkDir(module, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -50,6 +51,7 @@ func findTests(module fs.FS) (all []test, err error) {
 		return err
 	})
 
+	// A test without a mark takes its tier from TestMain. If that has none either, it's a unit test.
 	isMain := func(t test) bool { return t.name == "TestMain" }
 	packageTiers := map[string]string{}
 	for _, t := range all {
@@ -64,12 +66,13 @@ func findTests(module fs.FS) (all []test, err error) {
 	return slices.DeleteFunc(all, isMain), err
 }
 
+// isWithoutPackages reports whether findTests should skip a directory, because it holds none of the module's packages.
 func isWithoutPackages(dir string) bool {
 	base := path.Base(dir)
 	return dir == "build" || base == "testdata" || base == "node_modules" || base[0] == '_' || base[0] == '.' && dir != "."
 }
 
-// readTests returns the tests of a file, including TestMain. The tier of a test without a mark is empty.
+// readTests returns the tests in a file, including TestMain. A test without a mark has an empty tier.
 func readTests(module fs.FS, name string) (found []test, err error) {
 	source, err := fs.ReadFile(module, name)
 	if err != nil {
@@ -91,6 +94,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 			body = function.Body.List
 		}
 
+		// Check other declarations too, so that a mark in a helper is reported.
 		tier, err := readMark(declaration, body)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", positions.Position(declaration.Pos()), err)
@@ -103,7 +107,8 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 	return found, nil
 }
 
-// readMark returns the tier that a declaration names, if any. The mark must be one of the statements in body.
+// readMark returns the tier that a declaration is marked with, if any. There can be only one mark, and it must be one
+// of the statements in body.
 func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 	for node := range ast.Preorder(declaration) {
 		statement, ok := node.(*ast.ExprStmt)
@@ -124,7 +129,7 @@ func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 	return tier, nil
 }
 
-// tierOfCall returns the empty string if an expression isn't a mark.
+// tierOfCall returns the tier that a mark names, or "" if the expression isn't a mark.
 func tierOfCall(expression ast.Expr) (string, error) {
 	call, ok := expression.(*ast.CallExpr)
 	if !ok || len(call.Args) == 0 {

@@ -17,15 +17,16 @@ func isolate() {
 	_ = os.Setenv("LC_ALL", "C.UTF-8")
 }
 
-// makeHome creates an empty home directory, so that tests neither read nor change the user's settings for git, berth and
-// other programs. It also returns the variables that lead tests there. The caller removes the directory.
+// makeHome creates an empty home directory, so that tests neither read nor change the user's settings for git, berth
+// and other programs. It also returns the variables that point tests at it. The caller must remove the directory.
 func (r *runner) makeHome() (dir string, env []string, err error) {
-	// Go keeps its settings and caches, whose default places are in the real home directory.
+	// Go should keep using its settings and caches, which default to places in the real home directory.
 	names := []string{"GOROOT", "GOENV", "GOPATH", "GOCACHE", "GOMODCACHE"}
 	output, err := r.output(append([]string{"go", "env"}, names...)...)
 	if err != nil {
 		return "", nil, err
 	}
+
 	values := strings.Split(output, "\n")
 	if len(values) != len(names) {
 		return "", nil, fmt.Errorf("unexpected output of go env: %q", output)

@@ -9,12 +9,12 @@ import (
 // record is what "go test -json" has reported about a test, a subtest, or the package itself.
 type record struct {
 	name   string // empty for the package
-	end    string // pass, fail or skip; empty: it hasn't ended
+	end    string // "pass", "fail" or "skip", or empty if it hasn't finished
 	output strings.Builder
 }
 
-// parseEvents returns the record of the package, and the records of the tests in the order of their starts. Lines that
-// aren't events, such as messages of the go command, count as output of the package.
+// parseEvents returns the package's record, and the tests' records in the order they started. Lines that aren't events,
+// such as messages from the go command, count as the package's output.
 func parseEvents(events string) (pkg *record, tests []*record) {
 	byName := map[string]*record{"": {}}
 	for line := range strings.Lines(events) {
@@ -43,7 +43,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 	return byName[""], tests
 }
 
-// skipReason returns the first line of the last message of a skipped test, which is that of t.Skip.
+// skipReason returns the first line of a skipped test's last message, which is the one from t.Skip.
 func (r *record) skipReason() string {
 	reason := "no reason given"
 	for line := range strings.Lines(r.output.String()) {
@@ -54,11 +54,12 @@ func (r *record) skipReason() string {
 	return reason
 }
 
-// readEvents judges a run of "go test -json" that had to run the given tests, and returns the output of all that has
-// failed. A test that didn't start has failed too.
+// readEvents evaluates the output of "go test -json" for the named tests. It returns the result, and the output of
+// everything that failed. A test that didn't start counts as a failure too.
 func readEvents(module fs.FS, pkg string, names []string, e execution) (found result, failedOutput string) {
 	outside, records := parseEvents(e.output)
 	found.CPU = e.cpu
+
 	var missing []string
 	hasCrashed := false
 	for _, name := range names {
@@ -80,6 +81,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 	}
 
+	// The package itself has failed if its process failed and ordinary test failures don't explain that.
 	output := outside.output.String()
 	switch {
 	case e.err != nil && (len(found.Failed) == 0 || hasCrashed || crash.MatchString(output)):
@@ -95,13 +97,13 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 	return found, failedOutput
 }
 
-// verdict is the sum of the records of a test and its subtests.
+// verdict summarizes the records of a test and its subtests.
 type verdict struct {
 	hasStarted   bool
 	passed       int
-	leftOut      []string // reasons
-	failedOutput string   // empty: nothing has failed
-	incomplete   bool     // the test or a subtest didn't end
+	leftOut      []string // the reason for each skip
+	failedOutput string   // empty if nothing failed
+	incomplete   bool     // the test or a subtest didn't finish
 }
 
 func judgeTest(name string, records []*record) (v verdict) {

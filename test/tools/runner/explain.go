@@ -9,28 +9,31 @@ import (
 	"strings"
 )
 
-// maxWhyLines is the length of the explanation of a failure.
+// maxWhyLines is the maximum number of lines in a failure's explanation.
 const maxWhyLines = 10
 
 var (
-	// crash matches the report of a data race or a panic, also inside the log of a daemon.
+	// crash matches the report of a data race or a panic, even inside a daemon's log.
 	crash = regexp.MustCompile(`WARNING: DATA RACE|race detected|\bpanic(:|=| serving)|fatal error: `)
-	// toolFailure matches the line with which testscript, goleak and Node.js begin to describe a failure.
+	// toolFailure matches the first line of a failure report from testscript, goleak or Node.js.
 	toolFailure = regexp.MustCompile(`^\s*(FAIL: |goleak: |found unexpected goroutines|not ok |✖ failing tests)`)
-	// message matches the first line of a message of a test, such as "    main_test.go:12: timeout".
+	// message matches the first line of a test's message, such as "    main_test.go:12: timeout".
 	message = regexp.MustCompile(`^\s+(\S+\.go):(\d+): `)
+	// logCall matches source code that calls t.Log or t.Logf.
 	logCall = regexp.MustCompile(`\.Logf?\(`)
 )
 
-// explainTest returns the lines of a test's output that most likely say why the test has failed.
+// explainTest returns the lines of a test's output that most likely say why it failed.
 func explainTest(module fs.FS, pkg, output string) []string {
 	return excerpt(output, func(line string) bool { return isErrorMessage(module, pkg, line) })
 }
 
-// explainExit is explainTest for a process that has ended with an error.
+// explainExit is like explainTest, but for a process that exited with an error.
 func explainExit(output string, err error) []string { return excerpt(output + err.Error()) }
 
-// excerpt returns the lines from the first one that tells a cause, or else the last lines.
+// excerpt returns up to maxWhyLines lines of output, starting at the first one that looks like a cause. It looks for
+// crashes first, then for tool failures, and then for each of moreCauses. If nothing matches, it returns the last
+// lines.
 func excerpt(output string, moreCauses ...func(line string) bool) []string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' })
 	for _, isCause := range append([]func(string) bool{crash.MatchString, toolFailure.MatchString}, moreCauses...) {
@@ -41,15 +44,16 @@ func excerpt(output string, moreCauses ...func(line string) bool) []string {
 	return lines[max(len(lines)-maxWhyLines, 0):]
 }
 
-// isErrorMessage reports whether a line begins a message that doesn't come from t.Log. Only the source tells the
-// difference.
+// isErrorMessage reports whether a line starts a message that didn't come from t.Log. The output looks the same either
+// way, so it has to check the source.
 func isErrorMessage(module fs.FS, pkg, line string) bool {
 	place := message.FindStringSubmatch(line)
 	if place == nil {
 		return false
 	}
+
 	source, _ := fs.ReadFile(module, path.Join(pkg, place[1])) // empty if the file belongs to another package
-	number, _ := strconv.Atoi(place[2])
-	lines := strings.Split("\n"+string(source), "\n") // the first line has the number 1
+	number, _ := strconv.Atoi(place[2])                        // the pattern only matches digits
+	lines := strings.Split("\n"+string(source), "\n")          // padded, because line numbers start at 1
 	return number >= len(lines) || !logCall.MatchString(lines[number])
 }

@@ -1,11 +1,11 @@
-// Command runner runs the tests of a tier, and prints in its last lines what has failed and why. The Makefile calls it in the
-// root folder of the module. docs/internals/testing.md describes the tiers.
+// Command runner runs the tests of a tier, and ends with a summary of what failed and why. The Makefile calls it from
+// the module's root directory. docs/internals/testing.md describes the tiers.
 //
-//	runner unit            the unit tests
-//	runner test FILE       the unit tests and the main path; saves the result in FILE
-//	runner gate [FILE]     the tests of the gate; first judges the result of "runner test" in FILE
-//	runner full [AREA…]    these areas, or all
-//	runner torture [AREA…] the same with larger sizes and more areas
+//	runner unit            runs the unit tests
+//	runner test FILE       runs the unit tests and the main path, and saves the result in FILE
+//	runner gate [FILE]     checks the result of "runner test" in FILE, and then runs the gate's tests
+//	runner full [AREA…]    runs the given areas, or all of them
+//	runner torture [AREA…] is like full, with larger sizes and more areas
 //	runner list            prints each test with its tier or area
 package main
 
@@ -41,7 +41,7 @@ func main() {
 
 var errUsage = errors.New("usage: runner unit | test FILE | gate [FILE] | full [AREA…] | torture [AREA…] | list")
 
-// execute runs a command line. A failed test is in the runner's result, and isn't an error.
+// execute runs a command line. Failed tests are recorded in the runner's result, not returned as an error.
 func (r *runner) execute(args []string) (err error) {
 	if len(args) == 0 {
 		return errUsage

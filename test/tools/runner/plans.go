@@ -8,13 +8,15 @@ import (
 	"time"
 )
 
+// inTiers returns a filter that selects the tests in the given tiers or areas.
 func inTiers(tiers ...string) func(test) bool {
 	return func(t test) bool { return slices.Contains(tiers, t.tier) }
 }
 
-// gateBatch returns the batch for tests of "make test" or the gate: small sizes and fixed seeds.
+// gateBatch returns the batch for a tier of "make test" or the gate. It uses small sizes and fixed seeds.
 func gateBatch(tier string) batch {
-	timeout := "-test.timeout=6m" // of one package; Go then prints where a test hangs
+	// The timeout applies to each package. When it expires, Go prints where the test is stuck.
+	timeout := "-test.timeout=6m"
 	if tier == gate {
 		timeout = "-test.timeout=15m"
 	}
@@ -29,10 +31,11 @@ func gateBatch(tier string) batch {
 	}
 }
 
-// maxPackagesAtOnce limits the memory that tests use on a machine with many cores. Each package already uses all of them.
+// maxPackagesAtOnce limits the memory that tests use on a machine with many cores. Each package already uses all of
+// the cores.
 const maxPackagesAtOnce = 8
 
-// runUnitTests also turns on the cache, which the gate and the areas don't use.
+// runUnitTests runs the Go and web unit tests. It also turns on the cache, which the gate and the areas don't use.
 func (r *runner) runUnitTests() {
 	var err error
 	if r.cache, err = r.openCache(); err != nil {
@@ -40,12 +43,12 @@ func (r *runner) runUnitTests() {
 		r.addNote("test cache unavailable: %v", err)
 	}
 	b := gateBatch(unit)
-	b.packagesAtOnce = min(goruntime.GOMAXPROCS(0)+1, maxPackagesAtOnce) // some tests wait for sockets and processes
+	b.packagesAtOnce = min(goruntime.GOMAXPROCS(0)+1, maxPackagesAtOnce)
 	r.runBatch(b)
 	r.CPU += r.runScript("npm test --silent --prefix web")
 }
 
-// simrack is the package with whole clusters in simulated time.
+// simrack is the package that tests whole clusters in simulated time.
 const simrack = "test/simrack"
 
 func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
@@ -58,7 +61,8 @@ var gateSteps = []step{
 	script("make cluster-demo"),
 }
 
-// runGate stops after the first step that fails. testResult is the file of "runner test"; empty: there is none.
+// runGate runs the gate's steps, and stops after the first one that fails. testResult is the file that "runner test"
+// saved, or empty if there is none.
 func (r *runner) runGate(testResult string) error {
 	if testResult != "" {
 		if err := r.load(testResult); err != nil {
@@ -67,7 +71,7 @@ func (r *runner) runGate(testResult string) error {
 		if r.Cached > 0 {
 			return fmt.Errorf("%s includes cached results: remove %s and run make test again", testResult, cacheDir)
 		}
-		r.CPU = 0 // "make test" has reported its own
+		r.CPU = 0 // "make test" has already reported its CPU time
 	}
 
 	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
@@ -76,19 +80,22 @@ func (r *runner) runGate(testResult string) error {
 	return nil
 }
 
-// passesGate judges the result so far by the rules of the gate.
+// passesGate applies the gate's rules to the result so far, and reports whether it passes. Skipped tests count as
+// failures, and failed tests may be retried.
 func (r *runner) passesGate() bool {
 	r.refuseLeftOut()
 	r.repeatFailed()
 	return len(r.Failed) == 0
 }
 
-// area is a part of "make test-full". The tests whose mark names the area run between the steps before and after.
+// area is a part of "make test-full". It runs the steps in before, the tests marked with its name, and then the steps
+// in after.
 type area struct {
 	name          string
 	before, after []step
 }
 
+// A step runs a script or a batch of tests, and records the outcome in the runner.
 type step func(*runner)
 
 func script(line string) step { return func(r *runner) { r.runScript(line) } }
@@ -166,12 +173,13 @@ var areas = []area{
 	}},
 }
 
-// isForRaceDetector leaves out those tests of "make test-full" in which the detector would see little code of berthd.
+// isForRaceDetector selects the tests to run with the race detector. It leaves out the tests of "make test-full" in
+// which the detector would see little of berthd's code.
 func isForRaceDetector(t test) bool {
 	return inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
 }
 
-// tortureAreas has two more areas, each of which takes an hour.
+// tortureAreas adds two more areas, each of which takes an hour.
 var tortureAreas = slices.Concat(areas, []area{
 	{name: "vm-cluster", after: []step{script("make prepare-vm deb jupyter-image && go run ./test/vm -cluster")}},
 	{name: "fleet", after: []step{
@@ -179,7 +187,7 @@ var tortureAreas = slices.Concat(areas, []area{
 	}},
 })
 
-// fuzz gives each fuzz target 20,000 random inputs, and in "make torture" ten times as many.
+// fuzz gives each fuzz target 20,000 random inputs, or ten times as many in "make torture".
 func (r *runner) fuzz() {
 	for _, t := range r.tests {
 		if strings.HasPrefix(t.name, "Fuzz") {
@@ -199,13 +207,14 @@ func findArea(all []area, name string) (area, error) {
 	return area{}, fmt.Errorf("there is no area %q: choose one of %s", name, strings.Join(names, ", "))
 }
 
-// runAreas runs the named areas, or all, and notes a line for each area.
+// runAreas runs the named areas, or all of them if names is empty. It adds a line to the summary for each.
 func (r *runner) runAreas(all []area, names []string) error {
 	for _, name := range names {
 		if _, err := findArea(all, name); err != nil {
 			return err
 		}
 	}
+
 	for _, a := range all {
 		if len(names) == 0 || slices.Contains(names, a.name) {
 			r.runArea(a)
@@ -228,7 +237,6 @@ func (r *runner) runArea(a area) {
 	if len(r.Failed) > failed || r.ctx.Err() != nil {
 		verdict = "FAILED"
 	}
-
 	r.addNote("area %-10s commit %s  %-6s %5d passed, %d failed in %s",
 		a.name, strings.TrimSpace(string(commit)), verdict, r.Passed-passed, len(r.Failed)-failed, time.Since(began).Round(time.Second))
 }

@@ -9,18 +9,18 @@ import (
 	"berth/test/support/tier"
 )
 
-// maxByChance is the number of tests that may fail by chance in one run of the gate.
+// maxByChance is how many flaky failures one run of the gate tolerates.
 const maxByChance = 3
 
-// invariantPackages matches the packages that keep writes, holders and money right. Their tests don't depend on real
-// time, so each failure counts as a broken invariant.
+// invariantPackages matches the packages that are responsible for writes, GPU holders and money. Their tests don't
+// depend on real time, so every failure counts as a broken invariant.
 var invariantPackages = regexp.MustCompile(`^((state|scheduler)(/.*)?|agent|cluster/leader|cluster/raftstore)$`)
 
-// neverByChance matches the output of a failure that shows a fault of berth, however rare it is.
+// neverByChance matches the output of a failure that shows a bug in berth, however rarely it happens.
 var neverByChance = regexp.MustCompile(crash.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
 
-// repeatFailed runs each failed test again. A test that passes then has failed by chance. Nothing is
-// repeated if the gate fails anyway.
+// repeatFailed reruns the failed tests, and moves those that now pass to ByChance. It reruns nothing if the gate would
+// fail anyway.
 func (r *runner) repeatFailed() {
 	switch {
 	case slices.ContainsFunc(r.Failed, func(p problem) bool {
@@ -39,8 +39,9 @@ func (r *runner) repeatFailed() {
 	}
 }
 
-// passesAgain runs a test alone, and then with the other tests of its package: they may be the cause, and a package
-// looks for leaks only after all its tests have passed.
+// passesAgain reruns a test alone and then with the rest of its package, and reports whether it passed both times. The
+// second run is needed because the other tests may be the cause, and because a package only checks for leaks after all
+// of its tests have passed.
 func (r *runner) passesAgain(p problem) bool {
 	i := slices.IndexFunc(r.tests, func(t test) bool { return t.pkg == p.Where && t.name == p.Test })
 	if i < 0 {

@@ -10,21 +10,21 @@ import (
 
 // result is the outcome of tests and scripts.
 type result struct {
-	Passed   int // tests and subtests
-	Cached   int // of those passed, the number that didn't have to run
+	Passed   int // number of tests and subtests that passed
+	Cached   int // how many of Passed came from the cache
 	Failed   []problem
-	LeftOut  []problem
-	ByChance []problem     // failed once, and then passed alone
-	CPU      time.Duration // used by the tests; reported, but never a reason to fail
-	Notes    []string      // lines for the summary
+	LeftOut  []problem     // skipped tests
+	ByChance []problem     // flaky tests, which failed once and then passed
+	CPU      time.Duration // CPU time used by the tests, which is reported but never causes a failure
+	Notes    []string      // extra lines for the summary
 }
 
 // problem is a test, a package or a script that hasn't passed.
 type problem struct {
-	Where         string // package or script
-	Test          string // empty: the problem isn't that of one test
+	Where         string // the package or script
+	Test          string // empty unless the problem is with a single test
 	Why           []string
-	MayBeByChance bool
+	MayBeByChance bool // the failure could be a flake, so the gate may retry the test
 }
 
 func (r *result) add(other result) {
@@ -34,7 +34,7 @@ func (r *result) add(other result) {
 	r.CPU += other.CPU
 }
 
-// addNewFailures leaves out the tests that are already listed as failed.
+// addNewFailures adds problems to Failed, except for tests that are already listed there.
 func (r *result) addNewFailures(problems []problem) {
 	for _, p := range problems {
 		if !slices.ContainsFunc(r.Failed, func(listed problem) bool { return listed.Where == p.Where && listed.Test == p.Test }) {
@@ -57,7 +57,7 @@ func (r *result) status() string {
 	return "ok"
 }
 
-// refuseLeftOut counts the tests that were left out as failed.
+// refuseLeftOut turns all skipped tests into failures.
 func (r *result) refuseLeftOut() {
 	for _, p := range r.LeftOut {
 		p.Why = []string{"it must run here, but was left out: " + p.Why[0]}
@@ -66,7 +66,7 @@ func (r *result) refuseLeftOut() {
 	r.LeftOut = nil
 }
 
-// save writes the result to a file, unless an interrupt has made the result incomplete.
+// save writes the result to a file, unless an interrupt has left it incomplete.
 func (r *runner) save(file string) error {
 	text, err := json.MarshalIndent(r.result, "", "\t")
 	if err != nil || r.ctx.Err() != nil {

@@ -15,14 +15,14 @@ import (
 	"time"
 )
 
-// logDir has the whole output of each package and each script.
+// logDir holds the full output of each package and script.
 const logDir = "build/test-logs"
 
 // runner runs tests and scripts, and collects their results.
 type runner struct {
 	ctx   context.Context
 	dir   string   // the module's root, absolute and without symlinks
-	env   []string // of all commands
+	env   []string // the environment of every command
 	tests []test
 	cache *cache
 	began time.Time
@@ -50,6 +50,7 @@ func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) 
 	return r, os.MkdirAll(filepath.Join(dir, logDir), 0o755)
 }
 
+// command returns a command that runs in the module's root and is interrupted when the runner's context is done.
 func (r *runner) command(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
 	cmd.Dir = r.dir
@@ -71,10 +72,10 @@ func (r *runner) output(args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// execution describes a command that has ended.
+// execution describes a command that has finished.
 type execution struct {
 	output    string
-	wall, cpu time.Duration // cpu includes the child processes that the command has waited for
+	wall, cpu time.Duration // cpu includes the child processes that the command waited for
 	err       error
 }
 
@@ -105,7 +106,7 @@ func (r *runner) printStatus(status, name string, e execution) {
 	fmt.Fprintf(r.out, "%-8s %6.1f s %6.1f CPU-s  %s\n", status, e.wall.Seconds(), e.cpu.Seconds(), name)
 }
 
-// runScript runs a line of bash and returns its processor time. The output is printed only after a failure.
+// runScript runs a line of bash and returns its CPU time. It prints the output only if the script fails.
 func (r *runner) runScript(line string) time.Duration {
 	if r.ctx.Err() != nil {
 		return 0

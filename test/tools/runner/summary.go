@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// maxSummaryLines leaves room for the messages of make and .ci/run in the last 40 lines, which may be all that a reader
-// of a CI log gets.
+// maxSummaryLines keeps the summary, plus the messages from make and .ci/run, within the last 40 lines. That may be all
+// of a CI log that a reader gets to see.
 const maxSummaryLines = 35
 
 func (r *runner) printSummary() {
@@ -44,7 +44,7 @@ func describe(label string, problems []problem) (blocks [][]string) {
 	return blocks
 }
 
-// shorten gives each block the same share of maxLines. The last line has the titles of the blocks that don't fit.
+// shorten gives each block an equal share of maxLines. If some blocks don't fit, the last line lists their titles.
 func shorten(blocks [][]string, maxLines int) (lines []string) {
 	const minBlockLines = 3
 	shown := min(len(blocks), max((maxLines-1)/minBlockLines, 1))
@@ -56,16 +56,15 @@ func shorten(blocks [][]string, maxLines int) (lines []string) {
 	for _, block := range blocks[shown:] {
 		titles = append(titles, block[0])
 	}
-
 	if len(titles) > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more: %s", len(titles), strings.Join(titles, ", ")))
 	}
 	return lines
 }
 
-// describeLeftOut returns two lines for each reason.
+// describeLeftOut returns two lines for each reason that tests were skipped: the affected packages, and the reason.
 func describeLeftOut(problems []problem) (lines []string) {
-	counts := map[string]map[string]int{} // by reason and package
+	counts := map[string]map[string]int{} // keyed by reason, then by package
 	for _, p := range problems {
 		if counts[p.Why[0]] == nil {
 			counts[p.Why[0]] = map[string]int{}
