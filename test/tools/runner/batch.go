@@ -37,7 +37,8 @@ func (r *runner) runBatch(b batch) {
 	}
 
 	fmt.Fprintf(r.out, "== tests: %s\n", b.name)
-	if r.dropCached(b, names); len(names) == 0 {
+	r.dropCached(b, names)
+	if len(names) == 0 {
 		return
 	}
 
@@ -46,7 +47,10 @@ func (r *runner) runBatch(b batch) {
 		scripts, _ := filepath.Glob(filepath.Join(r.dir, pkg, "testdata/*/*.txtar")) // the pattern is valid
 		return len(names[pkg]) + 10*len(scripts)
 	}
-	packages := slices.SortedFunc(maps.Keys(names), func(a, b string) int { return cmp.Or(size(b)-size(a), cmp.Compare(a, b)) })
+	packages := slices.SortedFunc(maps.Keys(names), func(a, b string) int {
+		return cmp.Or(size(b)-size(a), cmp.Compare(a, b))
+	})
+
 	fmt.Fprintf(r.out, "building %s\n", countPackages(len(packages)))
 	built := r.build(b, packages)
 	defer os.RemoveAll(built.dir)
@@ -67,7 +71,9 @@ func (r *runner) runBatch(b batch) {
 		if built.paths[pkg] == "" {
 			continue // the package didn't build
 		}
-		if slots <- struct{}{}; r.ctx.Err() != nil {
+
+		slots <- struct{}{}
+		if r.ctx.Err() != nil {
 			break
 		}
 
@@ -129,11 +135,15 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 			args = append(args, strings.Fields(withoutRoot)...)
 		}
 	}
-	args = append(args, built.paths[pkg], "-test.v=test2json", "-test.paniconexit0", "-test.timeout=3h", "-test.run=^("+strings.Join(names, "|")+")$")
+
+	runFlag := "-test.run=^(" + strings.Join(names, "|") + ")$"
+	args = append(args, built.paths[pkg], "-test.v=test2json", "-test.paniconexit0", "-test.timeout=3h", runFlag)
 	if r.cache != nil {
 		args = append(args, "-test.testlogfile="+accessLog)
 	}
-	cmd := r.command(append(args, b.flags...)...)
+	args = append(args, b.flags...)
+
+	cmd := r.command(args...)
 	cmd.Dir = dir
 	if b.hasMinimalEnv {
 		cmd.Env = minimalEnv(cmd.Env)
@@ -156,7 +166,8 @@ func (r *runner) convertToEvents(built binaries, e execution) execution {
 	convert := exec.CommandContext(context.WithoutCancel(r.ctx), built.test2json)
 	convert.Stdin = strings.NewReader(e.output)
 	events, err := convert.Output()
-	e.output, e.err = string(events), errors.Join(e.err, err)
+	e.output = string(events)
+	e.err = errors.Join(e.err, err)
 	return e
 }
 
@@ -167,18 +178,45 @@ const withoutRoot = "unshare --map-user=1000 --map-group=1000"
 // namespaces are unavailable, if the source or Go is in another user's directory, or if UID 1000 has no name, which ssh
 // requires.
 func (r *runner) canGiveUpRoot() bool {
-	return os.Geteuid() == 0 && r.command("sh", "-c", "getent passwd 1000 && "+withoutRoot+` test -w "$PWD" -a -x "$(command -v go)"`).Run() == nil
+	if os.Geteuid() != 0 {
+		return false
+	}
+	check := "getent passwd 1000 && " + withoutRoot + ` test -w "$PWD" -a -x "$(command -v go)"`
+	err := r.command("sh", "-c", check).Run()
+	return err == nil
 }
 
 // makeMemoryDir creates an in-memory directory for a package's temporary files, if possible. On a busy disk, a single
 // write can take longer than a cluster's election timeout.
 func makeMemoryDir(pkg string) (dir string, ok bool) {
-	const memory, minFreeBytes = "/dev/shm", 2 << 30
-	var stat unix.Statfs_t
-	if top, _, _ := strings.Cut(pkg, "/"); top == "runtime" || top == "test" && pkg != simrack || unix.Statfs(memory, &stat) != nil ||
-		stat.Flags&unix.ST_NOEXEC != 0 || stat.Bavail*uint64(stat.Bsize) < minFreeBytes {
+	const (
+		memory       = "/dev/shm"
+		minFreeBytes = 2 << 30
+	)
+
+	// Packages that may start containers need a real disk.
+	top, _, _ := strings.Cut(pkg, "/")
+	mayStartContainers := top == "runtime" || (top == "test" && pkg != simrack)
+	if mayStartContainers {
 		return "", false
 	}
+
+	var stat unix.Statfs_t
+	if err := unix.Statfs(memory, &stat); err != nil {
+		return "", false
+	}
+	noExec := stat.Flags&unix.ST_NOEXEC != 0
+	freeBytes := stat.Bavail * uint64(stat.Bsize)
+	if noExec || freeBytes < minFreeBytes {
+		return "", false
+	}
+
 	dir, err := os.MkdirTemp(memory, "")
-	return dir, err == nil && os.Chmod(dir, 0o755) == nil // some tests start programs as another user
+	if err != nil {
+		return dir, false
+	}
+
+	// Some tests start programs as another user.
+	err = os.Chmod(dir, 0o755)
+	return dir, err == nil
 }

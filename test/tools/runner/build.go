@@ -22,11 +22,13 @@ type binaries struct {
 func (r *runner) build(b batch, packages []string) binaries {
 	dir, err := os.MkdirTemp(filepath.Join(r.dir, "build"), "test-binaries-")
 	built := binaries{dir: dir, paths: map[string]string{}, test2json: filepath.Join(dir, "test2json")}
-	if err == nil { // "go tool" would compile the standard library again, with its own flags
-		_, err = r.output("go", "build", "-ldflags=-s -w", "-o", built.test2json, "cmd/test2json")
+	if err != nil {
+		r.Failed = append(r.Failed, problem{Where: "build", Why: []string{err.Error()}})
+		return built
 	}
 
-	if err != nil {
+	// Build test2json ourselves, because "go tool" would recompile the standard library with its own flags.
+	if _, err := r.output("go", "build", "-ldflags=-s -w", "-o", built.test2json, "cmd/test2json"); err != nil {
 		r.Failed = append(r.Failed, problem{Where: "build", Why: []string{err.Error()}})
 		return built
 	}
@@ -40,10 +42,12 @@ func (r *runner) build(b batch, packages []string) binaries {
 // buildGroup builds the packages' test binaries in dir and adds them to paths. It uses a single go command, because
 // starting one takes longer than most packages' tests.
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
-	args := slices.Concat([]string{"env"}, strings.Fields(os.Getenv("GO_ENV")), // from the Makefile
-		[]string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}, asPatterns(packages))
+	goEnv := strings.Fields(os.Getenv("GO_ENV")) // set by the Makefile
+	race := fmt.Sprint("-race=", b.isRace)
+	goTest := []string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", race, "-o", dir + "/"}
+	args := slices.Concat([]string{"env"}, goEnv, goTest, asPatterns(packages))
 	e := r.runLogged("build", r.command(args...))
-	status := "built"
+
 	var broken []string
 	for _, pkg := range packages {
 		binary := filepath.Join(dir, path.Base(pkg)+".test")
@@ -54,6 +58,7 @@ func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[st
 		}
 	}
 
+	status := "built"
 	if len(broken) > 0 {
 		status = "FAIL"
 		fmt.Fprint(r.out, e.output)
@@ -66,8 +71,10 @@ func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[st
 func groupByDistinctName(packages []string) (groups [][]string) {
 	seen := map[string]int{}
 	for _, pkg := range packages {
-		i := seen[path.Base(pkg)]
-		seen[path.Base(pkg)]++
+		// A package goes into the first group that doesn't have its base name yet.
+		base := path.Base(pkg)
+		i := seen[base]
+		seen[base]++
 		if i == len(groups) {
 			groups = append(groups, nil)
 		}

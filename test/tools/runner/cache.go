@@ -48,7 +48,8 @@ func (r *runner) openCache() (*cache, error) {
 		return nil, err
 	}
 
-	settings := fmt.Sprintln(toolchain, os.Geteuid(), describeEnv(minimalEnv(r.env)))
+	env := describeEnv(minimalEnv(r.env))
+	settings := fmt.Sprintln(toolchain, os.Geteuid(), env)
 	c := &cache{root: r.dir, settings: settings, tree: files, sources: sources}
 	return c, os.MkdirAll(filepath.Join(r.dir, cacheDir), 0o755)
 }
@@ -58,7 +59,9 @@ func (r *runner) openCache() (*cache, error) {
 func describeEnv(env []string) (lines []string) {
 	for _, variable := range env {
 		lines = append(lines, variable)
-		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "BERTH_") && filepath.IsAbs(value) {
+
+		name, value, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "BERTH_") && filepath.IsAbs(value) {
 			data, err := readTree(value)
 			lines = append(lines, fmt.Sprint(data.checksum([]string{"."}), err))
 		}
@@ -71,9 +74,13 @@ func (c *cache) lookup(b batch, pkg string) (passed int, ok bool) {
 	if c == nil {
 		return 0, false
 	}
-	var entry cacheEntry
+
 	text, err := os.ReadFile(c.file(b, pkg))
-	if err != nil || json.Unmarshal(text, &entry) != nil {
+	if err != nil {
+		return 0, false
+	}
+	var entry cacheEntry
+	if err := json.Unmarshal(text, &entry); err != nil {
 		return 0, false
 	}
 	return entry.Passed, entry.Checksum == c.checksum(pkg, entry.Accessed)
@@ -91,13 +98,16 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 	if err != nil || len(found.Failed) > 0 || len(found.LeftOut) > 0 {
 		return
 	}
-	if c.tree.wasEdited(c.paths(pkg, accessed)) { // it's unknown which version the tests saw
-		return
+	if c.tree.wasEdited(c.paths(pkg, accessed)) {
+		return // we can't tell which version the tests saw
 	}
 
-	if text, err := json.Marshal(cacheEntry{accessed, c.checksum(pkg, accessed), found.Passed}); err == nil {
-		_ = os.WriteFile(c.file(b, pkg), text, 0o644)
+	entry := cacheEntry{Accessed: accessed, Checksum: c.checksum(pkg, accessed), Passed: found.Passed}
+	text, err := json.Marshal(entry)
+	if err != nil {
+		return
 	}
+	_ = os.WriteFile(c.file(b, pkg), text, 0o644)
 }
 
 // file returns the path of a package's cache entry.
@@ -112,5 +122,6 @@ func (c *cache) paths(pkg string, accessed []string) []string {
 
 // checksum returns a checksum of all of a package's inputs.
 func (c *cache) checksum(pkg string, accessed []string) string {
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(c.settings+c.tree.checksum(c.paths(pkg, accessed)))))
+	files := c.tree.checksum(c.paths(pkg, accessed))
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(c.settings+files)))
 }

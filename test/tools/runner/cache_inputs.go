@@ -17,7 +17,8 @@ var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TZ|`
 // minimalEnv returns the variables that tests need, sorted. The cache can't tell which variables a child process
 // reads, so tests get only these, and all of them count as inputs.
 func minimalEnv(env []string) []string {
-	return slices.DeleteFunc(slices.Sorted(slices.Values(env)), func(v string) bool { return !testVariable.MatchString(v) })
+	sorted := slices.Sorted(slices.Values(env))
+	return slices.DeleteFunc(sorted, func(v string) bool { return !testVariable.MatchString(v) })
 }
 
 // readAccessLog returns the paths in the module that a test binary used. Package testing writes this log for Go's test
@@ -69,8 +70,9 @@ func namedPaths(root, pkg, testCode string) (paths []string) {
 
 // appendIfInModule appends name to paths, relative to root, unless it's outside root.
 func appendIfInModule(paths []string, root, name string) []string {
-	if relative, err := filepath.Rel(root, name); err == nil && filepath.IsLocal(relative) {
-		return append(paths, relative)
+	relative, err := filepath.Rel(root, name)
+	if err != nil || !filepath.IsLocal(relative) {
+		return paths
 	}
-	return paths
+	return append(paths, relative)
 }

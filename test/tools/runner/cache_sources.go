@@ -44,15 +44,17 @@ func (r *runner) listSources() (sources, error) {
 		return sources{}, err
 	}
 
-	all := sources{r.dir, map[string]listedPackage{}}
-	for decoder := json.NewDecoder(strings.NewReader(listing)); decoder.More(); {
+	all := sources{root: r.dir, packages: map[string]listedPackage{}}
+	decoder := json.NewDecoder(strings.NewReader(listing))
+	for decoder.More() {
 		var p listedPackage
 		if err := decoder.Decode(&p); err != nil {
 			return sources{}, fmt.Errorf("read the output of go list: %w", err)
 		}
 
 		prefix := p.Module.Path + "/"
-		p.Imports, p.TestImports = ownImports(prefix, p.Imports), ownImports(prefix, append(p.TestImports, p.XTestImports...))
+		p.Imports = ownImports(prefix, p.Imports)
+		p.TestImports = ownImports(prefix, append(p.TestImports, p.XTestImports...))
 		all.packages[strings.TrimPrefix(p.ImportPath, prefix)] = p
 	}
 	return all, nil
@@ -79,25 +81,26 @@ func ownImports(prefix string, imports []string) (dirs []string) {
 
 // withImports returns the given packages and everything that they import, directly or indirectly.
 func (s sources) withImports(dirs ...string) []string {
-	isUsed := map[string]bool{}
+	used := map[string]bool{}
 	var visit func(dirs []string)
 	visit = func(dirs []string) {
 		for _, dir := range dirs {
-			if !isUsed[dir] {
-				isUsed[dir] = true
+			if !used[dir] {
+				used[dir] = true
 				visit(s.packages[dir].Imports)
 			}
 		}
 	}
 
 	visit(dirs)
-	return slices.Collect(maps.Keys(isUsed))
+	return slices.Collect(maps.Keys(used))
 }
 
 // paths returns the inputs that are known before a package's tests run: its directory, the paths that its test code
 // names, and the sources of its test binary. If it builds programs, it also depends on the sources of all of them.
 func (s sources) paths(pkg string) []string {
-	used := s.withImports(append([]string{pkg}, s.packages[pkg].TestImports...)...)
+	direct := append([]string{pkg}, s.packages[pkg].TestImports...)
+	used := s.withImports(direct...)
 	code := s.readTestCode(pkg, used)
 	if runsScript.MatchString(code) {
 		return []string{"."} // a script may read any file
@@ -114,7 +117,8 @@ func (s sources) paths(pkg string) []string {
 
 	for _, dir := range s.withImports(used...) {
 		p := s.packages[dir]
-		paths = append(paths, inDir(dir, p.GoFiles, p.CgoFiles, p.IgnoredGoFiles, p.CFiles, p.HFiles, p.SFiles, p.EmbedFiles)...)
+		files := inDir(dir, p.GoFiles, p.CgoFiles, p.IgnoredGoFiles, p.CFiles, p.HFiles, p.SFiles, p.EmbedFiles)
+		paths = append(paths, files...)
 	}
 	return paths
 }

@@ -25,20 +25,27 @@ type treeFile struct {
 
 func readTree(root string) (*tree, error) {
 	t := &tree{root: root}
-	return t, t.add(".", nil)
+	err := t.add(".", nil)
+	return t, err
 }
 
 // add adds a file or directory to the snapshot. It follows symlinks, except those that lead back to one of its parents.
 func (t *tree) add(name string, parents []fs.FileInfo) error {
 	file := filepath.Join(t.root, name)
-	info, _ := os.Stat(file)
-	if info == nil || isGenerated(name) || slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) }) {
+	info, err := os.Stat(file)
+	if err != nil {
+		return nil // a dangling symlink, for example
+	}
+
+	loops := slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) })
+	if isGenerated(name) || loops {
 		return nil
 	}
 
 	if info.Mode().IsRegular() {
-		content, _ := os.ReadFile(file) // a test can't read it either
-		t.files = append(t.files, treeFile{name, info, fmt.Sprintf("%x", sha256.Sum256(content))})
+		content, _ := os.ReadFile(file) // if we can't read it, neither can a test
+		checksum := fmt.Sprintf("%x", sha256.Sum256(content))
+		t.files = append(t.files, treeFile{name: name, info: info, checksum: checksum})
 	}
 	if !info.IsDir() {
 		return nil
@@ -46,7 +53,8 @@ func (t *tree) add(name string, parents []fs.FileInfo) error {
 
 	entries, err := os.ReadDir(file)
 	for _, entry := range entries {
-		err = errors.Join(err, t.add(path.Join(name, entry.Name()), append(parents, info)))
+		child := path.Join(name, entry.Name())
+		err = errors.Join(err, t.add(child, append(parents, info)))
 	}
 	return err
 }
@@ -66,18 +74,18 @@ func (t *tree) checksum(paths []string) string {
 
 // filesAt returns the files at or below paths, always in the same order.
 func (t *tree) filesAt(paths []string) (found []treeFile) {
-	isWanted := map[string]bool{}
+	wanted := map[string]bool{}
 	for _, p := range paths {
-		isWanted[p] = true
+		wanted[p] = true
 	}
 
 	for _, f := range t.files {
 		// Walk up from the file until we reach a wanted path or the root.
 		name := f.name
-		for !isWanted[name] && name != "." {
+		for !wanted[name] && name != "." {
 			name = path.Dir(name)
 		}
-		if isWanted[name] {
+		if wanted[name] {
 			found = append(found, f)
 		}
 	}

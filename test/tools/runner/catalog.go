@@ -69,7 +69,13 @@ func findTests(module fs.FS) (all []test, err error) {
 // isWithoutPackages reports whether findTests should skip a directory, because it holds none of the module's packages.
 func isWithoutPackages(dir string) bool {
 	base := path.Base(dir)
-	return dir == "build" || base == "testdata" || base == "node_modules" || base[0] == '_' || base[0] == '.' && dir != "."
+	if dir == "build" || base == "testdata" || base == "node_modules" {
+		return true
+	}
+
+	// The go command ignores these names too.
+	hidden := base[0] == '.' && dir != "."
+	return hidden || base[0] == '_'
 }
 
 // readTests returns the tests in a file, including TestMain. A test without a mark has an empty tier.
@@ -85,7 +91,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 		return nil, err
 	}
 
-	isRandom := bytes.Contains(source, []byte("rapid.")) || bytes.Contains(source, []byte("testing.Short()"))
+	random := bytes.Contains(source, []byte("rapid.")) || bytes.Contains(source, []byte("testing.Short()"))
 	for _, declaration := range file.Decls {
 		var body []ast.Stmt
 		function, ok := declaration.(*ast.FuncDecl)
@@ -101,7 +107,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 		}
 
 		if isTest {
-			found = append(found, test{path.Dir(name), function.Name.Name, tier, isRandom})
+			found = append(found, test{pkg: path.Dir(name), name: function.Name.Name, tier: tier, isRandom: random})
 		}
 	}
 	return found, nil
@@ -116,15 +122,19 @@ func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 			continue
 		}
 
-		switch named, err := tierOfCall(statement.X); {
-		case err != nil:
+		named, err := tierOfCall(statement.X)
+		if err != nil {
 			return "", err
-		case named == "":
-		case tier != "" || !slices.Contains(body, ast.Stmt(statement)):
-			return "", errors.New("write one mark directly in the body of the test function, not in a helper, a subtest or a condition")
-		default:
-			tier = named
 		}
+		if named == "" {
+			continue
+		}
+
+		if tier != "" || !slices.Contains(body, ast.Stmt(statement)) {
+			return "", errors.New(
+				"write one mark directly in the body of the test function, not in a helper, a subtest or a condition")
+		}
+		tier = named
 	}
 	return tier, nil
 }
@@ -142,7 +152,8 @@ func tierOfCall(expression ast.Expr) (string, error) {
 	case "tier.Gate":
 		return gate, nil
 	case "tier.Full":
-		a, err := findArea(areas, strings.Trim(types.ExprString(call.Args[len(call.Args)-1]), `"`))
+		literal := types.ExprString(call.Args[len(call.Args)-1])
+		a, err := findArea(areas, strings.Trim(literal, `"`))
 		return a.name, err
 	}
 	return "", nil

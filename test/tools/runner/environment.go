@@ -36,7 +36,8 @@ func (r *runner) makeHome() (dir string, env []string, err error) {
 	}
 
 	// The go in PATH may belong to a version manager that needs the real home directory.
-	env = append(env, "PATH="+values[0]+"/bin:"+os.Getenv("PATH"))
+	goroot := values[0]
+	env = append(env, "PATH="+goroot+"/bin:"+os.Getenv("PATH"))
 
 	dir, err = os.MkdirTemp("/tmp", "berth-home-")
 	if err != nil {

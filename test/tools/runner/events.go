@@ -19,19 +19,22 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 	byName := map[string]*record{"": {}}
 	for line := range strings.Lines(events) {
 		var event struct{ Action, Test, Output string }
-		if json.Unmarshal([]byte(line), &event) != nil {
+		if err := json.Unmarshal([]byte(line), &event); err != nil {
 			event.Output = line
 		}
 
-		switch earlier := byName[event.Test]; {
-		case earlier != nil && event.Action == "run" && earlier.end == "pass": // with -count, a test that passes counts once
+		earlier := byName[event.Test]
+		switch {
+		case earlier != nil && event.Action == "run" && earlier.end == "pass":
+			// With -count, a test runs repeatedly. Reuse the record of a pass, so that the test counts only once.
 			*earlier = record{name: event.Test}
 		case earlier == nil || event.Action == "run":
 			byName[event.Test] = &record{name: event.Test}
 			tests = append(tests, byName[event.Test])
 		}
 
-		switch r := byName[event.Test]; event.Action {
+		r := byName[event.Test]
+		switch event.Action {
 		case "pass", "fail", "skip":
 			r.end = event.Action
 		default:
@@ -61,7 +64,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 	found.CPU = e.cpu
 
 	var missing []string
-	hasCrashed := false
+	crashed := false
 	for _, name := range names {
 		t := judgeTest(name, records)
 		if !t.hasStarted {
@@ -74,19 +77,26 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 
 		if t.failedOutput != "" {
-			found.Failed = append(found.Failed,
-				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.incomplete && !neverByChance.MatchString(t.failedOutput)})
+			found.Failed = append(found.Failed, problem{
+				Where:         pkg,
+				Test:          name,
+				Why:           explainTest(module, pkg, t.failedOutput),
+				MayBeByChance: !t.incomplete && !neverByChance.MatchString(t.failedOutput),
+			})
 			failedOutput += t.failedOutput
-			hasCrashed = hasCrashed || t.incomplete
+			crashed = crashed || t.incomplete
 		}
 	}
 
 	// The package itself has failed if its process failed and ordinary test failures don't explain that.
 	output := outside.output.String()
+	packageFailed := e.err != nil && (len(found.Failed) == 0 || crashed || crash.MatchString(output))
+
 	switch {
-	case e.err != nil && (len(found.Failed) == 0 || hasCrashed || crash.MatchString(output)):
-		// The cause comes first: the tests that it has interrupted can be many.
-		found.Failed = append([]problem{{Where: pkg, Why: explainExit(failedOutput+output, e.err)}}, found.Failed...)
+	case packageFailed:
+		// List the cause first, because it may have interrupted many tests.
+		cause := problem{Where: pkg, Why: explainExit(failedOutput+output, e.err)}
+		found.Failed = append([]problem{cause}, found.Failed...)
 		failedOutput += output
 	case len(missing) > 0:
 		found.Failed = append(found.Failed, problem{
@@ -108,7 +118,8 @@ type verdict struct {
 
 func judgeTest(name string, records []*record) (v verdict) {
 	for _, r := range records {
-		if top, _, _ := strings.Cut(r.name, "/"); top != name {
+		top, _, _ := strings.Cut(r.name, "/")
+		if top != name {
 			continue
 		}
 

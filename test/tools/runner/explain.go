@@ -29,19 +29,27 @@ func explainTest(module fs.FS, pkg, output string) []string {
 }
 
 // explainExit is like explainTest, but for a process that exited with an error.
-func explainExit(output string, err error) []string { return excerpt(output + err.Error()) }
+func explainExit(output string, err error) []string {
+	return excerpt(output + err.Error())
+}
 
 // excerpt returns up to maxWhyLines lines of output, starting at the first one that looks like a cause. It looks for
 // crashes first, then for tool failures, and then for each of moreCauses. If nothing matches, it returns the last
 // lines.
 func excerpt(output string, moreCauses ...func(line string) bool) []string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' })
-	for _, isCause := range append([]func(string) bool{crash.MatchString, toolFailure.MatchString}, moreCauses...) {
+
+	causes := append([]func(string) bool{crash.MatchString, toolFailure.MatchString}, moreCauses...)
+	for _, isCause := range causes {
 		if i := slices.IndexFunc(lines, isCause); i >= 0 {
 			return lines[i:min(i+maxWhyLines, len(lines))]
 		}
 	}
-	return lines[max(len(lines)-maxWhyLines, 0):]
+
+	if len(lines) > maxWhyLines {
+		return lines[len(lines)-maxWhyLines:]
+	}
+	return lines
 }
 
 // isErrorMessage reports whether a line starts a message that didn't come from t.Log. The output looks the same either

@@ -10,7 +10,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,18 +24,22 @@ func main() {
 	defer stop()
 
 	r, err := newRunner(ctx, ".", os.Stdout)
-	if err == nil {
-		err = r.execute(os.Args[1:])
-	}
-
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "tests:", err)
-		os.Exit(2)
+		fatal(err)
+	}
+	if err := r.execute(os.Args[1:]); err != nil {
+		fatal(err)
 	}
 
 	if len(r.Failed) > 0 {
 		os.Exit(1)
 	}
+}
+
+// fatal reports an error in the runner itself, as opposed to a failed test, and exits.
+func fatal(err error) {
+	fmt.Fprintln(os.Stderr, "tests:", err)
+	os.Exit(2)
 }
 
 var errUsage = errors.New("usage: runner unit | test FILE | gate [FILE] | full [AREA…] | torture [AREA…] | list")
@@ -47,7 +50,10 @@ func (r *runner) execute(args []string) (err error) {
 		return errUsage
 	}
 
-	switch command, args := args[0], args[1:]; {
+	command := args[0]
+	args = args[1:]
+
+	switch {
 	case command == "list":
 		for _, t := range r.tests {
 			fmt.Fprintf(r.out, "%s\t%s\t%s\n", t.tier, t.pkg, t.name)
@@ -59,8 +65,10 @@ func (r *runner) execute(args []string) (err error) {
 		r.runUnitTests()
 		r.runBatch(gateBatch(mainPath))
 		err = r.save(args[0])
-	case command == "gate" && len(args) <= 1:
-		err = r.runGate(cmp.Or(args...))
+	case command == "gate" && len(args) == 0:
+		err = r.runGate("")
+	case command == "gate" && len(args) == 1:
+		err = r.runGate(args[0])
 	case command == "full":
 		err = r.runAreas(areas, args)
 	case command == "torture":
@@ -69,9 +77,10 @@ func (r *runner) execute(args []string) (err error) {
 	default:
 		return errUsage
 	}
-
-	if err == nil {
-		r.printSummary()
+	if err != nil {
+		return err
 	}
-	return err
+
+	r.printSummary()
+	return nil
 }

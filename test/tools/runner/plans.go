@@ -37,11 +37,14 @@ const maxPackagesAtOnce = 8
 
 // runUnitTests runs the Go and web unit tests. It also turns on the cache, which the gate and the areas don't use.
 func (r *runner) runUnitTests() {
-	var err error
-	if r.cache, err = r.openCache(); err != nil {
-		r.cache = nil
+	opened, err := r.openCache()
+	if err != nil {
+		opened = nil
 		r.addNote("test cache unavailable: %v", err)
 	}
+	r.cache = opened
+
+	// Run one more package than there are CPUs, because some tests wait for sockets and processes.
 	b := gateBatch(unit)
 	b.packagesAtOnce = min(goruntime.GOMAXPROCS(0)+1, maxPackagesAtOnce)
 	r.runBatch(b)
@@ -74,8 +77,14 @@ func (r *runner) runGate(testResult string) error {
 		r.CPU = 0 // "make test" has already reported its CPU time
 	}
 
-	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
-		gateSteps[i](r)
+	if !r.passesGate() {
+		return nil
+	}
+	for _, step := range gateSteps {
+		step(r)
+		if !r.passesGate() {
+			break
+		}
 	}
 	return nil
 }
@@ -98,11 +107,16 @@ type area struct {
 // A step runs a script or a batch of tests, and records the outcome in the runner.
 type step func(*runner)
 
-func script(line string) step { return func(r *runner) { r.runScript(line) } }
-func tests(b batch) step      { return func(r *runner) { r.runBatch(b) } }
+func script(line string) step {
+	return func(r *runner) { r.runScript(line) }
+}
 
-// The image is built before the tests, because mmdebstrap has its own mount namespace, in which the volumes of running
-// tests would stay in use.
+func tests(b batch) step {
+	return func(r *runner) { r.runBatch(b) }
+}
+
+// jupyterImage builds the Jupyter image. It must run before the tests, because mmdebstrap has its own mount namespace,
+// which would keep the volumes of running tests busy.
 var jupyterImage = script("make jupyter-image")
 
 var areas = []area{
@@ -176,7 +190,10 @@ var areas = []area{
 // isForRaceDetector selects the tests to run with the race detector. It leaves out the tests of "make test-full" in
 // which the detector would see little of berthd's code.
 func isForRaceDetector(t test) bool {
-	return inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
+	if inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" {
+		return true
+	}
+	return t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
 }
 
 // tortureAreas adds two more areas, each of which takes an hour.
@@ -191,7 +208,8 @@ var tortureAreas = slices.Concat(areas, []area{
 func (r *runner) fuzz() {
 	for _, t := range r.tests {
 		if strings.HasPrefix(t.name, "Fuzz") {
-			r.runScript(fmt.Sprintf(`go test ./%s -vet=off -run '^$' -fuzz '^%s$' -fuzztime 20000${BERTH_TORTURE:+0}x`, t.pkg, t.name))
+			const format = `go test ./%s -vet=off -run '^$' -fuzz '^%s$' -fuzztime 20000${BERTH_TORTURE:+0}x`
+			r.runScript(fmt.Sprintf(format, t.pkg, t.name))
 		}
 	}
 }
@@ -225,18 +243,24 @@ func (r *runner) runAreas(all []area, names []string) error {
 
 func (r *runner) runArea(a area) {
 	began := time.Now()
-	passed := r.Passed
-	failed := len(r.Failed)
-	commit, _ := r.command("sh", "-c", "git describe --always --dirty || echo unknown").Output() // an archive has no commit
-	for _, step := range slices.Concat(a.before, []step{tests(batch{name: a.name, selects: inTiers(a.name)})}, a.after) {
+	passedBefore := r.Passed
+	failedBefore := len(r.Failed)
+
+	// A source archive has no commit, so the script falls back to "unknown" instead of failing.
+	commit, _ := r.command("sh", "-c", "git describe --always --dirty || echo unknown").Output()
+
+	marked := tests(batch{name: a.name, selects: inTiers(a.name)})
+	for _, step := range slices.Concat(a.before, []step{marked}, a.after) {
 		step(r)
 	}
-
 	r.refuseLeftOut()
+
+	passed := r.Passed - passedBefore
+	failed := len(r.Failed) - failedBefore
 	verdict := "ok"
-	if len(r.Failed) > failed || r.ctx.Err() != nil {
+	if failed > 0 || r.ctx.Err() != nil {
 		verdict = "FAILED"
 	}
 	r.addNote("area %-10s commit %s  %-6s %5d passed, %d failed in %s",
-		a.name, strings.TrimSpace(string(commit)), verdict, r.Passed-passed, len(r.Failed)-failed, time.Since(began).Round(time.Second))
+		a.name, strings.TrimSpace(string(commit)), verdict, passed, failed, time.Since(began).Round(time.Second))
 }

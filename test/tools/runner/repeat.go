@@ -17,23 +17,26 @@ const maxByChance = 3
 var invariantPackages = regexp.MustCompile(`^((state|scheduler)(/.*)?|agent|cluster/leader|cluster/raftstore)$`)
 
 // neverByChance matches the output of a failure that shows a bug in berth, however rarely it happens.
-var neverByChance = regexp.MustCompile(crash.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
+var neverByChance = regexp.MustCompile(
+	crash.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
 
 // repeatFailed reruns the failed tests, and moves those that now pass to ByChance. It reruns nothing if the gate would
 // fail anyway.
 func (r *runner) repeatFailed() {
-	switch {
-	case slices.ContainsFunc(r.Failed, func(p problem) bool {
-		return !p.MayBeByChance || invariantPackages.MatchString(p.Where)
-	}):
+	isFinal := func(p problem) bool { return !p.MayBeByChance || invariantPackages.MatchString(p.Where) }
+	if slices.ContainsFunc(r.Failed, isFinal) {
 		r.addNote("not repeated: a race, a panic, an invariant, an attack, a skip and a failure outside of a test get no second chance")
 		return
-	case len(r.Failed)+len(r.ByChance) > maxByChance:
+	}
+	if len(r.Failed)+len(r.ByChance) > maxByChance {
 		r.addNote("not repeated: more than %d tests have failed", maxByChance)
 		return
 	}
 
-	for len(r.Failed) > 0 && r.passesAgain(r.Failed[0]) {
+	for len(r.Failed) > 0 {
+		if !r.passesAgain(r.Failed[0]) {
+			return
+		}
 		r.ByChance = append(r.ByChance, r.Failed[0])
 		r.Failed = r.Failed[1:]
 	}
@@ -54,9 +57,12 @@ func (r *runner) passesAgain(p problem) bool {
 	built := r.build(b, []string{p.Where})
 	defer os.RemoveAll(built.dir)
 
-	for _, names := range [][]string{{p.Test}, r.namesByPackage(b)[p.Where]} {
+	alone := []string{p.Test}
+	wholePackage := r.namesByPackage(b)[p.Where]
+	for _, names := range [][]string{alone, wholePackage} {
 		again := r.runPackage(b, built, p.Where, names)
-		if again.refuseLeftOut(); len(again.Failed) > 0 {
+		again.refuseLeftOut()
+		if len(again.Failed) > 0 {
 			r.addNewFailures(again.Failed)
 			r.addNote("%s was repeated, and its package failed again", p.Test)
 			return false

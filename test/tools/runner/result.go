@@ -37,7 +37,8 @@ func (r *result) add(other result) {
 // addNewFailures adds problems to Failed, except for tests that are already listed there.
 func (r *result) addNewFailures(problems []problem) {
 	for _, p := range problems {
-		if !slices.ContainsFunc(r.Failed, func(listed problem) bool { return listed.Where == p.Where && listed.Test == p.Test }) {
+		sameTest := func(listed problem) bool { return listed.Where == p.Where && listed.Test == p.Test }
+		if !slices.ContainsFunc(r.Failed, sameTest) {
 			r.Failed = append(r.Failed, p)
 		}
 	}
@@ -69,8 +70,11 @@ func (r *result) refuseLeftOut() {
 // save writes the result to a file, unless an interrupt has left it incomplete.
 func (r *runner) save(file string) error {
 	text, err := json.MarshalIndent(r.result, "", "\t")
-	if err != nil || r.ctx.Err() != nil {
+	if err != nil {
 		return err
+	}
+	if r.ctx.Err() != nil {
+		return nil
 	}
 	return os.WriteFile(file, text, 0o644)
 }

@@ -34,9 +34,10 @@ type runner struct {
 
 func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) {
 	dir, err := filepath.Abs(dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
+	if err != nil {
+		return nil, err
 	}
+	dir, err = filepath.EvalSymlinks(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +84,8 @@ var notInFileNames = regexp.MustCompile(`\W+`)
 
 // runLogged runs a command. Its output goes to a file in logDir, where people can follow it.
 func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
-	log, err := os.Create(filepath.Join(r.dir, logDir, strings.Trim(notInFileNames.ReplaceAllString(name, "-"), "-")+".log"))
+	base := strings.Trim(notInFileNames.ReplaceAllString(name, "-"), "-")
+	log, err := os.Create(filepath.Join(r.dir, logDir, base+".log"))
 	if err != nil {
 		return execution{err: err}
 	}
@@ -92,13 +94,15 @@ func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
 	cmd.Stdout = log
 	cmd.Stderr = log
 	began := time.Now()
-	e := execution{err: cmd.Run(), wall: time.Since(began)}
+	runErr := cmd.Run()
+	e := execution{wall: time.Since(began)}
 	if cmd.ProcessState != nil {
 		e.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}
 
 	output, err := os.ReadFile(log.Name())
-	e.output, e.err = string(output), errors.Join(e.err, err)
+	e.output = string(output)
+	e.err = errors.Join(runErr, err)
 	return e
 }
 

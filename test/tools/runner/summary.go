@@ -20,14 +20,18 @@ func (r *runner) printSummary() {
 		r.addNote("%d results came from the cache (to run everything: rm -r %s)", r.Cached, cacheDir)
 	}
 
-	end := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
-		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", time.Since(r.began).Round(time.Second), r.CPU.Seconds(), logDir),
+	// The footer is always printed in full. The problems share the lines that remain.
+	elapsed := time.Since(r.began).Round(time.Second)
+	footer := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
+		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", elapsed, r.CPU.Seconds(), logDir),
 		fmt.Sprintf("%d passed, %d failed, %d skipped", r.Passed, len(r.Failed), len(r.LeftOut)),
 	})
-
 	blocks := slices.Concat(describe("FAILED", r.Failed), describe("BY CHANCE", r.ByChance))
+	lines := shorten(blocks, maxSummaryLines-len(footer))
+	lines = append(lines, footer...)
+
 	fmt.Fprintln(r.out)
-	for _, line := range append(shorten(blocks, maxSummaryLines-len(end)), end...) {
+	for _, line := range lines {
 		fmt.Fprintf(r.out, "%.500s\n", line)
 	}
 }
@@ -47,9 +51,13 @@ func describe(label string, problems []problem) (blocks [][]string) {
 // shorten gives each block an equal share of maxLines. If some blocks don't fit, the last line lists their titles.
 func shorten(blocks [][]string, maxLines int) (lines []string) {
 	const minBlockLines = 3
-	shown := min(len(blocks), max((maxLines-1)/minBlockLines, 1))
+	available := maxLines - 1 // reserve a line for the titles
+	maxBlocks := max(available/minBlockLines, 1)
+	shown := min(len(blocks), maxBlocks)
+
 	for _, block := range blocks[:shown] {
-		lines = append(lines, block[:min(len(block), max((maxLines-1)/shown, minBlockLines))]...)
+		share := max(available/shown, minBlockLines)
+		lines = append(lines, block[:min(len(block), share)]...)
 	}
 
 	var titles []string
@@ -66,10 +74,11 @@ func shorten(blocks [][]string, maxLines int) (lines []string) {
 func describeLeftOut(problems []problem) (lines []string) {
 	counts := map[string]map[string]int{} // keyed by reason, then by package
 	for _, p := range problems {
-		if counts[p.Why[0]] == nil {
-			counts[p.Why[0]] = map[string]int{}
+		reason := p.Why[0]
+		if counts[reason] == nil {
+			counts[reason] = map[string]int{}
 		}
-		counts[p.Why[0]][p.Where]++
+		counts[reason][p.Where]++
 	}
 
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
