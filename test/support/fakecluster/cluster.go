@@ -44,8 +44,8 @@ type cluster struct {
 	containers containers
 	disks      disks
 
-	loop     *scheduler.Loop                 // runs after each command
-	complete func(state.View, state.Command) // adds IDs to a command, as a real leader does
+	loop    *scheduler.Loop                 // runs after each command
+	prepare func(state.View, state.Command) // adds IDs to a command, as a real leader does
 }
 
 func newCluster() *cluster {
@@ -55,7 +55,7 @@ func newCluster() *cluster {
 
 	log := slog.New(slog.DiscardHandler)
 	c.loop = &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: log}
-	c.complete = leader.New(leader.Config{Log: log, Boottime: func() time.Duration { return 0 }}).Prepare
+	c.prepare = leader.New(leader.Config{Log: log, Boottime: func() time.Duration { return 0 }}).Prepare
 	return c
 }
 
@@ -116,7 +116,7 @@ func (c *cluster) bootstrap(conf Config) error {
 func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	res, err := c.apply(cmd, by)
 	if err == nil && by.Role != model.RoleSystem {
-		err = errors.Join(c.placeRuns(ctx), c.disks.followCommand())
+		err = errors.Join(c.placeRuns(ctx), c.disks.afterCommand())
 	}
 	return res, err
 }
@@ -142,7 +142,7 @@ func (c *cluster) apply(cmd state.Command, by state.Caller) (state.Result, error
 	}
 
 	c.store.AssignIDs(cmd)
-	c.complete(c.View(), cmd)
+	c.prepare(c.View(), cmd)
 	return c.store.Propose(cmd, by, c.now())
 }
 

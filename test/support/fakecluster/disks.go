@@ -56,18 +56,18 @@ func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.Re
 	}
 
 	status = model.ReceiveStatus{MiB: d.quarters[file] * volumeDataMiB / 4}
-	return status, errors.Join(err, d.beginDueMoves())
+	return status, errors.Join(err, d.startDueMoves())
 }
 
-func (d *disks) beginDueMoves() (err error) {
+func (d *disks) startDueMoves() (err error) {
 	for _, due := range d.cluster.View().DueMoves(d.cluster.now()) {
 		err = errors.Join(err, d.cluster.propose(byLeader, due))
 	}
 	return err
 }
 
-// followCommand runs after a command. It completes the open backups and starts the moves that a drain requires.
-func (d *disks) followCommand() (err error) {
+// afterCommand runs after a command. It completes the open backups and starts the moves that a drain requires.
+func (d *disks) afterCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -81,5 +81,5 @@ func (d *disks) followCommand() (err error) {
 		}
 		err = errors.Join(err, d.cluster.propose(byLeader, end))
 	}
-	return errors.Join(err, d.beginDueMoves())
+	return errors.Join(err, d.startDueMoves())
 }

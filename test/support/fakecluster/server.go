@@ -85,7 +85,7 @@ func Start(socket, refused string, c Config) (*Server, error) {
 	denied := model.Errorf(model.CodeDenied, "user mallory isn't allowed to use this socket").
 		Advise("%s", model.LoginAdvice("mallory"))
 	nobody := access.WithAuthError(context.Background(), denied)
-	return s, errors.Join(s.serve(admin, socket), s.serve(nobody, refused))
+	return s, errors.Join(s.serveSocket(admin, socket), s.serveSocket(nobody, refused))
 }
 
 // Listen also serves the API on the loopback address for callers with an API key, and returns
@@ -95,30 +95,30 @@ func (s *Server) Listen() (url string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("listen for the test: %w", err)
 	}
-	s.answer(context.Background(), l)
+	s.serveListener(context.Background(), l)
 	return "http://" + l.Addr().String(), nil
 }
 
 // ListenSocket also serves the API on a Unix socket for callers with an API key.
 func (s *Server) ListenSocket(path string) error {
-	return s.serve(context.Background(), path)
+	return s.serveSocket(context.Background(), path)
 }
 
-// serve serves the API on a Unix socket. The context as determines who the callers are.
-func (s *Server) serve(as context.Context, socket string) error {
+// serveSocket serves the API on a Unix socket. callerCtx determines who the callers are.
+func (s *Server) serveSocket(callerCtx context.Context, socket string) error {
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		return fmt.Errorf("listen for the test: %w", err)
 	}
-	s.answer(as, l)
+	s.serveListener(callerCtx, l)
 	return nil
 }
 
-// answer serves the API on l in the background. The context as determines who the callers are.
-func (s *Server) answer(as context.Context, l net.Listener) {
+// serveListener serves the API on l in the background. callerCtx determines who the callers are.
+func (s *Server) serveListener(callerCtx context.Context, l net.Listener) {
 	handler := s.requests.wrap(s.api.Handler())
 	h := s.api.Server(handler)
-	h.ConnContext = func(context.Context, net.Conn) context.Context { return as }
+	h.ConnContext = func(context.Context, net.Conn) context.Context { return callerCtx }
 	s.servers = append(s.servers, h)
 
 	s.served.Go(func() {

@@ -46,7 +46,7 @@ type Host struct {
 	mu     sync.Mutex
 	bin    string        // overrides Config.Bin if set
 	cmd    *exec.Cmd     // the latest berthd process, or nil before the first Start
-	ended  chan struct{} // closed when cmd has exited
+	exited chan struct{} // closed when cmd has exited
 	client *client.Client
 	policy *policyapi.Client
 }
@@ -285,7 +285,7 @@ func (h *Host) Start() error {
 	}()
 
 	h.cmd = cmd
-	h.ended = ended
+	h.exited = ended
 	return nil
 }
 
@@ -295,7 +295,7 @@ func (h *Host) isRunning() bool {
 		return false
 	}
 	select {
-	case <-h.ended:
+	case <-h.exited:
 		return false
 	default:
 		return true
@@ -390,7 +390,7 @@ func (h *Host) signal(s syscall.Signal) <-chan struct{} {
 	}
 
 	_ = h.cmd.Process.Signal(s) // fails if berthd has just exited
-	return h.ended
+	return h.exited
 }
 
 func (h *Host) logFile() string { return filepath.Join(h.dir, "log") }
@@ -455,7 +455,7 @@ func (h *Host) clear(ctx context.Context) error {
 	}
 
 	_ = os.Remove("/run/containerd/runc/" + h.namespace()) // fails if the host has never had a container
-	errs = append(errs, endNamespace(h.namespace()), UnmountBelow(h.dir))
+	errs = append(errs, deleteNamespace(h.namespace()), UnmountBelow(h.dir))
 
 	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/*" + h.CgroupParent()} {
 		groups, _ := filepath.Glob(pattern) // the pattern is valid

@@ -117,7 +117,7 @@ func (r *Rack) Clear(ctx context.Context) error {
 	for _, h := range r.Hosts {
 		errs = append(errs, h.clear(ctx))
 	}
-	errs = append(errs, endNamespace(r.name("switch")), UnmountBelow(r.dir), os.RemoveAll(r.dir))
+	errs = append(errs, deleteNamespace(r.name("switch")), UnmountBelow(r.dir), os.RemoveAll(r.dir))
 
 	// Killed processes can take a while to disappear.
 	left := r.Leftovers()

@@ -160,8 +160,8 @@ func (r *Rack) DroppedPackets(ctx context.Context) (int, error) {
 	return total, err
 }
 
-// endNamespace kills all processes in a network namespace and deletes the namespace.
-func endNamespace(name string) error {
+// deleteNamespace kills all processes in a network namespace and deletes the namespace.
+func deleteNamespace(name string) error {
 	if _, err := os.Stat("/run/netns/" + name); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -83,7 +83,7 @@ func (h *Host) CutPower(ctx context.Context) error {
 	// Unplug the host before killing anything, so that no more packets get out.
 	_, err = runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "delete", h.port())
 	h.Kill()
-	return errors.Join(err, endNamespace(h.namespace()), Eventually(ctx, h.removeContainers))
+	return errors.Join(err, deleteNamespace(h.namespace()), Eventually(ctx, h.removeContainers))
 }
 
 // removeContainers kills the host's containers, even frozen ones, and removes their cgroups.

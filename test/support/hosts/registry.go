@@ -34,7 +34,7 @@ type Registry struct {
 	store   http.Handler
 	sent    atomic.Int64
 	rate    int64        // in bytes per second, or 0 for no limit
-	line    sync.Mutex   // held while data is sent at the limited rate
+	link    sync.Mutex   // held while data is sent at the limited rate
 	hold    sync.RWMutex // locked while blobs are held back
 }
 
@@ -192,9 +192,9 @@ type slowWriter struct {
 func (w *slowWriter) Write(p []byte) (int, error) {
 	g := w.registry
 	if g.rate > 0 {
-		g.line.Lock()
+		g.link.Lock()
 		time.Sleep(time.Duration(len(p)) * time.Second / time.Duration(g.rate))
-		g.line.Unlock()
+		g.link.Unlock()
 	}
 	n, err := w.ResponseWriter.Write(p)
 	g.sent.Add(int64(n))

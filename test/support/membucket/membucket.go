@@ -112,15 +112,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// Buffer the response, so that a stalled connection can't hold the lock.
 	response := httptest.NewRecorder()
-	s.answer(response, r, body)
+	s.handle(response, r, body)
 
 	maps.Copy(w.Header(), response.Header())
 	w.WriteHeader(response.Code)
 	_, _ = response.Body.WriteTo(w) // the client will notice a truncated response
 }
 
-// answer handles a request whose body has already been read.
-func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
+// handle handles a request whose body has already been read.
+func (s *Server) handle(w http.ResponseWriter, r *http.Request, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.down {

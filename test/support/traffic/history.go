@@ -14,7 +14,7 @@ import (
 
 // history records every response that the clients have received.
 type history struct {
-	began time.Time
+	start time.Time
 
 	mu         sync.Mutex
 	operations map[string][]porcupine.Operation // keyed by object, each of which must be linearizable
@@ -24,7 +24,7 @@ type history struct {
 }
 
 // now returns the nanoseconds since the history began.
-func (h *history) now() int64 { return int64(time.Since(h.began)) }
+func (h *history) now() int64 { return int64(time.Since(h.start)) }
 
 // add records an operation that has just returned. called is the value of now when it started.
 func (h *history) add(object string, client int, called int64, in, out any) {
@@ -52,8 +52,8 @@ func (h *history) admitted(run string) {
 	h.runs = append(h.runs, run)
 }
 
-// count records a refusal with the given reason.
-func (h *history) count(refusal string) {
+// countRefusal records a refusal with the given reason.
+func (h *history) countRefusal(refusal string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.refused == nil {

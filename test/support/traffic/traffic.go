@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	clients = 8
-	slots   = 3         // limit on concurrent runs in the "slots" workspace
-	budget  = 2_500_000 // daily budget of the "money" workspace, in micro-USD
-	reserve = 1         // estimated cost of a step in the "money" workspace, in USD
-	pause   = 50 * time.Millisecond
-	attempt = 2 * time.Second // how long a client waits for one server before trying another
+	clients        = 8
+	slots          = 3         // limit on concurrent runs in the "slots" workspace
+	budget         = 2_500_000 // daily budget of the "money" workspace, in micro-USD
+	stepEstimate   = 1         // estimated cost of a step in the "money" workspace, in USD
+	pause          = 50 * time.Millisecond
+	attemptTimeout = 2 * time.Second // how long a client waits for one server before trying another
 )
 
 // registers are the workspaces whose descriptions the clients write and read.
@@ -48,7 +48,7 @@ type Traffic struct {
 // image demo:latest. The seed determines which requests they send.
 func New[S Server](t testing.TB, servers []S, seed uint64) *Traffic {
 	tier.Invariant(t)
-	tr := &Traffic{t: t, seed: seed, history: history{began: time.Now()}}
+	tr := &Traffic{t: t, seed: seed, history: history{start: time.Now()}}
 	for _, s := range servers {
 		tr.servers = append(tr.servers, s)
 	}
@@ -130,14 +130,14 @@ func (tr *Traffic) checkNothingLost() {
 
 // WaitWrite returns how long it takes until any server acknowledges a new write.
 func (tr *Traffic) WaitWrite() (time.Duration, error) {
-	began := time.Now()
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(tr.t.Context(), retryTimeout)
 	defer cancel()
 
 	done := make(chan struct{}, len(tr.servers))
 	for _, server := range tr.servers {
 		go func() {
-			text := began.String()
+			text := start.String()
 			request := model.UpdateWorkspaceRequest{Description: &text}
 			for ctx.Err() == nil {
 				if _, err := server.Client().Workspaces.Update(ctx, "probe", request, 0); err == nil {
@@ -151,7 +151,7 @@ func (tr *Traffic) WaitWrite() (time.Duration, error) {
 
 	select {
 	case <-done:
-		return time.Since(began), nil
+		return time.Since(start), nil
 	case <-ctx.Done():
 		return 0, fmt.Errorf("no server takes a write: %w", ctx.Err())
 	}

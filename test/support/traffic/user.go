@@ -75,7 +75,7 @@ func (u *user) write() {
 
 // read reads all registers. It makes only one attempt, because a failed read proves nothing.
 func (u *user) read() {
-	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
 
 	called := u.history.now()
@@ -131,7 +131,7 @@ func (u *user) settle() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
 
 	page, err := u.anyServer().Client().Runs.List(ctx, client.ListOptions{
@@ -148,7 +148,7 @@ func (u *user) settle() {
 		if called, ok := u.doubtful[run.User]; ok {
 			delete(u.doubtful, run.User)
 			u.history.add("slots", u.number, called, take, true)
-			u.history.count("denied, and given later")
+			u.history.countRefusal("denied, and given later")
 			u.free(run.ID)
 		}
 	}
@@ -175,7 +175,7 @@ func (u *user) spend() {
 		u.t.Errorf("start a run that spends money: %s", denial)
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
 
 	usage, err := u.anyServer().Client().WorkspaceUsage(ctx, "money")
@@ -202,7 +202,7 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 		return "", model.CodeOf(err)
 	}
 	if r.Decision.Outcome == "DENY" {
-		u.history.count(string(r.Decision.Reason))
+		u.history.countRefusal(string(r.Decision.Reason))
 		return "", r.Decision.Reason
 	}
 
@@ -214,20 +214,20 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 func (u *user) useStep(run string) {
 	key := rand.Text()
 	step, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
-		return server.PolicyClient().StartStep(ctx, run, reserve, "Idempotency-Key", key)
+		return server.PolicyClient().StartStep(ctx, run, stepEstimate, "Idempotency-Key", key)
 	})
 	if err != nil {
 		u.t.Errorf("start a step of run %s: %v", run, err)
 		return
 	}
 	if step.Decision.Outcome == "DENY" {
-		u.history.count(string(step.Decision.Reason))
+		u.history.countRefusal(string(step.Decision.Reason))
 		return
 	}
 
 	time.Sleep(pause)
 
-	const cost = reserve / 1000.0
+	const cost = stepEstimate / 1000.0
 	key = rand.Text()
 	_, err = retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
 		return server.PolicyClient().EndStep(ctx, run, step.ID, cost, "Idempotency-Key", key)
@@ -260,7 +260,7 @@ func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, erro
 	keyed := client.WithIdempotencyKey(context.Background(), rand.Text())
 	deadline := time.Now().Add(retryTimeout)
 	for {
-		ctx, cancel := context.WithTimeout(keyed, attempt)
+		ctx, cancel := context.WithTimeout(keyed, attemptTimeout)
 		out, err := do(ctx, u.anyServer())
 		cancel()
 		if err == nil || !isUnanswered(err) || time.Now().After(deadline) {
