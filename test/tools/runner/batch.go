@@ -24,8 +24,8 @@ type batch struct {
 	selects        func(test) bool
 	flags, env     []string // passed to the test binaries
 	packagesAtOnce int      // how many packages run in parallel; defaults to 1
-	isRace         bool
-	hasMinimalEnv  bool
+	race           bool
+	useMinimalEnv  bool
 	rootless       bool // drop root privileges, so that no test can silently depend on them
 }
 
@@ -55,7 +55,7 @@ func (r *runner) runBatch(b batch) {
 	built := r.build(b, packages)
 	defer os.RemoveAll(built.dir)
 
-	if b.hasMinimalEnv {
+	if b.useMinimalEnv {
 		home, env, err := r.makeHome()
 		if err != nil {
 			r.Failed = append(r.Failed, problem{Where: "to create a home directory", Why: []string{err.Error()}})
@@ -145,7 +145,7 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 
 	cmd := r.command(args...)
 	cmd.Dir = dir
-	if b.hasMinimalEnv {
+	if b.useMinimalEnv {
 		cmd.Env = minimalEnv(cmd.Env)
 	}
 

@@ -43,7 +43,7 @@ func (r *runner) build(b batch, packages []string) binaries {
 // starting one takes longer than most packages' tests.
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
 	goEnv := strings.Fields(os.Getenv("GO_ENV")) // set by the Makefile
-	race := fmt.Sprint("-race=", b.isRace)
+	race := fmt.Sprint("-race=", b.race)
 	goTest := []string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", race, "-o", dir + "/"}
 	args := slices.Concat([]string{"env"}, goEnv, goTest, asPatterns(packages))
 	e := r.runLogged("build", r.command(args...))

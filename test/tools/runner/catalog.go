@@ -25,10 +25,10 @@ const (
 
 // test is a test function, a fuzz target or an example.
 type test struct {
-	pkg      string // directory, such as test/e2e
-	name     string
-	tier     string
-	isRandom bool // its file generates random cases, or does more work without -short
+	pkg    string // directory, such as test/e2e
+	name   string
+	tier   string
+	random bool // its file generates random cases, or does more work without -short
 }
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
@@ -40,7 +40,7 @@ func findTests(module fs.FS) (all []test, err error) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && isWithoutPackages(name):
+		case entry.IsDir() && shouldSkipDir(name):
 			return fs.SkipDir
 		case !strings.HasSuffix(name, "_test.go"):
 			return nil
@@ -66,8 +66,8 @@ func findTests(module fs.FS) (all []test, err error) {
 	return slices.DeleteFunc(all, isMain), err
 }
 
-// isWithoutPackages reports whether findTests should skip a directory, because it holds none of the module's packages.
-func isWithoutPackages(dir string) bool {
+// shouldSkipDir reports whether findTests should skip a directory, because it holds none of the module's packages.
+func shouldSkipDir(dir string) bool {
 	base := path.Base(dir)
 	if dir == "build" || base == "testdata" || base == "node_modules" {
 		return true
@@ -107,7 +107,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 		}
 
 		if isTest {
-			found = append(found, test{pkg: path.Dir(name), name: function.Name.Name, tier: tier, isRandom: random})
+			found = append(found, test{pkg: path.Dir(name), name: function.Name.Name, tier: tier, random: random})
 		}
 	}
 	return found, nil

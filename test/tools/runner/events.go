@@ -67,7 +67,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 	crashed := false
 	for _, name := range names {
 		t := judgeTest(name, records)
-		if !t.hasStarted {
+		if !t.started {
 			missing = append(missing, name)
 		}
 
@@ -109,7 +109,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 
 // verdict summarizes the records of a test and its subtests.
 type verdict struct {
-	hasStarted   bool
+	started      bool
 	passed       int
 	leftOut      []string // the reason for each skip
 	failedOutput string   // empty if nothing failed
@@ -123,7 +123,7 @@ func judgeTest(name string, records []*record) (v verdict) {
 			continue
 		}
 
-		v.hasStarted = true
+		v.started = true
 		switch r.end {
 		case "pass":
 			v.passed++

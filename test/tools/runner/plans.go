@@ -27,7 +27,7 @@ func gateBatch(tier string) batch {
 		flags:         []string{"-test.short", timeout},
 		env:           []string{"RAPID_SEED=1"},
 		rootless:      tier == unit,
-		hasMinimalEnv: tier != gate,
+		useMinimalEnv: tier != gate,
 	}
 }
 
@@ -59,7 +59,7 @@ func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.ImportPath}}/*.go' ./... | sed 's,^berth/,,')) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("env $GO_ENV go vet ./..."),
-	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
+	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, race: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),
 }
@@ -92,7 +92,7 @@ func (r *runner) runGate(testResult string) error {
 // passesGate applies the gate's rules to the result so far, and reports whether it passes. Skipped tests count as
 // failures, and failed tests may be retried.
 func (r *runner) passesGate() bool {
-	r.refuseLeftOut()
+	r.failLeftOut()
 	r.repeatFailed()
 	return len(r.Failed) == 0
 }
@@ -149,7 +149,7 @@ var areas = []area{
 	{name: "random", after: []step{
 		tests(batch{
 			name:    "new-seeds",
-			selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) },
+			selects: func(t test) bool { return t.random && inTiers(unit, mainPath, gate)(t) },
 		}),
 		tests(batch{
 			name:    "simrack",
@@ -173,7 +173,7 @@ var areas = []area{
 			name:           "race",
 			selects:        isForRaceDetector,
 			flags:          []string{"-test.short"},
-			isRace:         true,
+			race:           true,
 			packagesAtOnce: 2,
 		}),
 	}},
@@ -242,7 +242,7 @@ func (r *runner) runAreas(all []area, names []string) error {
 }
 
 func (r *runner) runArea(a area) {
-	began := time.Now()
+	start := time.Now()
 	passedBefore := r.Passed
 	failedBefore := len(r.Failed)
 
@@ -253,7 +253,7 @@ func (r *runner) runArea(a area) {
 	for _, step := range slices.Concat(a.before, []step{marked}, a.after) {
 		step(r)
 	}
-	r.refuseLeftOut()
+	r.failLeftOut()
 
 	passed := r.Passed - passedBefore
 	failed := len(r.Failed) - failedBefore
@@ -262,5 +262,5 @@ func (r *runner) runArea(a area) {
 		verdict = "FAILED"
 	}
 	r.addNote("area %-10s commit %s  %-6s %5d passed, %d failed in %s",
-		a.name, strings.TrimSpace(string(commit)), verdict, passed, failed, time.Since(began).Round(time.Second))
+		a.name, strings.TrimSpace(string(commit)), verdict, passed, failed, time.Since(start).Round(time.Second))
 }

@@ -61,7 +61,7 @@ func (r *runner) passesAgain(p problem) bool {
 	wholePackage := r.namesByPackage(b)[p.Where]
 	for _, names := range [][]string{alone, wholePackage} {
 		again := r.runPackage(b, built, p.Where, names)
-		again.refuseLeftOut()
+		again.failLeftOut()
 		if len(again.Failed) > 0 {
 			r.addNewFailures(again.Failed)
 			r.addNote("%s was repeated, and its package failed again", p.Test)

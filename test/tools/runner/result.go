@@ -58,8 +58,8 @@ func (r *result) status() string {
 	return "ok"
 }
 
-// refuseLeftOut turns all skipped tests into failures.
-func (r *result) refuseLeftOut() {
+// failLeftOut turns all skipped tests into failures.
+func (r *result) failLeftOut() {
 	for _, p := range r.LeftOut {
 		p.Why = []string{"it must run here, but was left out: " + p.Why[0]}
 		r.Failed = append(r.Failed, p)

@@ -25,7 +25,7 @@ type runner struct {
 	env   []string // the environment of every command
 	tests []test
 	cache *cache
-	began time.Time
+	start time.Time
 
 	mu  sync.Mutex // guards the fields below while a batch runs
 	out io.Writer
@@ -47,7 +47,7 @@ func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) 
 		return nil, err
 	}
 
-	r := &runner{ctx: ctx, dir: dir, env: os.Environ(), tests: tests, began: time.Now(), out: out}
+	r := &runner{ctx: ctx, dir: dir, env: os.Environ(), tests: tests, start: time.Now(), out: out}
 	return r, os.MkdirAll(filepath.Join(dir, logDir), 0o755)
 }
 
@@ -93,9 +93,9 @@ func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
 
 	cmd.Stdout = log
 	cmd.Stderr = log
-	began := time.Now()
+	start := time.Now()
 	runErr := cmd.Run()
-	e := execution{wall: time.Since(began)}
+	e := execution{wall: time.Since(start)}
 	if cmd.ProcessState != nil {
 		e.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}

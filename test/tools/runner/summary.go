@@ -21,7 +21,7 @@ func (r *runner) printSummary() {
 	}
 
 	// The footer is always printed in full. The problems share the lines that remain.
-	elapsed := time.Since(r.began).Round(time.Second)
+	elapsed := time.Since(r.start).Round(time.Second)
 	footer := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
 		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", elapsed, r.CPU.Seconds(), logDir),
 		fmt.Sprintf("%d passed, %d failed, %d skipped", r.Passed, len(r.Failed), len(r.LeftOut)),
