@@ -12,26 +12,34 @@ import (
 	"berth/model"
 )
 
-// State is the state after a log entry.
+// State is the cluster state after a log entry has been applied.
 type State interface {
 	Instance(id string) *model.Instance
 	Run(id string) *model.Run
 	Volume(id string) *model.Volume
 	Node(id string) *model.Node
 	Reservation(id string) *model.Reservation
-	FormerReservation(id string) *model.Reservation // as it was before the entry gave it to another holder
-	// GangRanks returns the instances of the gang of an instance, or only the instance.
+
+	// FormerReservation returns a reservation as it was before the entry reassigned it to another holder.
+	FormerReservation(id string) *model.Reservation
+
+	// GangRanks returns all ranks of inst's gang, or just inst if it isn't part of a gang.
 	GangRanks(inst *model.Instance) []*model.Instance
-	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
+
+	// WorkspaceFlag returns the slug that a CLI command needs in order to find objects in the workspace, or "" if it
+	// doesn't need one.
 	WorkspaceFlag(id string) string
-	// WithUniqueName replaces an instance's name by its ID in the commands of a text, if another repository uses the name too.
+
+	// WithUniqueName replaces the instance's name with its ID in the CLI commands that text suggests, if another
+	// repository uses the same name.
 	WithUniqueName(instance, text string) string
-	// EventsSince returns the stored events of earlier entries from a time on.
+
+	// EventsSince returns the events that earlier entries stored at or after the given time.
 	EventsSince(at time.Time) iter.Seq[*model.Event]
 }
 
-// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the ranks
-// of a gang, are given only once.
+// Annotate sets Event.Notification in the events of one log entry. Duplicate notifications, such as those for the ranks
+// of a gang, are sent only once.
 func Annotate(s State, events []model.Event) {
 	given := map[dedupKey]*model.Notification{}
 	var wasGiven map[dedupKey]bool // by earlier entries; nil: not read yet
@@ -46,16 +54,17 @@ func Annotate(s State, events []model.Event) {
 			continue
 		}
 
+		// Make the suggested commands unambiguous, and keep the text within its size limit.
 		n.Text = s.WithUniqueName(e.Instance, n.Text)
 		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
 			n.Title += " (workspace " + slug + ")"
 			n.Text = message.InWorkspace(n.Text, slug)
 		}
-
 		if len(n.Text) > model.MaxNotificationText {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
 		}
 
+		// Don't repeat what a recent entry has announced.
 		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
 			if wasGiven == nil {
@@ -70,21 +79,21 @@ func Annotate(s State, events []model.Event) {
 			given[key] = n
 			e.Notification = n
 		} else if slices.Contains(n.Kinds, model.NotifyFailed) && !slices.Contains(first.Kinds, model.NotifyFailed) {
-			*first = *n // e.g. only a later rank was unfinished
+			*first = *n
 		}
 	}
 }
 
-// entry is a log entry with its events.
+// entry holds the events of a log entry and the state after it.
 type entry struct {
 	State
 	events []model.Event
 }
 
-// rule returns the notification for an event; nil: nobody is notified.
+// A rule returns the notification for an event, or nil if nobody should be notified.
 type rule func(in entry, e *model.Event) *model.Notification
 
-// rules has the event types that can be notifications.
+// rules maps each event type that can cause a notification to its rule.
 var rules = map[string]rule{
 	"member.removed":        memberRemoved,
 	"workspace.backup_late": backupsLate,
@@ -152,29 +161,31 @@ var rules = map[string]rule{
 	"device.conflict":       ofNode("reports a GPU that belongs to another node", model.NotifyGPUs),
 }
 
-// HasRule reports whether events of a type can be notifications.
+// HasRule reports whether events of the given type can cause a notification.
 func HasRule(eventType string) bool { return rules[eventType] != nil }
 
-// repeatInterval is the shortest time between equal notifications that many runs can cause one after the other. The
-// earlier notifications are looked up in the stored events, so a notification is repeated sooner if its event is deleted.
+// repeatInterval is the minimum time between identical notifications of the sort that many runs can trigger in a row.
+// Earlier notifications are looked up in the stored events, so one can repeat sooner if its event has been deleted.
 const repeatInterval = 6 * time.Hour
 
-// isRepetitive reports whether repeatInterval applies to an event: the wait of a run, or an event of an array's task.
+// isRepetitive reports whether repeatInterval applies to e, which it does for waiting runs and for array tasks.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
 	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
 }
 
-// dedupKey is the key by which duplicate notifications are found.
+// dedupKey identifies a notification. Two notifications with the same key are duplicates.
 type dedupKey struct{ user, workspace, title, text string }
 
 func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
-	if n.User == "" { // for cluster admins: the title names only the host, so the text must distinguish its GPUs
+	if n.User == "" {
+		// In a notification for cluster admins, the title names only the node. It takes the text to tell GPUs apart.
 		return dedupKey{title: n.Title, text: n.Text}
 	}
 	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
 }
 
+// findGivenSince returns the keys of the notifications that earlier entries sent at or after the given time.
 func findGivenSince(s State, at time.Time) map[dedupKey]bool {
 	isGiven := map[dedupKey]bool{}
 	for e := range s.EventsSince(at) {
@@ -185,10 +196,11 @@ func findGivenSince(s State, at time.Time) map[dedupKey]bool {
 	return isGiven
 }
 
-// instanceRule returns a notification without a user. The title lacks its subject, such as "job train".
+// An instanceRule returns a partial notification for an event about an instance, or nil. ofInstance fills in the user
+// and prefixes the title with a subject such as "job train".
 type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.Notification
 
-// ofInstance makes a rule that notifies the owner of an instance. For the tasks of arrays, describeTask decides.
+// ofInstance returns a rule that notifies an instance's owner. Array tasks use describeTask instead of describe.
 func ofInstance(describe instanceRule) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		inst := in.Instance(e.Instance)
@@ -210,7 +222,7 @@ func ofInstance(describe instanceRule) rule {
 	}
 }
 
-// subjectOf names an instance, or its gang or array, in a title.
+// subjectOf returns how a title refers to inst, or to the gang or array that it belongs to.
 func subjectOf(inst *model.Instance) string {
 	switch {
 	case inst.Array != "" || inst.JobArray != nil:
@@ -223,14 +235,15 @@ func subjectOf(inst *model.Instance) string {
 	return "instance " + inst.Name
 }
 
-// withMessage makes a rule that uses the message of the event as the text. Notifications leave the cluster, so the
-// message must not contain commands, variables or output of a run.
+// withMessage returns a rule that uses the event's message as the text. Notifications leave the cluster, so the message
+// must not contain a run's command, environment variables or output.
 func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 	return func(_ entry, e *model.Event, _ *model.Instance) *model.Notification {
 		return &model.Notification{Kinds: kinds, Title: title, Text: e.Message}
 	}
 }
 
+// instanceDeleted tells the owner that an instance was deleted. It counts as a failure if work was cut short.
 func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	if e.Principal == inst.Owner || inst.IsPart() || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
 		return nil
@@ -242,7 +255,8 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 	return withMessage("was deleted", endKinds("", cutShort)...)(in, e, inst)
 }
 
-// memberRemoved tells a user that their removal has stopped their work, whose events they can no longer read.
+// memberRemoved tells a user who was removed from a workspace that their work was stopped. They can no longer read the
+// workspace's events, so they wouldn't find out otherwise.
 func memberRemoved(in entry, e *model.Event) *model.Notification {
 	isStop := func(other model.Event) bool {
 		return other.Workspace == e.Workspace && strings.TrimPrefix(other.Owner, model.FormerUserPrefix) == e.Object &&
@@ -270,6 +284,7 @@ func backupsLate(_ entry, e *model.Event) *model.Notification {
 	}
 }
 
+// ofVolume returns a rule that notifies a volume's owner, unless the volume belongs to an array.
 func ofVolume(title string, kinds ...model.NotificationKind) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		v := in.Volume(e.Object)
@@ -286,7 +301,7 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 	}
 }
 
-// ofReservation makes a rule that notifies the person who holds a reservation, or the members of the workspace that does.
+// ofReservation returns a rule that notifies the user who holds a reservation, or all members if a workspace holds it.
 func ofReservation(title string) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		r := in.Reservation(e.Object)
@@ -307,13 +322,14 @@ func ofReservation(title string) rule {
 	}
 }
 
-// ofNode makes a rule that notifies the cluster admins.
+// ofNode returns a rule that notifies the cluster admins.
 func ofNode(title string, kinds ...model.NotificationKind) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		node := in.Node(e.Node)
 		if node == nil {
 			return nil
 		}
+
 		details := "Details: berth admin node get " + node.Name
 		if e.Message != "" {
 			details = e.Message + ". " + details
@@ -336,7 +352,7 @@ func nodeCordoned(in entry, e *model.Event) *model.Notification {
 	return ofNode("was cordoned", model.NotifyHosts)(in, e)
 }
 
-// hasEvent reports whether the entry has an event of a type about a run.
+// hasEvent reports whether the entry contains an event of the given type for run.
 func (in entry) hasEvent(eventType, run string) bool {
 	return slices.ContainsFunc(in.events, func(e model.Event) bool { return e.Type == eventType && e.Run == run })
 }

@@ -10,10 +10,11 @@ import (
 	"berth/model"
 )
 
-// minWait is how long a run must have waited in the queue for its start to be announced to the owner. Even on a free
-// node, a run waits some milliseconds.
+// minWait is how long a run must have been queued for its owner to be notified when it starts. Even with a free node,
+// every run waits a few milliseconds.
 const minWait = 3 * time.Second
 
+// runStarted tells the owner that a run has started after waiting in the queue.
 func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	waited := run.Times.Assigned.Sub(run.Times.Created)
@@ -21,6 +22,7 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 	if waited < minWait || run.Rank > 0 || run.Restarts > 0 || run.Spec.IsService() && run.Attempt > 1 {
 		return nil
 	}
+
 	return &model.Notification{
 		Kinds: []model.NotificationKind{model.NotifyStarted},
 		Title: "started",
@@ -28,7 +30,7 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 	}
 }
 
-// causeKinds returns the kinds of notification that belong to the reason of a warning or of an end.
+// causeKinds returns the notification kinds that match the reason why a run is stopping or will stop soon.
 func causeKinds(reason string) []model.NotificationKind {
 	switch {
 	case reason == model.ReasonIdle:
@@ -39,8 +41,8 @@ func causeKinds(reason string) []model.NotificationKind {
 	return nil
 }
 
-// endKinds returns the kinds of notification for an end. Whatever the reason, an end is a failure if the work won't
-// finish and its owner didn't stop it.
+// endKinds returns the notification kinds for work that has ended. Whatever the reason, callers set failed if the work
+// won't finish and its owner didn't stop it.
 func endKinds(reason string, isFailure bool) []model.NotificationKind {
 	kinds := append(causeKinds(reason), model.NotifyEnded)
 	if isFailure {
@@ -51,9 +53,9 @@ func endKinds(reason string, isFailure bool) []model.NotificationKind {
 
 func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 
-// runWaitsForBudget tells the owner that a run waits for a budget. The title is the same for all runs, so a user with
-// many waiting runs gets one notification. A job's own budget is left out: when it is used up, the job ends, and
-// that end is announced.
+// runWaitsForBudget tells the owner that a run is waiting for budget. The title is the same for all runs, so a user
+// with many waiting runs gets one notification. A job's own budget is ignored: when that runs out, the job ends, which
+// causes a notification of its own.
 func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	inst := in.Instance(e.Instance)
 	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget || inst == nil || inst.Owner == "" {
@@ -67,7 +69,7 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	}
 }
 
-// describeTask announces only the events of an array's task on which the owner must act before the array ends.
+// describeTask is the instanceRule for array tasks. It announces only what the owner must act on before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
 	switch {
 	case e.Type == "run.idle":
@@ -103,9 +105,10 @@ func runIsIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification 
 	}
 }
 
+// runEndsSoon warns the owner that a run will be stopped. A gang gets a single warning.
 func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
-		return nil
+	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner {
+		return nil // the owner has just changed the stop time
 	}
 
 	isForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
@@ -123,8 +126,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	}
 }
 
-// runIsStopped tells the owner that a run is being stopped. There is no notification if a warning has already announced
-// an end at this time or earlier.
+// runIsStopped tells the owner that a run is being stopped, unless a warning has already said that it would stop by
+// this time.
 func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	w := run.Warnings.Of(e.Reason)
@@ -141,7 +144,7 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 	}
 }
 
-// gangRuns returns the runs that were started together with a run, including the run.
+// gangRuns returns the runs that were started together with run, including run itself.
 func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run) {
 	for _, job := range in.GangRanks(inst) {
 		r := in.Run(job.Run)
@@ -155,8 +158,8 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run
 	return all
 }
 
-// runEnded announces the end of a run or of a whole gang. Of quick restarts in a row, only the first and the last end are
-// announced.
+// runEnded announces that a run or a whole gang has ended. In a series of quick restarts, only the first and last exits
+// are announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	ended := in.gangRuns(inst, in.Run(e.Run))
 	wanted := slices.ContainsFunc(ended, func(r *model.Run) bool { return isEndWanted(in.Instance(r.Instance), r) })
@@ -203,11 +206,13 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	return n
 }
 
+// wasShort reports whether run ended too quickly to reset the restart count.
 func wasShort(run *model.Run) bool {
 	return run.Times.Running.IsZero() || run.Times.Ended.Sub(run.Times.Running) < model.RestartCountResetAfter
 }
 
-// isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
+// isEndWanted reports whether the owner asked for run to stop, so that there's nothing to announce. That includes a
+// service going to sleep, and a deleted instance, which has its own event.
 func isEndWanted(inst *model.Instance, run *model.Run) bool {
 	if run.Spec.IsService() && run.StopReason == model.ReasonIdle {
 		return true
@@ -222,7 +227,7 @@ func isStoppedByOwner(inst *model.Instance, reason, by string) bool {
 	return reason == model.ReasonStopRequested && by == inst.Owner
 }
 
-// describeFailure doesn't use the message of the run, which can quote the command, the image or the output.
+// describeFailure says why run failed. It avoids the run's message, which can quote the command, image or output.
 func describeFailure(run *model.Run) string {
 	switch {
 	case run.OOM:
@@ -233,6 +238,7 @@ func describeFailure(run *model.Run) string {
 	return words.Reason(run.Reason)
 }
 
+// arrayEnded tells the owner how an array ended, unless they canceled it themselves.
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
 	a := inst.JobArray
 	isFailure := e.Reason == "failed" || e.Reason == "cancelled" && (a.StopReason != "" || a.Interruption != "")
