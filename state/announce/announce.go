@@ -41,8 +41,9 @@ type State interface {
 // Annotate sets Event.Notification in the events of one log entry. Duplicate notifications, such as those for the ranks
 // of a gang, are sent only once.
 func Annotate(s State, events []model.Event) {
-	given := map[dedupKey]*model.Notification{}
-	var wasGiven map[dedupKey]bool // by earlier entries; nil: not read yet
+	sent := map[dedupKey]*model.Notification{}
+	var sentEarlier map[dedupKey]bool // loaded on first use
+
 	for i := range events {
 		e := &events[i]
 		if !HasRule(e.Type) {
@@ -67,16 +68,19 @@ func Annotate(s State, events []model.Event) {
 		// Don't repeat what a recent entry has announced.
 		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
-			if wasGiven == nil {
-				wasGiven = findGivenSince(s, e.At.Add(-repeatInterval))
+			if sentEarlier == nil {
+				sentEarlier = findGivenSince(s, e.At.Add(-repeatInterval))
 			}
-			if wasGiven[key] {
+			if sentEarlier[key] {
 				continue
 			}
 		}
 
-		if first := given[key]; first == nil {
-			given[key] = n
+		// Within the entry, only the first duplicate is sent. It still has to report a failure that only a later one
+		// knows about, such as when a later rank was the only unfinished one.
+		first := sent[key]
+		if first == nil {
+			sent[key] = n
 			e.Notification = n
 		} else if slices.Contains(n.Kinds, model.NotifyFailed) && !slices.Contains(first.Kinds, model.NotifyFailed) {
 			*first = *n
@@ -116,11 +120,13 @@ var rules = map[string]rule{
 	"instance.deleted":      ofInstance(instanceDeleted),
 	"instance.in_the_way":   ofInstance(withMessage("is blocking a queued run", model.NotifyInTheWay)),
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
-	"instance.rolled_back":  ofInstance(withMessage("was lost in a cluster restore", model.NotifyFailed, model.NotifyEnded)),
-	"array.ended":           ofInstance(arrayEnded),
-	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
-	"volume.returned":       ofVolume("is back", model.NotifyProblem),
-	"volume.lost":           ofVolume("was lost", model.NotifyProblem),
+	"instance.rolled_back": ofInstance(
+		withMessage("was lost in a cluster restore", model.NotifyFailed, model.NotifyEnded),
+	),
+	"array.ended":       ofInstance(arrayEnded),
+	"volume.purge_soon": ofVolume("will be deleted", model.NotifyEndsSoon),
+	"volume.returned":   ofVolume("is back", model.NotifyProblem),
+	"volume.lost":       ofVolume("was lost", model.NotifyProblem),
 
 	"instance.inputs_stale":    ofInstance(withMessage("has stale inputs", model.NotifyProblem)),
 	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
@@ -171,7 +177,8 @@ const repeatInterval = 6 * time.Hour
 // isRepetitive reports whether repeatInterval applies to e, which it does for waiting runs and for array tasks.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
-	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
+	arrayTask := inst != nil && inst.Array != ""
+	return e.Type == "run.waiting" || arrayTask
 }
 
 // dedupKey identifies a notification. Two notifications with the same key are duplicates.
@@ -187,13 +194,13 @@ func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
 
 // findGivenSince returns the keys of the notifications that earlier entries sent at or after the given time.
 func findGivenSince(s State, at time.Time) map[dedupKey]bool {
-	isGiven := map[dedupKey]bool{}
+	sent := map[dedupKey]bool{}
 	for e := range s.EventsSince(at) {
 		if e.Notification != nil {
-			isGiven[dedupKeyOf(e, e.Notification)] = true
+			sent[dedupKeyOf(e, e.Notification)] = true
 		}
 	}
-	return isGiven
+	return sent
 }
 
 // An instanceRule returns a partial notification for an event about an instance, or nil. ofInstance fills in the user
@@ -204,7 +211,10 @@ type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.No
 func ofInstance(describe instanceRule) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		inst := in.Instance(e.Instance)
-		if inst == nil || inst.Owner == "" || e.Run != "" && in.Run(e.Run) == nil {
+		if inst == nil || inst.Owner == "" {
+			return nil
+		}
+		if e.Run != "" && in.Run(e.Run) == nil {
 			return nil
 		}
 
@@ -214,10 +224,13 @@ func ofInstance(describe instanceRule) rule {
 		} else {
 			n = describeTask(in, e, inst)
 		}
-
-		if n != nil {
-			n.User, n.Title, n.IsOfJob = inst.Owner, subjectOf(inst)+" "+n.Title, inst.Kind == model.KindJob
+		if n == nil {
+			return nil
 		}
+
+		n.User = inst.Owner
+		n.Title = subjectOf(inst) + " " + n.Title
+		n.IsOfJob = inst.Kind == model.KindJob
 		return n
 	}
 }
@@ -245,22 +258,31 @@ func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 
 // instanceDeleted tells the owner that an instance was deleted. It counts as a failure if work was cut short.
 func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	if e.Principal == inst.Owner || inst.IsPart() || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
+	if e.Principal == inst.Owner || inst.IsPart() {
 		return nil
 	}
+	if e.Reason == model.ReasonExpired {
+		return nil // a single warning has already covered all the expiring jobs
+	}
+
 	run := in.Run(inst.Run)
-	a := inst.JobArray
-	cutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
-		a != nil && !a.HasEnded() && !isStoppedByOwner(inst, a.StopReason, a.StoppedBy)
-	return withMessage("was deleted", endKinds("", cutShort)...)(in, e, inst)
+	runWasActive := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID))
+	runCutShort := runWasActive && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy)
+
+	array := inst.JobArray
+	arrayCutShort := array != nil && !array.HasEnded() && !isStoppedByOwner(inst, array.StopReason, array.StoppedBy)
+
+	kinds := endKinds("", runCutShort || arrayCutShort)
+	return withMessage("was deleted", kinds...)(in, e, inst)
 }
 
 // memberRemoved tells a user who was removed from a workspace that their work was stopped. They can no longer read the
 // workspace's events, so they wouldn't find out otherwise.
 func memberRemoved(in entry, e *model.Event) *model.Notification {
 	isStop := func(other model.Event) bool {
-		return other.Workspace == e.Workspace && strings.TrimPrefix(other.Owner, model.FormerUserPrefix) == e.Object &&
-			(other.Run != "" || other.Type == "array.ended")
+		owner := strings.TrimPrefix(other.Owner, model.FormerUserPrefix)
+		aboutWork := other.Run != "" || other.Type == "array.ended"
+		return other.Workspace == e.Workspace && owner == e.Object && aboutWork
 	}
 
 	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {

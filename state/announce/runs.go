@@ -17,9 +17,13 @@ const minWait = 3 * time.Second
 // runStarted tells the owner that a run has started after waiting in the queue.
 func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
+	if run.Rank > 0 {
+		return nil // a gang is announced once, for rank 0
+	}
+
 	waited := run.Times.Assigned.Sub(run.Times.Created)
-	// A gang is announced once, for its rank of rank 0.
-	if waited < minWait || run.Rank > 0 || run.Restarts > 0 || run.Spec.IsService() && run.Attempt > 1 {
+	serviceResumed := run.Spec.IsService() && run.Attempt > 1
+	if waited < minWait || run.Restarts > 0 || serviceResumed {
 		return nil
 	}
 
@@ -43,9 +47,9 @@ func causeKinds(reason string) []model.NotificationKind {
 
 // endKinds returns the notification kinds for work that has ended. Whatever the reason, callers set failed if the work
 // won't finish and its owner didn't stop it.
-func endKinds(reason string, isFailure bool) []model.NotificationKind {
+func endKinds(reason string, failed bool) []model.NotificationKind {
 	kinds := append(causeKinds(reason), model.NotifyEnded)
-	if isFailure {
+	if failed {
 		return slices.Insert(kinds, 0, model.NotifyFailed)
 	}
 	return kinds
@@ -58,9 +62,13 @@ func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 // causes a notification of its own.
 func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	inst := in.Instance(e.Instance)
-	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget || inst == nil || inst.Owner == "" {
+	if inst == nil || inst.Owner == "" {
 		return nil
 	}
+	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget {
+		return nil
+	}
+
 	return &model.Notification{
 		Kinds: []model.NotificationKind{model.NotifyBudget},
 		User:  inst.Owner,
@@ -71,6 +79,8 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 
 // describeTask is the instanceRule for array tasks. It announces only what the owner must act on before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
+	stopping := e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil
+
 	switch {
 	case e.Type == "run.idle":
 		return &model.Notification{
@@ -84,7 +94,7 @@ func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notifica
 			Title: "is running out of budget",
 			Text:  "task " + job.Name + ": " + e.Message,
 		}
-	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil:
+	case e.Type == "run.ends_soon" || stopping:
 		return &model.Notification{
 			Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
 			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")",
@@ -111,11 +121,13 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 		return nil // the owner has just changed the stop time
 	}
 
-	isForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
-	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
-		warned := slices.ContainsFunc(other.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
-		if (warned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
-			return nil // an earlier entry has announced the end of the gang
+	// Stay quiet if an earlier entry has already warned about any rank of the gang.
+	budgetForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
+	for _, rank := range in.gangRuns(inst, in.Run(e.Run)) {
+		hasWarning := slices.ContainsFunc(rank.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
+		warned := hasWarning || (budgetForecast && rank.IsBudgetEndAnnounced)
+		if warned && !in.hasEvent(e.Type, rank.ID) {
+			return nil
 		}
 	}
 
@@ -130,10 +142,13 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 // this time.
 func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
-	w := run.Warnings.Of(e.Reason)
+	warning := run.Warnings.Of(e.Reason)
 	killAt := e.At.Add(time.Duration(run.Spec.StopGrace) * time.Second)
-	followsOtherEnd := e.Reason == model.ReasonGangRankEnded || e.Reason == model.ReasonLauncherEnded || e.Reason == "deleted"
-	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
+	alreadyWarned := warning != nil && !warning.EndsAt.After(killAt)
+	followsOtherEnd := e.Reason == model.ReasonGangRankEnded ||
+		e.Reason == model.ReasonLauncherEnded ||
+		e.Reason == "deleted"
+	if followsOtherEnd || isEndWanted(inst, run) || alreadyWarned {
 		return nil
 	}
 
@@ -161,18 +176,27 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run
 // runEnded announces that a run or a whole gang has ended. In a series of quick restarts, only the first and last exits
 // are announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	ended := in.gangRuns(inst, in.Run(e.Run))
-	wanted := slices.ContainsFunc(ended, func(r *model.Run) bool { return isEndWanted(in.Instance(r.Instance), r) })
-	run := inst.FindEndCause(ended)
+	ranks := in.gangRuns(inst, in.Run(e.Run))
+	run := inst.FindEndCause(ranks)
+	if run == nil {
+		return nil // some ranks are still active
+	}
+
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
-	inRestartLoop := run != nil && startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
-	if run == nil || inRestartLoop || wanted || isEndWanted(inst, run) {
+	inRestartLoop := startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
+	rankStoppedOnRequest := slices.ContainsFunc(ranks, func(r *model.Run) bool {
+		return isEndWanted(in.Instance(r.Instance), r)
+	})
+	if inRestartLoop || rankStoppedOnRequest || isEndWanted(inst, run) {
 		return nil
 	}
 
-	requeued := run.Phase == model.PhaseStopped && startsAgain || inst.IsSleeping()
-	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !requeued)}
+	requeued := (run.Phase == model.PhaseStopped && startsAgain) || inst.IsSleeping()
+	failed := run.Phase != model.PhaseSucceeded && !requeued
+	reason := cmp.Or(run.StopReason, run.Reason)
+	n := &model.Notification{Kinds: endKinds(reason, failed)}
+
 	switch run.Phase {
 	case model.PhaseSucceeded:
 		n.Title = "succeeded"
@@ -184,7 +208,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		n.Title = "was lost"
 		n.Text = run.Message
 	default:
-		n.Title, n.Text = "failed", describeFailure(run)
+		n.Title = "failed"
+		n.Text = describeFailure(run)
 	}
 
 	n.Text += "."
@@ -198,7 +223,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		n.Text += " The next request starts it again."
 	}
 
-	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
+	name := in.Instance(run.Instance).Name
+	if run.ExitCode != nil {
 		n.Text += " Logs: berth logs " + name
 	} else {
 		n.Text += " Details: berth get " + name
@@ -240,13 +266,16 @@ func describeFailure(run *model.Run) string {
 
 // arrayEnded tells the owner how an array ended, unless they canceled it themselves.
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
-	a := inst.JobArray
-	isFailure := e.Reason == "failed" || e.Reason == "cancelled" && (a.StopReason != "" || a.Interruption != "")
-	n := &model.Notification{Kinds: endKinds(inst.Reason, isFailure), Title: e.Reason, Text: inst.Message}
-	if e.Reason == "cancelled" {
-		if isStoppedByOwner(inst, a.StopReason, a.StoppedBy) {
-			return nil
-		}
+	array := inst.JobArray
+	canceled := e.Reason == "cancelled"
+	if canceled && isStoppedByOwner(inst, array.StopReason, array.StoppedBy) {
+		return nil
+	}
+
+	cutShort := canceled && (array.StopReason != "" || array.Interruption != "")
+	failed := e.Reason == "failed" || cutShort
+	n := &model.Notification{Kinds: endKinds(inst.Reason, failed), Title: e.Reason, Text: inst.Message}
+	if canceled {
 		n.Title = "was canceled"
 	}
 	return n
