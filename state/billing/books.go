@@ -12,7 +12,7 @@ import (
 	"berth/state/memdb"
 )
 
-// State is what billing reads of the cluster's state outside of its own tables.
+// State is the cluster state that billing reads in addition to its own tables.
 type State interface {
 	memdb.Reader
 	Cluster() *model.Cluster
@@ -23,26 +23,28 @@ type State interface {
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
 	// Gang returns the latest run of every rank of a gang.
 	Gang(group string) []*model.Run
-	// KeptPlaces returns the ended runs whose node and GPUs are kept for a restart.
+	// KeptPlaces returns the finished runs whose node and GPUs are being held for a restart.
 	KeptPlaces(now time.Time) []*model.Run
 	HasSeveralNodes() bool
 }
 
-// Books hold the budgets and the totals of one state at one time. Books of a log entry
-// collect the changes of the totals and write each row once, in Flush: a renewal of many
-// leases changes the same few rows again and again.
+// Books gives access to the budgets and totals of a state at one point in time. When opened for a log entry, it buffers
+// changes to the totals and writes each row once, in Flush, because renewing many leases updates the same few rows over
+// and over.
 type Books struct {
-	state  State
-	out    memdb.ReadWriter // nil: the books are read only
-	at     time.Time
-	index  uint64
-	claim  Claim                      // limits how much of a shared budget a program outside of the cluster may use
-	scopes map[[2]string]*budgetScope // by workspace and user
-	latest *budgetScope               // used last; saves the search in scopes and totals
-	// forecasts is the cache of ShortfallsOf, which is only for books that don't change.
-	forecasts map[budget]*Shortfall
-	months    map[totalsKey][]*DailyTotals // cache of sumTotals, by the first day of a month
-	// Rows that Flush writes:
+	state State
+	out   memdb.ReadWriter // nil if the books are read-only
+	at    time.Time
+	index uint64 // log index of the entry
+	claim Claim  // limits how much of a shared budget an external run can use
+
+	// Caches.
+	scopes    map[[2]string]*budgetScope   // keyed by workspace and user
+	latest    *budgetScope                 // the scope used last, which saves lookups in scopes and totals
+	forecasts map[budget]*Shortfall        // used by ShortfallsOf, and only set in read-only books
+	months    map[totalsKey][]*DailyTotals // used by sumTotals, keyed by the first day of the month
+
+	// Working copies of rows, which Flush writes.
 	totals    map[totalsKey]*DailyTotals
 	accounts  map[string]*Account
 	usage     map[string]*Usage
@@ -60,7 +62,7 @@ func Read(state State, at time.Time) *Books {
 // unchargedMS allows for the time that a run has used since its last charge.
 const unchargedMS = int64(2 * time.Minute / time.Millisecond)
 
-// ReadWithout is like Read, but as if some active runs had been stopped.
+// ReadWithout is like Read, but pretends that the given active runs have been stopped.
 func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 	b := Read(state, at)
 	for _, run := range stopped {
@@ -72,7 +74,7 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 	return b
 }
 
-// Open opens the books for the log entry with an index and a time.
+// Open opens the books for the log entry with the given time and index. Call Flush to write the changes.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
 	return &Books{
 		state:     state,
@@ -89,11 +91,11 @@ func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books 
 	}
 }
 
-// LimitsChanged must be called when the entry has written a workspace or the cluster.
+// LimitsChanged drops the cached budgets. Call it after the entry has written a workspace or the cluster.
 func (b *Books) LimitsChanged() { b.scopes, b.latest = map[[2]string]*budgetScope{}, nil }
 
-// openRow returns the copy of a row that the books may change, and that Flush writes. opened has the copies so far.
-// empty is the row if the table has none with this id.
+// openRow returns the working copy of a row, which the caller can modify and Flush writes. opened holds the copies made
+// so far. empty is the row with only its key fields set, and is the starting point if the table has no such row.
 func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb.Table[T], empty T) *T {
 	row := opened[key]
 	if row == nil {
@@ -106,7 +108,7 @@ func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb
 	return row
 }
 
-// Flush writes the changed totals, in an order that is the same on every server. The books must not be used afterwards.
+// Flush writes the changed totals, in the same order on every server. The books must not be used afterward.
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
 		s := b.totals[k]
@@ -130,7 +132,7 @@ func (b *Books) Flush() {
 	b.flushCommittedSums()
 }
 
-// Tables returns the tables of billing in the order in which snapshots have them.
+// Tables returns billing's tables in the order in which they appear in snapshots.
 func Tables() []memdb.AnyTable {
 	return []memdb.AnyTable{Prices, Meters, Totals, Accounts, Ledger, UsageSums}
 }

@@ -2,32 +2,35 @@ package billing
 
 import "berth/model"
 
-// Money counts for a budget in three forms: spent, reserved for the next part of each active run's time (its lease), and
-// committed, which means kept so that started jobs can finish. Days and months are in UTC. A spending limit has no
-// period: it counts the money since it was set. Each such new count is called a generation.
+// Money counts against a budget in three forms. It's either spent, reserved for the lease of an active run, or
+// committed, which means set aside so that a running job can finish.
+//
+// Days and months are in UTC. A spending limit has no period. It counts all money since it was set, and each such
+// fresh count is called a generation.
 
-// budget is a limit on money that applies to a run.
+// budget is a limit on spending that applies to a run.
 type budget struct {
 	*budgetKind
-	limit     int64  // micro-USD
-	workspace string // empty at ClusterLevel
-	user      string // only at UserLevel
-	job       *model.Instance
+	limit     int64           // in micro-USD
+	workspace string          // empty at ClusterLevel
+	user      string          // set only at UserLevel
+	job       *model.Instance // set only for a job's own budget
 }
 
-// covers reports whether the budget pays for the runs of a user. job is the id of the runs' job; empty: none.
+// covers reports whether the budget pays for a user's runs in a workspace. job is the ID of the job that the runs
+// belong to, or empty if there is none.
 func (l *budget) covers(workspace, user, job string) bool {
 	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.job == nil || l.job.ID == job)
 }
 
-// budgetKind says whose money a budget counts, and for how long.
+// budgetKind defines whose spending a budget counts, and over what period.
 type budgetKind struct {
-	kind    string // as in model.BudgetUsage
-	code    model.Code
+	kind    string     // the name used in model.BudgetUsage
+	code    model.Code // the error code when the budget runs out
 	level   Level
 	period  period
-	flag    string // of the limit in model.Limits
-	limitIn func(*model.LimitValues) *int64
+	flag    string                          // the CLI flag that sets the limit
+	limitIn func(*model.LimitValues) *int64 // returns the limit, or nil if it isn't set
 }
 
 // The kinds of budgets.
@@ -41,7 +44,7 @@ const (
 	JobBudget        = "job"
 )
 
-// budgetKinds has the budgets that are limits of a workspace or of the cluster, in the order in which admission checks them.
+// budgetKinds lists the budgets that can be set on a workspace or the cluster, in the order that admission checks them.
 var budgetKinds = []*budgetKind{
 	{WorkspaceDaily, model.CodeWorkspaceBudget, WorkspaceLevel, daily, "daily-budget", func(l *model.LimitValues) *int64 { return l.DailyBudget }},
 	{UserDaily, model.CodeUserBudget, UserLevel, daily, "user-daily-budget", func(l *model.LimitValues) *int64 { return l.UserDailyBudget }},
@@ -51,9 +54,11 @@ var budgetKinds = []*budgetKind{
 	{ClusterMonthly, model.CodeMonthlyBudget, ClusterLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
 }
 
+// jobKind is the kind of a job's own budget, whose limit is stored in the job.
 var jobKind = &budgetKind{kind: JobBudget, code: model.CodeJobBudget, level: WorkspaceLevel, period: forever}
 
-// budgetOf returns the budget of this kind for a user in a workspace, and whether a limit is set. w may be nil at ClusterLevel.
+// budgetOf returns the budget of this kind for a user in workspace w, and whether it has a limit. w can be nil at
+// ClusterLevel.
 func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l budget, isSet bool) {
 	l.budgetKind = k
 	limits := &state.Cluster().Limits
@@ -61,7 +66,6 @@ func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l b
 		l.workspace = w.ID
 		limits = &w.Limits.LimitTable
 	}
-
 	if k.level == UserLevel {
 		l.user = user
 	}
@@ -73,7 +77,7 @@ func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l b
 	return l, isSet
 }
 
-// period is the time after which a budget starts again.
+// period says how often a budget resets.
 type period string
 
 const (
@@ -82,7 +86,8 @@ const (
 	forever period = ""
 )
 
-// around returns the first day of the period that contains a day, and the first day of the next period. Both are 0 for forever.
+// around returns the first day of the period that contains day, and the first day of the next period. For forever, both
+// are 0.
 func (p period) around(day model.Day) (first, next model.Day) {
 	switch p {
 	case daily:
@@ -93,14 +98,15 @@ func (p period) around(day model.Day) (first, next model.Day) {
 	return 0, 0
 }
 
-// budgetScope is a user in a workspace, with the budgets that apply to the user's runs, in
-// the order in which admission checks budgets.
+// budgetScope caches what billing needs to know about one user in one workspace.
 type budgetScope struct {
 	workspace *model.Workspace
 	user      string
-	budgets   []budget
-	day       model.Day
-	totals    [3]*DailyTotals // cache for Books.totalsOfRun; nil: not loaded yet
+	budgets   []budget // the budgets that apply to the user's runs, in the order that admission checks them
+
+	// totals holds the cluster's, workspace's and user's totals for day, once Books.totalsOfRun has loaded them.
+	day    model.Day
+	totals [3]*DailyTotals
 }
 
 func (b *Books) budgetScope(workspace, user string) *budgetScope {
@@ -137,7 +143,7 @@ func (p *budgetScope) findTotals(level Level, workspace, user string) *DailyTota
 	return nil
 }
 
-// generation returns the generation of the workspace's spending limit, and 0 without a limit.
+// generation returns the generation of the workspace's spending limit, or 0 if it has none.
 func (p *budgetScope) generation() uint64 {
 	if p.workspace.Limits.SpendingLimit == nil {
 		return 0
@@ -145,19 +151,17 @@ func (p *budgetScope) generation() uint64 {
 	return p.workspace.Generation
 }
 
-// HasBudget reports whether a budget applies to the runs of a user. An empty user stands for
-// any user of the workspace.
+// HasBudget reports whether any budget applies to a user's runs. An empty user means any user in the workspace.
 func (b *Books) HasBudget(workspace, user string) bool {
 	return len(b.budgetScope(workspace, user).budgets) > 0
 }
 
-// isLimited reports whether a budget limits the time of a run. No budget limits a run that
-// costs nothing.
+// isLimited reports whether a budget limits how long m's run can continue. Free runs are never limited.
 func (b *Books) isLimited(m *Meter) bool {
 	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Job)) > 0
 }
 
-// used returns the money that counts for a budget in the period that contains a day.
+// used returns the money that counts against the budget in the period that contains day.
 func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	if l.job != nil {
 		a := b.openJobAccount(l.job.ID)
@@ -171,28 +175,31 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	return s.Spent, s.Reserved
 }
 
-// left returns how much more money the budget can reserve on a day beside its commitments, in micro-USD.
+// left returns how much the budget can still reserve on day without touching its commitments, in micro-USD.
 func (l *budget) left(b *Books, day model.Day) int64 {
 	return l.leftBeside(b, day, l.committedSum(b, day).Amount)
 }
 
-// leftBeside is like left, but keeps the given amount free in place of the commitments.
+// leftBeside is like left, but sets aside the given amount instead of the actual commitments.
 func (l *budget) leftBeside(b *Books, day model.Day, committed int64) int64 {
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
-	// A program outside of the cluster reports its own costs, which berth can't verify. So such programs get only half of
-	// the rest of a shared budget. claimed is what they have taken already.
+
+	// External runs report their own costs, which berth can't verify. So they get only half of what's left of a shared
+	// budget, counting what they've already claimed.
 	if l.isHalved(b) {
 		return (left - l.claimed(b, day)) / 2
 	}
 	return left
 }
 
-// affordableUntil returns up to which point the budget pays for a span. A span is a part of a run's lifetime (its
-// chargeable time), and the result is in ms of that lifetime.
+// affordableUntil returns how far into s the budget can pay, as a point in the run's lifetime (its billable time, in
+// ms). It returns s.to if the budget covers all of s.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
-	periodFrom := s.from     // where the part of the span begins that the same period pays
-	firstDay := model.Day(0) // of that period
+	// Walk through s day by day. firstDay is the first day of the current budget period, and periodFrom is the lifetime
+	// at which s entered that period.
+	periodFrom := s.from
+	firstDay := model.Day(0)
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
 		if first, _ := l.period.around(day); first > firstDay {
@@ -201,16 +208,17 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 		}
 
 		left := l.left(b, day)
-		// Money is already committed for this time. All commitments fitted into the budget together, so none of them is
-		// subtracted here.
 		if from < s.committedMS {
+			// The money for this time is already committed. All the commitments fit in the budget together when they
+			// were made, so none of them is subtracted here.
 			left = l.leftBeside(b, day, 0)
 			end = min(end, s.committedMS)
 		}
 
+		// Subtract what the earlier days of s take from the same period.
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
-		// A new commitment must leave money for active runs without a known end, such as notebooks.
 		if s.sparesOpenEndedRuns {
+			// A new commitment must leave money for active runs without a known end, such as notebooks.
 			left -= l.costOfOpenEndedRuns(b, day, s)
 		}
 		if left < 0 {
@@ -224,8 +232,8 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	return s.to
 }
 
-// affordableUntil returns the end of the part of a span that all budgets pay, and the first
-// budget that doesn't pay until minEnd.
+// affordableUntil returns how far into s all the budgets can pay. short is the first budget that runs out before
+// minEnd, or nil if none does.
 func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int64, short *budget) {
 	end = s.to
 	if s.rate == 0 {

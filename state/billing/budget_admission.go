@@ -9,12 +9,13 @@ import (
 	"berth/model"
 )
 
-// A run starts only if each budget can pay for its first grant, the run time whose price is reserved in advance. Money
-// that is "committed" is kept for active jobs to finish, and isn't available. Rates are in micro-USD an hour.
+// A run starts only if every budget can pay for its first grant, which is run time whose cost is reserved in advance.
+// Committed money isn't available for that, because it's set aside so that active jobs can finish. Rates are in
+// micro-USD per hour.
 
-// CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run of a user can't start: a
-// budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
-// price although a budget applies.
+// CheckBudgets returns the reason why a user's budgets keep a run from starting, or nil if they don't. A run is denied
+// if a budget is exhausted, if a budget can't pay for minGrantMS (the shortest lease) or for the whole job, or if a
+// budget applies but a GPU has no price.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope := b.budgetScope(workspace, user)
 	budgets := b.budgetsOf(workspace, user, q.Job)
@@ -29,7 +30,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 			first.committedMS = first.to
 		}
 
-		// Nor does a free run need the reserved money. External runs (no q.Run) have no rate, but their steps aren't free.
+		// A free run doesn't compete for reserved money either. External runs, for which q.Run is nil, don't qualify:
+		// they have no rate, but their steps cost money.
 		if q.Rate == 0 && q.Run != nil {
 			_, reserved := l.used(b, model.DayOf(b.at))
 			left += reserved
@@ -67,6 +69,7 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 		short.title(scope.workspace), words.Time(from.Add(millis(short.affordableUntil(b, s))))), scope.workspace)
 }
 
+// missingPrice returns the error for budgets that can't be enforced because a GPU type has no price.
 func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 	err := model.Errorf(model.CodeMissingPrice, "can't enforce %s: GPU type %s has no price", budgets[0].title(w), q.UnpricedType)
 	if job := budgets[0].job; job != nil { // no other budget applies
@@ -76,8 +79,8 @@ func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 	return err.Advise("Ask a cluster admin to set one: `berth admin price set gpu %s USD-PER-HOUR`", model.ShellWord(q.UnpricedType))
 }
 
-// denial says why a budget doesn't pay for the shortest grant at a rate, and what to do. The
-// rate is 0 while the run has no place and no price.
+// denial returns the error, with advice, for a budget that can't pay for the shortest grant. rate is 0 if the run
+// hasn't been placed and priced yet.
 func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *model.Error {
 	needs := ""
 	if rate > 0 {
@@ -86,8 +89,8 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 	return l.adviseRaise(l.denialOf(b, w, needs, l.committedNow(b) > 0), w)
 }
 
-// stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do. A step is a paid call, such
-// as to a language model, by a program outside of berth.
+// stepDenial returns the error, with advice, for a budget that can't pay for a step's estimated cost. A step is a paid
+// call that an external run makes, for example to a language model.
 func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model.Error {
 	needs := ""
 	if estimate > 0 {
@@ -98,8 +101,8 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 
 func (l *budget) committedNow(b *Books) int64 { return l.committedSum(b, model.DayOf(b.at)).Amount }
 
-// denialOf returns the error for a budget that is too low. needs is a clause, or empty if the cost is unknown. The message
-// is stored, so it has the time of the reset and no countdown.
+// denialOf returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty if that's
+// unknown. The message gets stored, so it gives the time of the reset rather than a countdown.
 func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
 	cause := l.describeBalance(b, w, day)
@@ -144,6 +147,7 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 	return fmt.Sprintf("workspace %s has %s left %s", w.Slug, left, when)
 }
 
+// title returns the budget's name for use in messages, such as "the daily budget for workspace demo".
 func (l *budget) title(w *model.Workspace) string {
 	name := "the " + string(l.period) + " budget for "
 	switch {
@@ -159,7 +163,7 @@ func (l *budget) title(w *model.Workspace) string {
 	return name + "workspace " + w.Slug
 }
 
-// adviseRaise adds the command that raises the budget to an error.
+// adviseRaise adds advice to err on how to raise the budget.
 func (l *budget) adviseRaise(err *model.Error, w *model.Workspace) *model.Error {
 	switch {
 	case l.job != nil:

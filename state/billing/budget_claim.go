@@ -4,19 +4,19 @@ import (
 	"berth/model"
 )
 
-// Claim describes who asks for money for an external run, a program outside of the cluster. The program reports its own
-// costs, and berth can't verify them. Therefore a claim leaves at least half of what is left of a shared budget to
-// others, unless the caller is an owner or admin who controls this budget.
+// Claim describes who is requesting money for an external run, which is work that runs outside the cluster. Such runs
+// report their own costs, and berth can't verify them. So a claim must leave at least half of a shared budget's
+// remainder for others, unless the caller is an owner or admin who controls that budget.
 type Claim struct {
-	Workspace, User string // of the run
-	HalfOfWorkspace bool   // the caller is neither owner nor admin of the workspace
-	HalfOfCluster   bool   // the caller isn't a cluster admin
+	Workspace, User string // who pays for the run
+	HalfOfWorkspace bool   // set if the caller is neither an owner nor an admin of the workspace
+	HalfOfCluster   bool   // set if the caller isn't a cluster admin
 }
 
-// SetClaim applies the limits of a claim to all later budget checks of this log entry.
+// SetClaim applies c's limits to all later budget checks in this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// isHalved reports whether the claim of this entry gets only half of what is left of the budget.
+// isHalved reports whether this entry's claim gets only half of what's left of the budget.
 func (l *budget) isHalved(b *Books) bool {
 	switch l.level {
 	case UserLevel:
@@ -28,9 +28,8 @@ func (l *budget) isHalved(b *Books) bool {
 	}
 }
 
-// claimed returns the money that external runs have already spent or reserved of a budget. For the cluster's budget and
-// for a spending limit (the budget that is never reset), the external runs of all users count. For other budgets, only
-// the runs of the claim's user count.
+// claimed returns how much of the budget external runs have already spent or reserved. The cluster's budgets and the
+// spending limit, which never resets, count everyone's external runs. Other budgets count only the claiming user's.
 func (l *budget) claimed(b *Books, day model.Day) int64 {
 	switch {
 	case l.period == forever:
@@ -52,7 +51,7 @@ func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	return left
 }
 
-// MaxCost returns the highest cost that the claim may report for an open step: at least the reserved money.
+// MaxCost returns the highest cost that the claim can report for an open step. It's at least what the step reserved.
 func (b *Books) MaxCost(s *Step) int64 {
 	most := model.MaxStepCost
 	scope := b.budgetScope(b.claim.Workspace, b.claim.User)
@@ -64,11 +63,12 @@ func (b *Books) MaxCost(s *Step) int64 {
 	return most
 }
 
-// explainHalf returns the advice that a denial gets if the claim may use only half of the rest of the budget.
+// explainHalf returns a note for a denial if the claim is limited to half of the budget's remainder, or else "".
 func (l *budget) explainHalf(b *Books) string {
 	if !l.isHalved(b) {
 		return ""
 	}
+
 	whose := "External runs"
 	if l.level == WorkspaceLevel && l.period != forever {
 		whose = "External runs by " + b.claim.User

@@ -9,31 +9,37 @@ import (
 	"berth/state/memdb"
 )
 
-// The lifetime of a run has three parts: charged (to ChargedMS), reserved by its lease (to GrantedMS), and for a job,
-// committed (to Commitment.EndMS). A run without a commitment, such as a notebook, is "open-ended". The sums by budget and
-// period save each admission from reading all active runs.
+// A run's lifetime has up to three parts. It's charged up to ChargedMS, reserved by the lease up to GrantedMS, and, for
+// a job, committed up to Commitment.EndMS. A run without a commitment, such as a notebook, is called open-ended.
+// Commitments are summed by budget and period, so that admission doesn't have to read every active run.
 
-// Commitment is the time that the budgets keep for a job beyond its lease, so that the job can finish. Other runs can't
-// reserve the money for this time. budget_funding.go decides about commitments.
+// Commitment is the time beyond a job's lease that the budgets set money aside for, so that the job can finish. Other
+// runs can't reserve that money. planCommitment decides which jobs get one.
 type Commitment struct {
-	EndMS int64 `cbor:"1,keyasint,omitempty"` // lifetime until which money is kept; 0: the run is open-ended
-	// CommittedSums contains the cost of the lifetime from FromMS to EndMS. StartedAtMS, the Unix time of the run's
-	// start, decides on which days this cost falls; 0: the run isn't in the sums.
-	FromMS      int64 `cbor:"3,keyasint,omitempty"`
+	// EndMS is the lifetime up to which money is set aside, or 0 if the run is open-ended.
+	EndMS int64 `cbor:"1,keyasint,omitempty"`
+
+	// FromMS is the lifetime at which the commitment starts. CommittedSums includes the cost from there to EndMS.
+	FromMS int64 `cbor:"3,keyasint,omitempty"`
+
+	// StartedAtMS is the Unix time at which the run started, which determines the days that the cost falls on. It's 0
+	// if the run isn't counted in CommittedSums.
 	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
 }
 
-// CommittedSum is the sum of the commitments in one period of one budget. The rates of the active runs belong to no
-// period, so only the budget's row for day 0 has them.
+// CommittedSum is the total of the commitments in one period of one budget.
 type CommittedSum struct {
-	Of          SumKey `cbor:"1,keyasint"`
-	Amount      int64  `cbor:"2,keyasint,omitempty"` // micro-USD
-	OpenRate    int64  `cbor:"3,keyasint,omitempty"` // of the open-ended runs, in micro-USD an hour
-	JobRate     int64  `cbor:"4,keyasint,omitempty"` // of all jobs
-	OpenJobRate int64  `cbor:"5,keyasint,omitempty"` // of the open-ended jobs
+	Of     SumKey `cbor:"1,keyasint"`
+	Amount int64  `cbor:"2,keyasint,omitempty"` // in micro-USD
+
+	// The combined rates of the active runs, in micro-USD per hour. Rates don't belong to a period, so they're stored
+	// only in the budget's row for day 0.
+	OpenRate    int64 `cbor:"3,keyasint,omitempty"` // all open-ended runs
+	JobRate     int64 `cbor:"4,keyasint,omitempty"` // all jobs
+	OpenJobRate int64 `cbor:"5,keyasint,omitempty"` // open-ended jobs
 }
 
-// SumKey names one period of one budget.
+// SumKey identifies one period of one budget.
 type SumKey struct {
 	Kind      string    `cbor:"1,keyasint"`
 	Workspace string    `cbor:"2,keyasint,omitempty"`
@@ -46,12 +52,12 @@ func (k SumKey) compare(o SumKey) int {
 		cmp.Compare(k.FirstDay, o.FirstDay))
 }
 
-// CommittedSums has the sums that aren't zero.
+// CommittedSums is the table of commitment totals. Rows that drop to zero are deleted.
 var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 	return memdb.Key(s.Of.Kind, s.Of.Workspace, s.Of.Holder, DayKey(s.Of.FirstDay))
 })
 
-// committedSum returns the sum of the period that contains a day.
+// committedSum returns the budget's commitments in the period that contains day.
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
 	k.FirstDay, _ = l.period.around(day)
@@ -61,7 +67,7 @@ func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	return openRow(b, b.committed, k, CommittedSums, CommittedSum{Of: k})
 }
 
-// activeRates returns the row with the rates of the active runs under a budget.
+// activeRates returns the row that holds the rates of the budget's active runs.
 func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 0) }
 
 func (b *Books) flushCommittedSums() {
@@ -78,8 +84,8 @@ func (b *Books) flushCommittedSums() {
 	}
 }
 
-// countCommitment adds a run to the sums (sign 1), or removes the run (sign -1). Budgets that aren't set have sums too,
-// because they may be set later.
+// countCommitment adds m's run to the sums if sign is 1, and removes it if sign is -1. Sums are kept even for budgets
+// without a limit, because one may be set later.
 func (b *Books) countCommitment(m *Meter, sign int64) {
 	if m.Commitment.StartedAtMS == 0 {
 		return
@@ -94,6 +100,7 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 	}
 }
 
+// countCommitment is Books.countCommitment for a single budget.
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	c := m.Commitment
 	active := l.activeRates(b)
@@ -115,8 +122,8 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 }
 
-// updateCommitment limits the commitment of a run to the time between the end of its lease and its max duration. A job
-// that has outlived its commitment is open-ended.
+// updateCommitment trims a run's commitment to the time between the end of its lease and its max duration. A job that
+// has outlived its commitment becomes open-ended.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
@@ -133,7 +140,7 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	b.countCommitment(m, 1)
 }
 
-// extendCommitment adds ms to the commitment of a job, if the job has one and all budgets pay for the added time.
+// extendCommitment adds ms to a job's commitment, if it has one and every budget can pay for the extra time.
 func (b *Books) extendCommitment(m *Meter, ms int64) {
 	c := &m.Commitment
 	if c.EndMS == 0 || ms <= 0 {
@@ -156,9 +163,9 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	}
 }
 
-// costOfOpenEndedRuns returns what the open-ended runs will cost beside a job, in the budget's period that contains a
-// day. Their leases have paid for about the next hour, so the cost begins after that. It ends with the job, but at most a
-// day from now. Open-ended jobs count for at least assumedLengthMS.
+// costOfOpenEndedRuns estimates what the open-ended runs will cost while job runs, within the budget period that
+// contains day. Their leases already cover about an hour, so the estimate starts an hour from now. It stops when the
+// job does, but looks at most a day ahead. Open-ended jobs are assumed to last at least assumedLengthMS.
 func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from := now + msPerHour

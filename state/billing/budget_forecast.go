@@ -11,42 +11,44 @@ import (
 	"berth/state/memdb"
 )
 
-// Forecast has the expected costs of all days until the end of the month. For the rest of today, only the "expenses"
-// count: the costs of the runs that are active or waiting. A later day costs a workspace the sum of its expenses, but at
-// least as much as a usual day. The expected costs are cut at the limit of each budget.
+// Forecast predicts the cost of each day until the end of the month. For the rest of today it counts only expenses,
+// which are the costs of active and queued runs. On each later day, a workspace is expected to spend the sum of its
+// expenses or its usual daily amount, whichever is more. Costs are capped at each budget's limit.
 type Forecast struct {
-	now      *Books // the real money
-	then     *Books // a private copy, to which the forecast adds the expected costs
+	now      *Books // the actual totals
+	then     *Books // a private copy that the expected costs are added to
 	spenders []*spender
-	rates    map[totalsKey]int64 // present cost in micro-USD an hour; the keys have no day
+	rates    map[totalsKey]int64 // current spending in micro-USD per hour; the keys have no day
 	usedUpAt map[budget]time.Time
 }
 
-// usualDays is the number of past days whose mean is the usual cost of a day.
+// usualDays is how many past days are averaged to get the usual daily cost.
 const usualDays = 14
 
 // Expense is money that a user is expected to spend at a constant rate.
 type Expense struct {
 	Workspace, User string
-	Rate            int64     // micro-USD an hour
-	From, Until     time.Time // Until is zero if no end is known
-	IsCharging      bool      // the run costs money now
+	Rate            int64     // in micro-USD per hour
+	From, Until     time.Time // Until is zero if the end is unknown
+	IsCharging      bool      // whether the run is being charged right now
 }
 
-// spender is a user in a workspace.
+// spender is the forecast for one user in one workspace.
 type spender struct {
 	workspace, user string
 	expenses        []Expense
-	usual           int64 // mean cost of a day
-	// For the day that the forecast works on:
+	usual           int64 // average daily cost
+
+	// These apply to the day that's currently being forecast.
 	unplanned int64 // cost of runs that nobody has started yet
-	cost      int64
+	cost      int64 // total expected cost
 }
 
-// Forecast returns the forecast for the whole cluster. The forecast decides nothing.
+// Forecast returns the forecast for the whole cluster. It's only informational.
 func (b *Books) Forecast(expenses []Expense) *Forecast {
 	f := &Forecast{now: b, then: Read(b.state, b.at), rates: map[totalsKey]int64{}, usedUpAt: map[budget]time.Time{}}
 	f.findSpenders(expenses)
+
 	today := model.DayOf(b.at)
 	_, nextMonth := today.Month()
 	f.spend(b.at, (today + 1).Start())
@@ -67,7 +69,7 @@ func (e *Expense) costBetween(from, until time.Time) int64 {
 	return model.Cost(e.Rate, until.Sub(from).Milliseconds())
 }
 
-// costBetween returns the cost of a part of a day, without regard to budgets.
+// costBetween returns what s is expected to spend during part of a day, ignoring budgets.
 func (s *spender) costBetween(from, until time.Time) int64 {
 	cost := scale(s.unplanned, until.Sub(from).Milliseconds(), msPerDay)
 	for i := range s.expenses {
@@ -76,7 +78,7 @@ func (s *spender) costBetween(from, until time.Time) int64 {
 	return cost
 }
 
-// scale returns amount × part / whole. No number is negative, and part is at most whole.
+// scale returns amount × part / whole without overflowing. No argument can be negative, and part can't exceed whole.
 func scale(amount, part, whole int64) int64 {
 	if whole == 0 {
 		return 0
@@ -86,7 +88,7 @@ func scale(amount, part, whole int64) int64 {
 	return int64(q)                                    // #nosec G115 -- at most amount
 }
 
-// findSpenders lists the users with expenses or with costs on the last days, sorted by workspace.
+// findSpenders sets f.spenders to the users who have expenses or recent costs, sorted by workspace.
 func (f *Forecast) findSpenders(expenses []Expense) {
 	known := map[[2]string]*spender{}
 	spenderOf := func(workspace, user string) *spender {
@@ -123,11 +125,12 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(f.spenders, func(x, y *spender) int { return cmp.Compare(x.workspace, y.workspace) })
 }
 
-// addUnplanned raises the cost of a day to the usual cost in each workspace. The added money goes to the users whose
-// expenses are below their usual cost.
+// addUnplanned tops up each workspace's cost for day to its usual amount. The difference is divided among the users
+// whose expenses are below their own usual cost.
 func (f *Forecast) addUnplanned(day model.Day) {
 	lacking, ofUsers := map[string]int64{}, map[string]int64{} // by workspace
 	for _, s := range f.spenders {
@@ -137,12 +140,13 @@ func (f *Forecast) addUnplanned(day model.Day) {
 		lacking[s.workspace] += below
 		ofUsers[s.workspace] += s.unplanned
 	}
+
 	for _, s := range f.spenders {
 		s.unplanned = scale(s.unplanned, max(0, lacking[s.workspace]), ofUsers[s.workspace])
 	}
 }
 
-// spend adds the cost of a day, or of its rest, to the books of the forecast, as far as the budgets pay.
+// spend adds the expected cost of a day, or of the rest of today, to f.then, as far as the budgets allow.
 func (f *Forecast) spend(from, until time.Time) {
 	var budgets []budget
 	spendersOf := map[budget][]*spender{}
@@ -156,6 +160,7 @@ func (f *Forecast) spend(from, until time.Time) {
 		}
 	}
 
+	// Apply the narrowest budgets first.
 	for _, level := range []Level{UserLevel, WorkspaceLevel, ClusterLevel} {
 		for _, l := range budgets {
 			if l.level == level {
@@ -170,8 +175,7 @@ func (f *Forecast) spend(from, until time.Time) {
 	}
 }
 
-// limitCosts lowers the costs of the spenders under a budget to the rest of the budget, and notes when the budget
-// is used up.
+// limitCosts scales the spenders' costs down to what's left of the budget, and records when the budget runs out.
 func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
 	spent, _ := l.used(f.then, model.DayOf(from))
 	left := max(0, l.limit-spent)
@@ -179,7 +183,6 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 	for _, s := range spenders {
 		wanted = min(wanted+s.cost, model.MaxMoney)
 	}
-
 	if wanted <= left {
 		return
 	}
@@ -208,7 +211,6 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 		Month:   f.sumPeriod(workspaces, monthly),
 		Budgets: []model.BudgetForecast{},
 	}
-
 	for _, w := range workspaces {
 		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
 	}
@@ -253,12 +255,13 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 	return out
 }
 
-// sumPeriod returns the money of some workspaces on this day or in this month.
+// sumPeriod returns the workspaces' combined spending, forecast and limit for the current day or month.
 func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.SpendingPeriod {
 	today := model.DayOf(f.now.at)
 	first, next := p.around(today)
 	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
-	var spending []*model.Workspace // with money in this month
+
+	var spending []*model.Workspace // the workspaces that spend anything this month
 	for _, w := range workspaces {
 		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
 		sum.Spent += f.now.sumTotals(key, p).Spent
@@ -267,11 +270,11 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 			spending = append(spending, w)
 		}
 	}
-
 	if len(spending) == 0 {
 		spending = workspaces
 	}
 
+	// Report the lowest limit that applies to those workspaces together.
 	for _, k := range budgetKinds {
 		if k.period != p || k.level == UserLevel || len(spending) == 0 {
 			continue
@@ -284,8 +287,9 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	return sum
 }
 
-// jointLimit returns the limit of a kind for some workspaces together, and when all of the limit is used up. The limit
-// is nil if one of the workspaces has no such budget, or if other workspaces spend from the budget too.
+// jointLimit returns the workspaces' combined limit for one kind of budget, and the time by which all of it will be
+// used up, which is zero if some remains. The limit is nil if one of the workspaces has no such budget, or if other
+// workspaces draw on it too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
 	enough := false

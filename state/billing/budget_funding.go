@@ -10,33 +10,36 @@ import (
 	"berth/model"
 )
 
-// A grant is run time whose price is reserved in advance, an hour at most. With grants alone, many jobs could start, use
-// up a budget together, and all be stopped before their end. Therefore the budgets "commit" money at the placement: they
-// keep it for the whole length of the job. plan has three results:
-//   - All budgets can pay for the length: the job starts with a commitment.
-//   - Waiting helps, because other jobs use the budget or a daily budget begins again at midnight: the job waits.
+// A grant reserves the cost of at most an hour of run time. With grants alone, many jobs could start, drain a budget
+// together, and all be stopped before finishing. So when a job is placed, the budgets commit money to it: they set
+// aside enough for its whole length. There are three outcomes:
+//   - If every budget can pay for the whole length, the job starts with a commitment.
+//   - If waiting would help, because other jobs are using a budget or a daily one resets at midnight, the job waits.
 //   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
-// Lengths are in ms, and rates in micro-USD an hour.
+//
+// Lengths are in ms, and rates are in micro-USD per hour.
 
 const (
 	maxCommitmentMS = 31 * msPerDay
-	// assumedLengthMS stands for an unknown length. No money is committed for this time.
+
+	// assumedLengthMS is the length assumed for a job whose length is unknown. No money is committed for it.
 	assumedLengthMS = 4 * msPerHour
-	// A job doesn't wait for other jobs that together cost less than its own rate divided by negligibleRatio.
+
+	// A job doesn't wait for other jobs if their combined rate is less than its own divided by negligibleRatio.
 	negligibleRatio = 10
 )
 
-// funding asks the budgets for the money of a pending run.
+// funding works out how the budgets can pay for a pending run.
 type funding struct {
 	*Books
 	run      *model.Run
-	rate     int64 // of the whole gang
+	rate     int64 // for the whole gang
 	budgets  []budget
-	restarts []*model.Run // ended runs of jobs, whose next runs will need money in a moment
+	restarts []*model.Run // finished runs of jobs that are about to restart, and will need money again
 }
 
-// planCommitment returns for how many ms the budgets commit money to a pending run, or why the run waits. rate is that of
-// the whole gang. run may be nil.
+// planCommitment returns the length of time that the budgets commit money to a pending run for, or the reason why the
+// run has to wait. rate covers the whole gang. run can be nil.
 func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
 	// A pending run has an epoch only if it takes over a container that runs already, after a restore of the cluster.
 	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) {
@@ -47,8 +50,8 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if len(f.budgets) == 0 {
 		return 0, nil
 	}
-	if placed := b.findPlacedRank(run.Group); placed != nil { // the first rank has decided for the gang
-		return placed.Commitment.EndMS, nil
+	if placed := b.findPlacedRank(run.Group); placed != nil {
+		return placed.Commitment.EndMS, nil // the first rank has decided for the gang
 	}
 	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
 		return f.planRestart(), nil
@@ -62,13 +65,13 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	return f.plan()
 }
 
-// askedMS returns the length for which the owner of a job has asked; 0: unknown.
+// askedMS returns the max duration that a job's owner asked for, or 0 if they didn't set one.
 func (f *funding) askedMS(run *model.Run) int64 {
 	return min(run.AskedDuration(f.state.Instance(run.Instance))*1000, maxCommitmentMS)
 }
 
-// planRestart returns the commitment of a restarted job that keeps its node and its GPUs. Such a job doesn't wait for a
-// full commitment: it goes on with the money that is left.
+// planRestart returns the commitment for a job that restarts on the same node and GPUs. Such a job doesn't wait for a
+// full commitment, but continues with whatever money is left.
 func (f *funding) planRestart() int64 {
 	length := f.askedMS(f.run)
 	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
@@ -78,14 +81,13 @@ func (f *funding) planRestart() int64 {
 	return length
 }
 
-// plan decides about a job. Its length is the max duration, or for a task of an array, the length that earlier tasks
-// suggest; 0: unknown.
+// plan decides whether a job starts with a commitment, starts without one, or waits.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
+	// The job's length is its max duration, or else what earlier tasks of its array suggest. It's 0 if unknown.
 	least, expected := f.measuredLengths()
 	length := cmp.Or(f.askedMS(f.run), expected)
 
-	// If even waiting wouldn't bring the money for the max duration, a task of an array asks only for its expected
-	// length.
+	// If even waiting wouldn't free up enough for the max duration, an array task asks only for its expected length.
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
 		length = expected
@@ -97,7 +99,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, denial
 	}
 
-	// The job waits for midnight, but not for the next month: a max duration is often far above the real length.
+	// A job waits for midnight, but not for next month, because a max duration is often far above the actual length.
 	if f.askedMS(f.run) == 0 {
 		length = cmp.Or(least, msPerHour)
 	}
@@ -106,14 +108,15 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		f.findDenial(least, func(l *budget) bool { return l.period != daily }))
 }
 
-// checkOtherJobs makes a job wait if a budget that other jobs use too can't pay for the job's length in ms. The length is
-// first shortened in two cases. If a budget could never pay for it, it is at most a day. If a budget that no other job
-// uses would stop the job earlier anyway, the length ends there.
+// checkOtherJobs makes a job wait if a budget that it shares with other jobs can't pay for its length.
 func (f *funding) checkOtherJobs(length int64) *model.Error {
 	for _, l := range f.budgets {
+		// If this budget could never pay for the whole length, ask for at most a day.
 		if !f.mayPayLater(&l, length) {
 			length = min(length, msPerDay)
 		}
+
+		// If the job has this budget to itself and would drain it early anyway, don't ask for more than that.
 		if !f.hasOtherJobs(&l) {
 			length = l.affordableUntil(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()})
 		}
@@ -121,7 +124,7 @@ func (f *funding) checkOtherJobs(length int64) *model.Error {
 	return f.findDenial(length, f.hasOtherJobs)
 }
 
-// checkNextDay denies a job if a daily budget doesn't pay for a length in ms now, but will at midnight.
+// checkNextDay makes a job wait if a daily budget can't pay for length now, but can after midnight.
 func (f *funding) checkNextDay(length int64) *model.Error {
 	return f.findDenial(length, func(l *budget) bool {
 		active := l.activeRates(f.Books)
@@ -130,8 +133,8 @@ func (f *funding) checkNextDay(length int64) *model.Error {
 	})
 }
 
-// measuredLengths returns how many ms a task of an array needs at least, and probably at most. Both are 0 until a task
-// has succeeded.
+// measuredLengths returns the shortest and the longest time that an array task is likely to need, judging by earlier
+// tasks. Both are 0 until a task has succeeded.
 func (f *funding) measuredLengths() (least, expected int64) {
 	array := f.state.Instance(f.run.Array)
 	if array == nil || array.JobArray.LongestMS == 0 {
@@ -145,8 +148,8 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	least = a.ShortestMS + grace
 	expected = a.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
 
-	// The shortest tasks end first, so the first measurements may be too low. Therefore the estimate begins at
-	// assumedLengthMS. Each success halves it, and each task that is still active takes one halving back.
+	// The shortest tasks finish first, so early measurements may be too low. The estimate therefore has a floor that
+	// starts at assumedLengthMS. Each success halves it, and each task that's still active undoes one halving.
 	ofArray := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}
 	active := ofArray.activeRates(f.Books).JobRate / f.rate
 	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
@@ -154,7 +157,7 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	return min(least, limit), min(expected, limit)
 }
 
-// findPlacedRank returns the meter (billing record) of a rank of a gang that has a place and a price; nil: there is
+// findPlacedRank returns the meter of a rank in gang that has already been placed and isn't free, or nil if there is
 // none.
 func (b *Books) findPlacedRank(gang string) *Meter {
 	if gang == "" {
@@ -168,12 +171,14 @@ func (b *Books) findPlacedRank(gang string) *Meter {
 	return nil
 }
 
-// findShortBudget returns the first matching budget that can't pay now for a length in ms; nil: there is none.
+// findShortBudget returns the first matching budget that can't pay for length right now, or nil if they all can.
 func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *budget {
 	for i, l := range f.budgets {
+		// Leave money for the jobs that are about to restart. This only changes the copy in l.
 		for _, r := range f.restartsUnder(&l) {
 			l.limit -= l.costInPeriod(r.Rate, cmp.Or(f.askedMS(r), assumedLengthMS))
 		}
+
 		if matches(&f.budgets[i]) && l.affordableUntil(f.Books, f.spanOf(length)) < length {
 			return &f.budgets[i]
 		}
@@ -181,14 +186,17 @@ func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *bud
 	return nil
 }
 
+// spanOf returns the span for a new commitment that starts now.
 func (f *funding) spanOf(length int64) span {
 	return span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli(), sparesOpenEndedRuns: true}
 }
 
+// restartsUnder returns the restarting jobs that l pays for.
 func (f *funding) restartsUnder(l *budget) []*model.Run {
 	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool { return !l.covers(r.Workspace, r.User, r.JobID()) })
 }
 
+// hasOtherJobs reports whether l pays for active or restarting jobs that cost enough to be worth waiting for.
 func (f *funding) hasOtherJobs(l *budget) bool {
 	rate := l.activeRates(f.Books).JobRate
 	for _, r := range f.restartsUnder(l) {
@@ -197,7 +205,7 @@ func (f *funding) hasOtherJobs(l *budget) bool {
 	return rate > f.rate/negligibleRatio
 }
 
-// mayPayLater reports whether a budget could pay for a length in ms after the end of all other runs, or on the next day.
+// mayPayLater reports whether l could pay for length once all other runs have finished, or on the next day.
 func (f *funding) mayPayLater(l *budget, length int64) bool {
 	var spent int64
 	if l.period != daily {
@@ -206,7 +214,7 @@ func (f *funding) mayPayLater(l *budget, length int64) bool {
 	return l.costInPeriod(f.rate, length) <= l.limit-spent
 }
 
-// costInPeriod returns the most that one period of a budget pays for a length in ms.
+// costInPeriod returns the most that running for length can cost within one of the budget's periods.
 func (l *budget) costInPeriod(rate, length int64) int64 {
 	if l.period == daily {
 		length = min(length, msPerDay)
@@ -214,7 +222,7 @@ func (l *budget) costInPeriod(rate, length int64) int64 {
 	return model.Cost(rate, length)
 }
 
-// findDenial explains the result of findShortBudget; nil: no matching budget is short.
+// findDenial returns the error for the budget that findShortBudget finds, or nil if it finds none.
 func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Error {
 	l := f.findShortBudget(length, matches)
 	if l == nil {

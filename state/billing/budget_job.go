@@ -9,18 +9,18 @@ import (
 	"berth/state/memdb"
 )
 
-// A job can have one budget for all of its tasks, ranks and attempts. Each active run reserves money in advance for some
-// run time (a grant), and ends when the budget pays for no further grant.
+// A job can have a budget of its own, which all its tasks, ranks and attempts share. Each active run reserves money for
+// some run time in advance (a grant), and is stopped when the budget can't pay for another grant.
 
-// JobAccount is the money of all runs of a job, in micro-USD. An account exists without a budget as well, for a
-// budget that is set later.
+// JobAccount totals the money of all of a job's runs, in micro-USD. It's kept even if the job has no budget, because
+// one may be set later.
 type JobAccount struct {
 	Job      string `cbor:"1,keyasint"`
 	Spent    int64  `cbor:"2,keyasint,omitempty"`
 	Reserved int64  `cbor:"3,keyasint,omitempty"`
 }
 
-// JobAccounts has the accounts by job.
+// JobAccounts is the table of job accounts, keyed by job ID.
 var JobAccounts = memdb.NewTable("job_accounts", func(a *JobAccount) []byte { return memdb.Key(a.Job) })
 
 // JobAccount returns the account of a job.
@@ -30,9 +30,11 @@ func (b *Books) openJobAccount(job string) *JobAccount {
 	return openRow(b, b.jobs, job, JobAccounts, JobAccount{Job: job})
 }
 
-// CloseJobAccount deletes the account of a job that is gone.
+// CloseJobAccount deletes the account of a job that no longer exists.
 func (b *Books) CloseJobAccount(job string) {
-	*b.openJobAccount(job) = JobAccount{Job: job}
+	*b.openJobAccount(job) = JobAccount{Job: job} // Flush deletes empty accounts
+
+	// Detach the job's unsettled meters, or settling them would create the account again.
 	for old := range Unsettled.Scan(b.state, "id") {
 		if m := *old; m.Job == job {
 			m.Job = ""
@@ -51,8 +53,8 @@ func (b *Books) flushJobAccounts() {
 	}
 }
 
-// budgetsOf returns the budgets of a run of a user. job is the id of the run's job; empty: none. The budget of the
-// job is the last, so that this budget denies a run only if the other budgets would pay.
+// budgetsOf returns the budgets that apply to a user's run. job is the ID of the run's job, or empty if there is none.
+// The job's budget comes last, so that it only denies a run that the other budgets would pay for.
 func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	budgets := b.budgetScope(workspace, user).budgets
 	if job == "" {
@@ -72,13 +74,13 @@ func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	})
 }
 
-// minPortionMS is the shortest time to which limitToPortion cuts a grant. A task ends if no leader renews its grant, so the
-// grant must outlast a restart of the servers.
+// minPortionMS is the shortest that limitToPortion makes a grant. A task is stopped if there's no leader to renew its
+// grant, so the grant must outlast a restart of the servers.
 const minPortionMS = int64(10 * time.Minute / time.Millisecond)
 
-// limitToPortion returns the end of a grant, shortened to the task's portion of the array's unspent money. Otherwise the
-// first tasks would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
-// is the age at which the grant would end, both in ms. For a run outside of an array with a budget, the result is end.
+// limitToPortion shortens an array task's grant to its portion of the array's unspent budget, and returns the new end.
+// Otherwise the first tasks would reserve the whole budget, leaving GPUs idle. lifetime is the run's current lifetime,
+// and end is the lifetime at which the grant would end, both in ms. Other runs get end back unchanged.
 func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Job == "" || m.Rate == 0 {
 		return end
@@ -96,9 +98,9 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }
 
-// firstGrantMS returns the time that a budget must pay for a start. While tasks of an array have reserved money, the
-// next task needs minPortionMS or its max duration: with less, its grant could end
-// although most of the budget is unspent. In a gang, whichever rank is placed first decides.
+// firstGrantMS returns how much time the budget must be able to pay for before run can start. That's usually
+// minGrantMS. But while other tasks of an array hold reservations, the next one needs minPortionMS, or its max duration
+// if that's shorter. With less, its grant could run out even though most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, run *model.Run, minGrantMS int64) int64 {
 	if l.job == nil || l.job.JobArray == nil || b.openJobAccount(l.job.ID).Reserved == 0 || b.findPlacedRank(run.Group) != nil {
 		return minGrantMS

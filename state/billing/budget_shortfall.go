@@ -8,31 +8,32 @@ import (
 	"berth/model"
 )
 
-// Shortfall is a budget that will be used up, if all active runs go on to their max duration and no other run starts.
+// Shortfall describes a budget that will run out if all active runs last their max duration and no others start.
 type Shortfall struct {
-	Kind   string // as in model.BudgetUsage
-	Flag   string // of the limit in model.Limits; empty for a job
+	Kind   string // the name used in model.BudgetUsage
+	Flag   string // the CLI flag that sets the limit, or empty for a job's budget
 	Level  Level
 	Code   model.Code
 	Title  string
-	Job    *model.Instance // the job that has the budget; nil for other kinds
+	Job    *model.Instance // set only for a job's own budget
 	EndsAt time.Time
 	Limit  int64
-	// Needed is the limit with which a daily or monthly budget would pay for all runs. For a budget that never begins
-	// again, it is the limit that would pay for one more day.
+
+	// Needed is the limit at which a daily or monthly budget would cover all runs. For a budget that never resets, it's
+	// the limit that would pay for one more day.
 	Needed int64
 }
 
 // maxForecastMS is how far a forecast looks ahead.
 const maxForecastMS = 365 * msPerDay
 
-// Demand is the expected further spending of a run.
+// Demand is what a run is expected to spend from now on.
 type Demand struct {
-	Rate   int64 // micro-USD an hour
-	LeftMS int64 // from now to the end of the max duration
+	Rate   int64 // in micro-USD per hour
+	LeftMS int64 // time until the run reaches its max duration
 }
 
-// NewDemand returns the demand of a run that starts now. maxDuration is in seconds; 0: unlimited.
+// NewDemand returns the demand of a run that starts now. maxDuration is in seconds, and 0 means unlimited.
 func NewDemand(rate, maxDuration int64) Demand {
 	return Demand{rate, cmp.Or(maxDuration*1000, maxForecastMS)}
 }
@@ -44,7 +45,7 @@ func (m *Meter) demandAt(at time.Time) Demand {
 	return Demand{m.Rate, m.MaxDurationMS - m.leasedMS() - m.leaseSlackMS() + m.Lease.PaidUntil.Sub(at).Milliseconds()}
 }
 
-// ShortfallsOf returns the budgets that will end an active run, the earliest first.
+// ShortfallsOf returns the budgets that will run out before an active run finishes, earliest first.
 func (b *Books) ShortfallsOf(run string) []Shortfall {
 	m := Meters.Get(b.state, run)
 	if m == nil || m.Rate == 0 || m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
@@ -63,29 +64,30 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return s
 	})
 
+	// Whatever happens to the budgets, the run keeps the time that it has reserved.
 	for i := range all {
-		if all[i].EndsAt.Before(m.reservedUntil()) { // the run keeps the time that is reserved
+		if all[i].EndsAt.Before(m.reservedUntil()) {
 			all[i].EndsAt = m.reservedUntil()
 		}
 	}
 	return all
 }
 
-// keepsCommitments is false if a budget was lowered below its commitments of today or tomorrow. A commitment is money
-// that is kept for a job, so that the job can finish.
+// keepsCommitments reports whether the budget still covers the money that it has set aside for jobs today and tomorrow.
+// It may not if its limit was lowered.
 func (l *budget) keepsCommitments(b *Books) bool {
 	today := model.DayOf(b.at)
 	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0
 }
 
-// ShortfallsWith returns the budgets that would end a new run of a user, the earliest first.
+// ShortfallsWith returns the budgets that would run out before a user's new run finishes, earliest first.
 func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall {
 	return b.shortfalls(workspace, user, "", added.LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
 		return l.forecast(b, w, []Demand{added})
 	})
 }
 
-// shortfalls returns the budgets of a user that are used up within a time.
+// shortfalls calls forecast for each of a user's budgets, and returns the ones that run out within withinMS.
 func (b *Books) shortfalls(workspace, user, job string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
 	w := b.budgetScope(workspace, user).workspace
 	budgets := b.budgetsOf(workspace, user, job)
@@ -94,20 +96,24 @@ func (b *Books) shortfalls(workspace, user, job string, withinMS int64, forecast
 			all = append(all, *s)
 		}
 	}
+
 	slices.SortStableFunc(all, func(x, y Shortfall) int { return x.EndsAt.Compare(y.EndsAt) })
 	return all
 }
 
-// forecast returns when a budget is used up by its active runs and by more demands; nil: never. The money that is
-// reserved for the active runs pays them until the end of their leases, and the free money after that.
+// forecast predicts when the budget will run out, given its active runs and the extra demands. It returns nil if the
+// budget will last. Active runs draw on their reservations until their leases end, and on unreserved money after that.
 func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
 	day := model.DayOf(b.at)
 	_, next := l.period.around(day)
 	_, afterNext := l.period.around(next)
 
-	// All times are in ms from now. The present period of the budget ends at reset, and the next period at nextReset.
+	// All times are in ms from now. The current period ends at reset, and the following one at nextReset.
 	reset := next.Start().Sub(b.at).Milliseconds()
 	nextReset := afterNext.Start().Sub(b.at).Milliseconds()
+
+	// Collect the demands of the active runs. Money that they've reserved for the future is still theirs to spend, so
+	// it doesn't count as used. Open-ended runs are also tracked separately, since they can't spend committed money.
 	spent, reserved := l.used(b, day)
 	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
 	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
@@ -146,7 +152,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
-		if end >= reset { // the budget starts again
+		if end >= reset {
+			// The money lasts until the budget resets, so look at the next period.
 			end = usedUpAfter(demands, reset, l.limit)
 		}
 	}
@@ -159,8 +166,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	return s
 }
 
-// usedUpAfter returns when demands have used an amount of money that pays from a time on. Both
-// times are in ms from now. The result is maxForecastMS if the money is enough.
+// usedUpAfter returns when the demands will have spent money, if they start drawing on it at from. Both times are in ms
+// from now. It returns maxForecastMS if the money lasts. It sorts demands in place.
 func usedUpAfter(demands []Demand, from, money int64) int64 {
 	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	var rate int64
@@ -168,6 +175,7 @@ func usedUpAfter(demands []Demand, from, money int64) int64 {
 		rate += d.Rate
 	}
 
+	// The combined rate drops each time a run finishes, so go from one finish to the next.
 	for _, d := range demands {
 		if span := d.LeftMS - from; span > 0 && rate > 0 {
 			if paid := model.MaxAffordableMS(rate, money); paid < span {
@@ -180,7 +188,7 @@ func usedUpAfter(demands []Demand, from, money int64) int64 {
 	return maxForecastMS
 }
 
-// costBetween returns the cost of demands between two times in ms from now, at most model.MaxMoney.
+// costBetween returns what the demands cost between two times, given in ms from now. It's capped at model.MaxMoney.
 func costBetween(demands []Demand, from, to int64) (cost int64) {
 	for _, d := range demands {
 		cost = min(cost+model.Cost(d.Rate, max(0, min(to, d.LeftMS)-from)), model.MaxMoney)

@@ -7,13 +7,13 @@ import (
 	"berth/state/memdb"
 )
 
-// Gauge is a budget with the money that counts for it, in micro-USD.
+// Gauge is a budget's limit and current use, in micro-USD.
 type Gauge struct {
-	Budget                 string // kind, as in model.BudgetUsage
+	Budget                 string // the kind of budget, as named in model.BudgetUsage
 	Limit, Spent, Reserved int64
 }
 
-// Gauges returns the own budgets of a workspace, without those of its users. An empty workspace stands for the cluster.
+// Gauges returns a workspace's budgets, leaving out the per-user ones. If workspace is empty, it returns the cluster's.
 func (b *Books) Gauges(workspace string) (all []Gauge) {
 	w := b.state.Workspace(workspace)
 	level := WorkspaceLevel
@@ -38,8 +38,8 @@ func (l *budget) gauge(b *Books) Gauge {
 	return g
 }
 
-// BudgetUsages returns what is used of each budget that applies in a workspace, with a daily budget for each user who
-// has spent or reserved money today. Daily budgets and the spending limit are also listed where no limit is set.
+// BudgetUsages returns the usage of each budget that applies in w, including the daily budget of each user who has
+// spent or reserved money today. Daily budgets and the spending limit are listed even if they have no limit.
 func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	for _, k := range budgetKinds {
 		for _, user := range b.usersOf(k, w.ID) {
@@ -51,8 +51,8 @@ func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	return all
 }
 
-// usersOf returns the users who have spent or reserved money today, if k is a budget per user. For any other budget, the
-// result is one empty name, so that the caller's loop runs once.
+// usersOf returns the users who have spent or reserved money today, if k is a per-user budget. For any other kind, it
+// returns a single empty name, so that the caller's loop runs once.
 func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 	if k.level != UserLevel {
 		return []string{""}
@@ -74,6 +74,7 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 		// The spending limit. Each limit that is set where none was is a new generation, and counts from 0.
 		u.Generation = b.state.Workspace(l.workspace).Generation
 	default:
+		// Without a spending limit, show the all-time totals.
 		a := b.openAccount(l.workspace)
 		u.Spent = a.Spent
 		u.Reserved = a.Reserved
@@ -88,13 +89,13 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 	return u
 }
 
-// ExhaustedUsers counts the users who have used up a daily budget of some amount.
+// ExhaustedUsers returns how many users in the workspace have spent or reserved at least limit today.
 func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
 	return memdb.Count(usersWithMoney(b.state, workspace, model.DayOf(b.at)), func(s *DailyTotals) bool { return s.Spent+s.Reserved >= limit })
 }
 
-// usersWithMoney returns the totals of a day of all users in a workspace. The search jumps from
-// user to user, since the number of rows of each user grows by one every day.
+// usersWithMoney returns the totals for day of every user in the workspace who has any. It seeks from one user to the
+// next instead of scanning, because each user gains a row every day.
 func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*DailyTotals] {
 	return func(yield func(*DailyTotals) bool) {
 		for user := ""; ; {

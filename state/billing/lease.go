@@ -8,20 +8,25 @@ import (
 	"berth/model"
 )
 
-// A lease lets a run go on until a time on the boot clock of its node. Each grant reserves the price of more lifetime (the
-// run's chargeable time, in ms) in the budgets, and moves this end. If a budget applies or the run can fail over, the
-// lease is a "deadline": the node's guard process stops the run at the end, even without contact to the cluster.
+// A lease lets a run continue until a given time on its node's boot clock. Each grant reserves the cost of more
+// lifetime (the run's billable time, in ms) in the budgets, and extends the lease. If a budget applies or the run can
+// fail over, the lease is a deadline: the node's guard process stops the run when it expires, even if the node has lost
+// contact with the cluster.
 
-// Start grants the first lease, in the entry that places the run. CheckBudgets must have found before that the budgets
-// pay for the shortest grant. The lease ends by the boot clock
-// of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
-// the end.
+// Start grants a run its first lease, in the entry that places it. CheckBudgets must already have confirmed that the
+// budgets can pay for the shortest grant.
+//
+// heartbeat is the time of the node's latest heartbeat, or nil if there is none. If it's from the node's current boot,
+// the lease's end is computed from it. Otherwise the next renewal sets the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
+	// Turning a run away is up to CheckBudgets. A denial here only means that nothing is committed.
 	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherRanksRate)
+
 	r := b.planRenewal(m, 0)
 	m.otherRanksRate = 0
 	b.reserve(m, r.span)
 	m.ExtendedMS = r.extendedMS
+
 	granted := m.leasedMS() + m.leaseSlackMS()
 	m.Lease = model.Lease{
 		GrantNumber: 1,
@@ -29,20 +34,18 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 		PaidUntil:   b.at.Add(millis(granted)),
 		IsDeadline:  r.isDeadline,
 	}
-
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
 	}
 
 	m.AssignedAt = b.at
 	m.LeaseIndex = b.index
-	m.DeadlineConfirmed = r.isDeadline // a node starts no run before the guard has the deadline
+	m.DeadlineConfirmed = r.isDeadline // a node doesn't start a run until the guard has its deadline
 	Meters.Put(b.out, m)
 }
 
-// maxDurationSlack is added to the lease of a run whose whole max duration is leased, so that the lease doesn't end
-// first. The guard (the process on each node that enforces deadlines) ends such a run after the max duration, which is
-// counted from the start of the process and so ends somewhat after the reserved time.
+// maxDurationSlack is added to a lease that covers the run's whole max duration, so that the lease doesn't expire
+// first. The node counts the max duration from when the process starts, so it ends a little after the reserved time.
 const maxDurationSlack = 10 * time.Second
 
 func (m *Meter) leaseSlackMS() int64 {
@@ -52,17 +55,16 @@ func (m *Meter) leaseSlackMS() int64 {
 	return 0
 }
 
-// renewal is what a run would get if the lease were renewed now.
+// renewal is what a run would get if its lease were renewed now.
 type renewal struct {
-	span       span  // time to be reserved
-	extendedMS int64 // the next Meter.ExtendedMS
+	span       span  // the time to reserve
+	extendedMS int64 // the new value for Meter.ExtendedMS
 	isDeadline bool
-	deniedBy   *budget // the first budget that doesn't pay for the shortest grant; nil: none
+	deniedBy   *budget // the first budget that can't pay for the shortest grant, if any
 }
 
-// planRenewal finds out for how long the budgets pay. The time up to GrantedMS is already
-// reserved. A rank of a gang gets only as much time as the budgets pay for all ranks, so
-// that the time of all ranks ends together.
+// planRenewal works out how much time the budgets can pay for beyond GrantedMS, which is already reserved. A rank of a
+// gang gets only as much time as the budgets can give to all ranks, so that they all run out together.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
@@ -87,8 +89,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	return r
 }
 
-// otherRanksRate returns the price of an hour of all other ranks of a gang that aren't renewed yet. A rank counts
-// as not renewed if its GrantedMS is nearer to m.GrantedMS (the old end of the grant) than to end (the new one).
+// otherRanksRate returns the combined hourly rate of the other ranks in m's gang that haven't been renewed yet. Those
+// are the ranks whose grant ends closer to m's old grant, m.GrantedMS, than to its new one, end.
 func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		if other := Meters.Get(b.state, run.ID); other != nil && other.Run != m.Run && 2*other.GrantedMS < m.GrantedMS+end {
@@ -98,9 +100,8 @@ func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 	return rate
 }
 
-// isRenewalDue reports whether a renewal in answer to a heartbeat would move the end of the
-// lease, or tell the run's owner why the end doesn't move. A heartbeat that is older than the
-// one before renews nothing.
+// isRenewalDue reports whether it's time to apply r in response to heartbeat, either to move the lease's end or to tell
+// the run's owner why it can't move. A heartbeat that's older than the last renewal never renews a lease.
 func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *renewal) bool {
 	l := &m.Lease
 	if l.End.BootID != heartbeat.BootID {
@@ -114,13 +115,14 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	return used > 0 && (r.isDeadline != l.IsDeadline || endsTooEarly || used >= m.renewalIntervalMS() && hasNews)
 }
 
-// renewalIntervalMS returns how often a lease is renewed: after a quarter of the grant, or of a shorter failover time.
+// renewalIntervalMS returns how often the lease is renewed: after a quarter of the grant, or a quarter of the failover
+// time if that's shorter.
 func (m *Meter) renewalIntervalMS() int64 {
 	return min(m.Lease.GrantedMS, cmp.Or(m.FailoverMS, m.Lease.GrantedMS), model.DefaultLeaseDuration.Milliseconds()) / 4
 }
 
-// RaiseGrace makes room for a longer stop grace, in seconds, in the next leases of an active run. A shorter grace changes
-// nothing, because the node keeps its time for SIGTERM until the lease gets a later end.
+// RaiseGrace makes an active run's future leases allow for a longer stop grace period. A shorter period is ignored,
+// because the node keeps its scheduled time for SIGTERM until the lease is extended.
 func (b *Books) RaiseGrace(run string, seconds int64) {
 	if m := *Meters.Get(b.state, run); seconds*1000 > m.GraceMS {
 		m.GraceMS = seconds * 1000
@@ -128,19 +130,16 @@ func (b *Books) RaiseGrace(run string, seconds int64) {
 	}
 }
 
-// confirmsDeadline reports whether a heartbeat shows that the node's guard enforces the end of
-// the lease. Until then the run may go on after the lease: a lease can become a deadline while
-// the run is active. A later end in the guard counts too, unless it may come from a log entry
-// that a restore has removed.
+// confirmsDeadline reports whether a heartbeat shows that the node's guard is enforcing the lease. Until it is, the run
+// might outlive its lease, because a lease can become a deadline while the run is active.
 func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLifetime) bool {
 	end := m.Lease.End
 	return m.Lease.IsDeadline && end.BootID == heartbeat.BootID &&
 		(r.EndMS == end.BoottimeMS || r.EndMS > end.BoottimeMS && !m.MayHaveLaterDeadline)
 }
 
-// RenewLeases charges runs on a node for their lifetime, and renews the leases that are due.
-// Runs that aren't on the node are ignored. renewed is called for each run with its meter (the record of its charged and
-// reserved time) before and after.
+// RenewLeases charges the runs in a node's heartbeat for their lifetime, and renews the leases that are due. It ignores
+// runs that aren't on the node. For each of the others, it calls renewed with the run's old and new meter.
 func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []model.RunLifetime, renewed func(before, after *Meter)) {
 	// The state stores meters in groups, called pages. Every page is written once, at the end.
 	var oldPages, newPages [numMeterPages]*meterPage
@@ -162,7 +161,7 @@ func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []m
 
 		before := oldPages[n].meters[at]
 		if newPages[n].meters[at] != before {
-			continue // the heartbeat names the run twice
+			continue // the heartbeat lists the run twice
 		}
 
 		after := b.renew(before, heartbeat, run)
@@ -177,6 +176,7 @@ func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []m
 	}
 }
 
+// renew returns a copy of old that's charged for the time reported in r, and whose lease is renewed if that's due.
 func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLifetime) *Meter {
 	m := *old
 	lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
@@ -185,26 +185,25 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 	m.MayHaveLaterDeadline = m.MayHaveLaterDeadline && !m.DeadlineConfirmed
 	b.chargeTimes(&m, lifetime, unused)
 	b.releaseExtension(&m, lifetime)
+
 	plan := b.planRenewal(&m, lifetime)
 	if m.isRenewalDue(heartbeat, lifetime, &plan) {
 		b.grant(&m, plan, heartbeat, lifetime)
-		b.chargeReserved(&m, lifetime) // charges the time that the run was past its grant
+		b.chargeReserved(&m, lifetime) // charge any time that the run spent past its old grant
 	}
 
-	if m.Lease.IsDeadline != old.Lease.IsDeadline { // the node doesn't know yet
-		m.DeadlineConfirmed = false
+	if m.Lease.IsDeadline != old.Lease.IsDeadline {
+		m.DeadlineConfirmed = false // the node doesn't know about the change yet
 	}
 	return &m
 }
 
-// leaseEndMS returns when the paid time ends, on the clock of the heartbeat.
+// leaseEndMS returns when the paid time runs out, on the node's boot clock.
 func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 {
 	return heartbeat.BoottimeMS + m.leasedMS() + m.leaseSlackMS() - lifetime
 }
 
-// grant renews a lease, or notes which budget denies the renewal. After a denial the lease keeps its end, unless the run
-// has spent time that isn't charged: on a broken GPU, or in the free part of its start-up. Then the rest of the reserved
-// time counts from this heartbeat on.
+// grant renews m's lease according to plan, or records which budget denied the renewal.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	l := &m.Lease
 	if plan.deniedBy != nil {
@@ -233,6 +232,8 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 
 	b.reserve(m, plan.span)
+
+	// The end moves earlier only if the lease was shortened, and then the node has to confirm it.
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
 	if shortened {
 		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
@@ -257,21 +258,25 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 }
 
-// LeaseState is the lease of an active run at a heartbeat of the run's node.
+// LeaseState describes an active run's lease as of a heartbeat from its node.
 type LeaseState struct {
 	model.RunLifetime
 	Node      string
 	Lease     model.Lease
 	GrantedMS int64
-	// IsDue reports whether RenewLeases would change the lease or learn from the heartbeat: a
-	// quarter of the grant is used, the lease has no end yet, a budget was set, or the guard
-	// confirms the deadline.
-	IsDue        bool
-	IsRenewable  bool // the budgets pay for more time
-	ChangesState bool // RenewLeases would change the state even if the budgets don't pay
+
+	// IsDue reports whether RenewLeases has anything to do. That's the case when a quarter of the grant is used, the
+	// lease has no end yet, a budget was set, or the guard has confirmed the deadline.
+	IsDue bool
+
+	// IsRenewable reports whether the budgets can pay for more time.
+	IsRenewable bool
+
+	// ChangesState reports whether RenewLeases would change the state even if the budgets can't pay.
+	ChangesState bool
 }
 
-// Leases returns the leases of the runs in a heartbeat, ordered by end and run.
+// Leases returns the leases of the runs in a heartbeat, sorted by expiration and then by run ID.
 func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 	all := make([]LeaseState, 0, len(heartbeat.Runs))
 	for _, r := range heartbeat.Runs {
@@ -306,7 +311,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 	return all
 }
 
-// MinGrantMS returns the shortest grant. If the budgets pay for less time, the start or the renewal is denied.
+// MinGrantMS returns the shortest possible grant. If the budgets can't pay for that, a start or renewal is denied.
 func (m *Meter) MinGrantMS() int64 {
 	shortest := model.MinLeaseDuration.Milliseconds()
 	for _, limit := range []int64{m.FailoverMS, m.MaxDurationMS} {
@@ -317,12 +322,13 @@ func (m *Meter) MinGrantMS() int64 {
 	return shortest
 }
 
-// nextGrantEnd returns the lifetime at which the next grant would end if no budget limited the grant.
+// nextGrantEnd returns the lifetime at which the next grant would end if no budget limited it.
 func (m *Meter) nextGrantEnd(lifetime int64) int64 {
 	grant := model.DefaultLeaseDuration.Milliseconds()
 	if m.FailoverMS > 0 {
-		grant = min(grant, m.FailoverMS+m.GraceMS) // the grace time is the last part of a lease
+		grant = min(grant, m.FailoverMS+m.GraceMS) // the grace period is the last part of a lease
 	}
+
 	end := lifetime + grant
 	if m.MaxDurationMS > 0 {
 		end = min(end, m.MaxDurationMS)

@@ -12,6 +12,7 @@ import (
 // leasedMS returns the lifetime up to which the lease lets the run continue.
 func (m *Meter) leasedMS() int64 { return max(m.GrantedMS, m.ExtendedMS) }
 
+// leasedMS returns what Meter.leasedMS would be after the renewal.
 func (r *renewal) leasedMS() int64 { return max(r.span.to, r.extendedMS) }
 
 // reservedUntil returns when the granted time ends.

@@ -8,14 +8,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Ledger has the costs of each run, by day and by generation. A new generation begins when a workspace without a spending
-// limit gets one; the limit counts only the costs of its generation.
+// Ledger records each run's costs by day and generation. A new generation starts when a spending limit is set on a
+// workspace that had none, and the limit counts only that generation's costs.
 //
-// A time entry has the cost of running on a node. For the current day of an active run, this entry is "open": it is in
-// the run's Meter, so that a charge changes no row of this table.
+// A time entry records the cost of running on a node. An active run's time entry for the current day is called open.
+// It's kept in the run's Meter, so that a charge doesn't have to write to this table.
 //
-// A step entry has the cost of the calls (steps) that a program outside of berth has made to one language model. Step
-// entries are final once the run's meter is closed.
+// A step entry records the cost of an external run's calls (steps) to one language model. Step entries become final
+// when the run's meter is closed.
 var Ledger = &memdb.Table[model.LedgerEntry]{
 	Name: "ledger",
 	Indexes: []memdb.Index[model.LedgerEntry]{
@@ -30,8 +30,8 @@ func ledgerKey(e *model.LedgerEntry) []byte {
 	return memdb.Key(e.Run, DayKey(e.Day), e.Generation, e.Model)
 }
 
-// Usage sums the ledger entries of a day with equal workspace, user, project, GPU type and model, except the time
-// entries in the meters. The sums stay when DeleteEntries deletes the entries.
+// Usage is the sum of one day's ledger entries that share a workspace, user, project, GPU type and model. It doesn't
+// include the open entries in the meters. The sums remain after DeleteEntries has deleted the entries.
 type Usage struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Day       model.Day `cbor:"2,keyasint"`
@@ -42,16 +42,19 @@ type Usage struct {
 	MS        int64     `cbor:"7,keyasint,omitempty"`
 	GPUMS     int64     `cbor:"8,keyasint,omitempty"`
 	Runs      int64     `cbor:"9,keyasint,omitempty"`
-	// For steps:
+
+	// These are set only for steps.
 	Model            string `cbor:"10,keyasint,omitempty"`
 	PromptTokens     int64  `cbor:"11,keyasint,omitempty"`
 	CompletionTokens int64  `cbor:"12,keyasint,omitempty"`
-	// For idle and broken GPUs. IdleSpent is a part of Spent.
+
+	// Time on idle and broken GPUs. IdleSpent is included in Spent.
 	IdleGPUMS   int64 `cbor:"13,keyasint,omitempty"`
 	IdleSpent   int64 `cbor:"14,keyasint,omitempty"`
 	BrokenGPUMS int64 `cbor:"15,keyasint,omitempty"`
 
-	hour time.Time // beginning of the hour; zero: the usage of the whole day
+	// hour is the start of the hour for hourly usage, and zero for a whole day.
+	hour time.Time
 }
 
 func (u *Usage) key() []byte {
@@ -70,10 +73,10 @@ func (u *Usage) add(o *Usage, sign int64) {
 	u.BrokenGPUMS += sign * o.BrokenGPUMS
 }
 
-// UsageSums has the usage of all days.
+// UsageSums is the table of daily usage.
 var UsageSums = memdb.NewTable("usage", (*Usage).key)
 
-// LedgerEntry returns the open entry in the form of the ledger.
+// LedgerEntry returns the meter's open entry as a ledger row.
 func (m *Meter) LedgerEntry() *model.LedgerEntry {
 	e := &model.LedgerEntry{
 		Run:            m.Run,
@@ -91,7 +94,6 @@ func (m *Meter) LedgerEntry() *model.LedgerEntry {
 		ChargedThrough: m.ChargedMS,
 		Unused:         m.OpenEntry.Unused,
 	}
-
 	if e.Unused.BrokenMS > 0 {
 		e.BrokenReason = m.ExplainBrokenTime()
 	}
@@ -118,15 +120,16 @@ func (m *Meter) openEntryUsage() *Usage {
 	}
 }
 
-// GPUTime returns the GPU time of a run in ms: half a GPU (gpuMilli 500) for 1000 ms gives 500.
+// GPUTime converts run time to GPU time, both in ms. For example, 1000 ms on half a GPU (gpuMilli 500) is 500 ms.
 func GPUTime(ms, gpuMilli int64) int64 { return ms * gpuMilli / 1000 }
 
-// switchEntry closes the open entry of a run and opens the entry of another day or generation.
-// That entry may exist already: a spending limit that is set and removed within a day leads
-// back to the entry of generation 0.
+// switchEntry posts m's open entry and opens the one for another day or generation.
 func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	b.postEntry(m)
 	m.OpenEntry = OpenEntry{Day: day, Generation: generation}
+
+	// The entry may be in the ledger already, because setting and removing a spending limit on the same day leads back
+	// to generation 0. If so, move it back into the meter.
 	old := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
 	if old == nil {
 		return
@@ -138,7 +141,7 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	Ledger.Delete(b.out, old)
 }
 
-// postEntry moves the open entry of a run from the meter to the ledger.
+// postEntry moves m's open entry, if it has one, to the ledger.
 func (b *Books) postEntry(m *Meter) {
 	if m.hasOpenEntry() {
 		e := m.LedgerEntry()
@@ -149,7 +152,7 @@ func (b *Books) postEntry(m *Meter) {
 	}
 }
 
-// addUsage adds to the usage of a day, or subtracts with the sign -1.
+// addUsage adds u to the daily usage if sign is 1, and subtracts it if sign is -1.
 func (b *Books) addUsage(u *Usage, sign int64) {
 	empty := Usage{
 		Workspace: u.Workspace,
@@ -162,8 +165,7 @@ func (b *Books) addUsage(u *Usage, sign int64) {
 	openRow(b, b.usage, string(u.key()), UsageSums, empty).add(u, sign)
 }
 
-// closeEntries posts the last time entry of a run, makes the entries of steps final, and returns
-// the sum of all entries.
+// closeEntries posts a run's last time entry, finalizes its step entries, and returns the total cost of all entries.
 func (b *Books) closeEntries(m *Meter) (cost int64) {
 	b.postEntry(m)
 	for e := range Ledger.Scan(b.state, "id", m.Run) {
@@ -177,8 +179,8 @@ func (b *Books) closeEntries(m *Meter) (cost int64) {
 	return cost
 }
 
-// DeleteEntries deletes the ledger entries of an old run that the state deletes. The usage and the account keep the
-// sums.
+// DeleteEntries deletes the ledger entries of an old run that's being removed from the state. No spending is lost,
+// because the daily usage and the workspace's account keep the totals.
 func (b *Books) DeleteEntries(run string) {
 	for e := range Ledger.Scan(b.state, "id", run) {
 		b.openAccount(e.Workspace).FoldedSpent += e.Amount
@@ -186,7 +188,7 @@ func (b *Books) DeleteEntries(run string) {
 	}
 }
 
-// activeMeters returns the meters of a workspace (empty: of all workspaces).
+// activeMeters returns a workspace's meters, or all meters if workspace is empty.
 func (b *Books) activeMeters(workspace string) iter.Seq[*Meter] {
 	if workspace == "" {
 		return Meters.All(b.state)
@@ -200,8 +202,8 @@ func (b *Books) activeMeters(workspace string) iter.Seq[*Meter] {
 	}
 }
 
-// Ledger returns the ledger entries of a workspace (empty: of all workspaces) from one day to
-// another, both included; 0 stands for no bound. The open entries of active runs come last.
+// Ledger returns a workspace's ledger entries for the days from since through until, inclusive. An empty workspace
+// means all workspaces, and a day of 0 means no bound. The open entries of active runs come last.
 func (b *Books) Ledger(workspace string, since, until model.Day) iter.Seq[*model.LedgerEntry] {
 	isWithin := func(d model.Day) bool { return (since == 0 || d >= since) && (until == 0 || d <= until) }
 	return func(yield func(*model.LedgerEntry) bool) {
@@ -224,7 +226,7 @@ func (b *Books) RunLedger(run string) iter.Seq[*model.LedgerEntry] {
 	return Ledger.Scan(b.state, "id", run)
 }
 
-// workspacePrefix returns the key prefix of a workspace's rows; empty: of all rows.
+// workspacePrefix returns the key prefix that selects a workspace's rows, or all rows if workspace is empty.
 func workspacePrefix(workspace string) []any {
 	if workspace == "" {
 		return nil

@@ -7,20 +7,22 @@ import (
 	"berth/state/memdb"
 )
 
-// DailyTotals are the money that the cluster, a workspace or a user has spent and reserved on one UTC day. Totals exist
-// without a budget as well, for budgets that are set later. Money is reserved for a run in advance, and becomes spent
-// when the run is charged. External runs are programs outside of the cluster that report their own costs.
+// DailyTotals holds what the cluster, a workspace or a user has spent and reserved on one UTC day, in micro-USD. Money
+// is reserved for a run in advance, and becomes spent when the run is charged. Totals are kept even without a budget,
+// because one may be set later.
 type DailyTotals struct {
 	Level     Level     `cbor:"1,keyasint"`
 	Workspace string    `cbor:"2,keyasint,omitempty"`
 	User      string    `cbor:"3,keyasint,omitempty"`
 	Day       model.Day `cbor:"4,keyasint"`
-	Spent     int64     `cbor:"5,keyasint,omitempty"` // micro-USD
+	Spent     int64     `cbor:"5,keyasint,omitempty"`
 	Reserved  int64     `cbor:"6,keyasint,omitempty"`
-	External  int64     `cbor:"7,keyasint,omitempty"` // part of Spent and Reserved that external runs have
+
+	// External is the part of Spent and Reserved that's due to external runs, which report their own costs.
+	External int64 `cbor:"7,keyasint,omitempty"`
 }
 
-// Level says whose money DailyTotals count.
+// Level says whose spending a DailyTotals counts.
 type Level string
 
 // The levels of daily totals.
@@ -30,36 +32,39 @@ const (
 	UserLevel      Level = "u" // a user within one workspace
 )
 
-// Key is the row's key in the table Totals.
+// Key returns the row's key in the Totals table.
 func (s *DailyTotals) Key() []byte {
 	return memdb.Key(string(s.Level), s.Workspace, s.User, DayKey(s.Day))
 }
 
-// DayKey makes a day a part of a table's key.
+// DayKey converts a day for use in a table key.
 func DayKey(d model.Day) uint64 { return uint64(d) } // #nosec G115 -- no day is before 1970
 
-// Totals has the daily totals of all levels.
+// Totals is the table of daily totals for all levels.
 var Totals = memdb.NewTable("days", (*DailyTotals).Key)
 
-// Account is the money of a workspace over all days, in micro-USD.
+// Account holds a workspace's all-time totals. Money is in micro-USD.
 type Account struct {
 	Workspace   string `cbor:"1,keyasint"`
 	Spent       int64  `cbor:"2,keyasint,omitempty"`
 	Reserved    int64  `cbor:"3,keyasint,omitempty"`
-	FoldedSpent int64  `cbor:"4,keyasint,omitempty"` // part of Spent whose ledger entries are deleted
-	// A generation begins when a workspace without a spending limit gets one. The limit
-	// counts only money of its own generation.
+	FoldedSpent int64  `cbor:"4,keyasint,omitempty"` // the part of Spent whose ledger entries have been deleted
+
+	// A generation starts when a spending limit is set on a workspace that had none. The limit counts only the money
+	// of its own generation.
 	Generation         uint64 `cbor:"5,keyasint,omitempty"`
 	GenerationSpent    int64  `cbor:"6,keyasint,omitempty"`
 	GenerationReserved int64  `cbor:"7,keyasint,omitempty"`
-	// The time for which runs have held GPUs without using them, and its cost. IdleSpent is a part of Spent.
+
+	// The time that runs have held GPUs without using them, and its cost. IdleSpent is included in Spent.
 	IdleGPUMS int64 `cbor:"8,keyasint,omitempty"`
 	IdleSpent int64 `cbor:"9,keyasint,omitempty"`
-	// GenerationExternal is the part of GenerationSpent and GenerationReserved that external runs have.
+
+	// GenerationExternal is the part of GenerationSpent and GenerationReserved that's due to external runs.
 	GenerationExternal int64 `cbor:"10,keyasint,omitempty"`
 }
 
-// Accounts has the accounts by workspace.
+// Accounts is the table of accounts, keyed by workspace ID.
 var Accounts = memdb.NewTable("accounts", func(a *Account) []byte { return memdb.Key(a.Workspace) })
 
 type totalsKey struct {
@@ -78,6 +83,7 @@ func (b *Books) DailyTotals(level Level, workspace, user string, day model.Day) 
 	return *b.openTotals(level, workspace, user, day)
 }
 
+// openTotals returns the working copy of a day's totals, which Flush writes.
 func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *DailyTotals {
 	if b.latest != nil && b.latest.day == day {
 		if s := b.latest.findTotals(level, workspace, user); s != nil {
@@ -92,7 +98,7 @@ func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *
 	})
 }
 
-// sumTotals returns the money of all days in the period that contains the day of a key.
+// sumTotals adds up the daily totals for k over the period that contains k.day.
 func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 	if p == daily {
 		return *b.openTotals(k.level, k.workspace, k.user, k.day)
@@ -123,7 +129,7 @@ func (b *Books) openAccount(workspace string) *Account {
 	return openRow(b, b.accounts, workspace, Accounts, Account{Workspace: workspace})
 }
 
-// StartGeneration sets the money that counts for a workspace's spending limit to 0.
+// StartGeneration resets the money that counts against a workspace's spending limit to zero.
 func (b *Books) StartGeneration(workspace string, generation uint64) {
 	a := b.openAccount(workspace)
 	a.Generation = generation
@@ -132,8 +138,8 @@ func (b *Books) StartGeneration(workspace string, generation uint64) {
 	a.GenerationExternal = 0
 }
 
-// totalsOfRun returns the totals of a day that the money of a run is part of: those of the
-// cluster, the workspace and the user.
+// totalsOfRun returns the three totals that m's run counts toward on day: the cluster's, its workspace's and its
+// user's.
 func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
 	p := b.budgetScope(m.Workspace, m.User)
 	if p.day != day || p.totals[0] == nil {
@@ -144,8 +150,8 @@ func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
 	return &p.totals
 }
 
-// addMoney adds to the reserved and the spent money of a run, in all totals of a day and in the account. A negative
-// amount releases reserved money.
+// addMoney adds reserved and spent money for m's run to the day's totals and to the accounts of its job and workspace.
+// A negative value for reserved releases money.
 func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, spent int64) {
 	var external int64
 	if m.Kind == model.KindExternal {
@@ -174,11 +180,12 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	}
 }
 
-// postCharge charges a run for the next ms milliseconds of a period for which money is reserved. The cost moves from the
-// reserved to the spent money, and is added to the ledger.
+// postCharge charges a run for the next ms milliseconds of the reserved period p. It moves the cost from reserved to
+// spent, and adds it to the open ledger entry.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
 	b.addMoney(m, p.Day, p.Generation, -amount, amount)
+
 	if m.OpenEntry.Day != p.Day || m.OpenEntry.Generation != p.Generation {
 		b.switchEntry(m, p.Day, p.Generation)
 	}

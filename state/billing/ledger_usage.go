@@ -11,8 +11,8 @@ import (
 	"berth/state/memdb"
 )
 
-// Usage sums the ledger by the dimensions of a query, and returns the sums in their order. Sums by hour don't contain
-// old runs that the state has deleted.
+// Usage sums the ledger, grouped and sorted by the dimensions in q.By. Hourly sums don't include old runs that have
+// been deleted from the state.
 func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	groups := map[string]*model.UsageRow{}
 	add := func(u *Usage) {
@@ -92,11 +92,10 @@ func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
 	return row, string(memdb.Key(parts...))
 }
 
-// hourlyUsage divides a ledger entry of a run into the hours in which the run used the charged time. All
-// hours are on the day of the entry, and the sum of their costs is the cost of the entry. An entry with a Model is for
-// calls to an AI model or a tool by a program outside of the cluster. Such an entry has no times, so its cost belongs to
-// the first hour of the day.
+// hourlyUsage splits one of run's ledger entries into the hours in which the time was used. All the hours fall on the
+// entry's day, and their costs add up to the entry's cost.
 func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
+	// An external run's calls to a model or tool have no times, so they're assigned to the first hour of the day.
 	if e.Model != "" {
 		return func(yield func(*Usage) bool) {
 			yield(&Usage{
@@ -119,7 +118,8 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 
 	return func(yield func(*Usage) bool) {
-		charged := e.ChargedThrough - e.MS // ms of the run's lifetime (its chargeable time) before this entry
+		// charged is how far into the run's lifetime (its billable time, in ms) the hours so far have reached.
+		charged := e.ChargedThrough - e.MS
 
 		// offset is the time at which the lifetime begins, in ms since 1970. The recorded start of a run is the
 		// time of a report of the node, a little later than the real start. So the computed time of the entry
@@ -129,7 +129,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 		for left := e.Amount; charged < e.ChargedThrough; {
 			hour := (offset + charged) / msPerHour
 			end := min(e.ChargedThrough, (hour+1)*msPerHour-offset)
-			cost := left
+			cost := left // the last hour gets whatever remains
 			if end < e.ChargedThrough {
 				cost = min(left, model.Cost(e.Rate, end)-model.Cost(e.Rate, charged))
 			}
@@ -150,7 +150,6 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli),
 				IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore),
 			}
-
 			if !yield(u) {
 				return
 			}
@@ -161,8 +160,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 }
 
-// idleUntil returns the idle time of an entry up to a lifetime, as if the GPUs were idle for the same part of
-// each hour.
+// idleUntil returns how much of e's idle time falls before lifetime, assuming that it's spread evenly over the entry.
 func idleUntil(e *model.LedgerEntry, lifetime int64) int64 {
 	return e.Unused.IdleMS * (lifetime - e.ChargedThrough + e.MS) / e.MS
 }

@@ -50,17 +50,22 @@ type Meter struct {
 
 	// The lease, which is the granted time on the node's clock. A node's guard stops the run when a lease
 	// with a deadline ends.
-	Lease                model.Lease `cbor:"13,keyasint"`
-	LeaseIndex           uint64      `cbor:"20,keyasint"`            // log index of the last change the node needs to see
-	DeadlineConfirmed    bool        `cbor:"21,keyasint,omitempty"`  // the guard is enforcing Lease.End
-	MayHaveLaterDeadline bool        `cbor:"22,keyasint,omitempty"`  // the guard may still have one from before a restore or a shortening
-	ExtendedMS           int64       `cbor:"850,keyasint,omitempty"` // lifetime that the lease extends to (lease_extension.go); 0 if it ends with the grant
-	DenialCode           model.Code  `cbor:"18,keyasint,omitempty"`  // why the last renewal was denied
-	DenialMessage        string      `cbor:"19,keyasint,omitempty"`
+	Lease model.Lease `cbor:"13,keyasint"`
+	// LeaseIndex is the log index of the last change to the lease that the node needs to see.
+	LeaseIndex uint64 `cbor:"20,keyasint"`
+	// DeadlineConfirmed is set once the guard is known to be enforcing Lease.End.
+	DeadlineConfirmed bool `cbor:"21,keyasint,omitempty"`
+	// MayHaveLaterDeadline is set while the guard may still have a deadline from before a restore or a shortened lease.
+	MayHaveLaterDeadline bool `cbor:"22,keyasint,omitempty"`
+	// ExtendedMS is the lifetime that the lease extends to (see lease_extension.go), or 0 if it ends with the grant.
+	ExtendedMS int64 `cbor:"850,keyasint,omitempty"`
+	// DenialCode and DenialMessage say why the last renewal was denied.
+	DenialCode    model.Code `cbor:"18,keyasint,omitempty"`
+	DenialMessage string     `cbor:"19,keyasint,omitempty"`
 
 	// Reference points for the times that the node reports.
-	AssignedAt      time.Time `cbor:"-"`                      // placement time; restored from the run by SetAssignedTimes
-	ReportedAtMS    int64     `cbor:"270,keyasint,omitempty"` // Unix time of the last report that added time; 0 if none
+	AssignedAt      time.Time `cbor:"-"`                      // placement time, restored by SetAssignedTimes
+	ReportedAtMS    int64     `cbor:"270,keyasint,omitempty"` // Unix time of the last report that added time, if any
 	StartedAtMS     int64     `cbor:"851,keyasint,omitempty"` // Unix time of lifetime 0, as of the last reservation
 	AgeAtAdoptionMS int64     `cbor:"23,keyasint,omitempty"`  // age of an adopted process, which isn't billed
 
@@ -69,7 +74,7 @@ type Meter struct {
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"` // the part of Unused.IdleMS that's in the ledger
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // describes the last GPU failure
 
-	// Paid calls made by an external run, which is a program outside the cluster (meter_steps.go).
+	// Paid calls made by an external run, which is work that runs outside the cluster (meter_steps.go).
 	Steps    []Step `cbor:"25,keyasint,omitempty"` // unfinished steps, oldest first
 	StepCost int64  `cbor:"26,keyasint,omitempty"` // total reported cost, in micro-USD
 }
@@ -89,7 +94,7 @@ type OpenEntry struct {
 	Generation uint64    `cbor:"2,keyasint,omitempty"`
 	Amount     int64     `cbor:"3,keyasint,omitempty"` // micro-USD
 	MS         int64     `cbor:"4,keyasint,omitempty"`
-	// Unused has the idle part of MS, and the broken time, which isn't part of MS.
+	// Unused holds the idle time, which is included in MS, and the broken time, which isn't.
 	Unused model.UnusedTime `cbor:"5,keyasint,omitzero"`
 }
 
@@ -152,14 +157,15 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
 	m.DenialCode = ""
 	m.DenialMessage = ""
+
 	m.MaxDurationMS = seconds * 1000
 	if seconds > 0 {
 		m.MaxDurationMS += m.Unused.StartupMS
 	}
+
 	if addedMS := m.MaxDurationMS - m.Commitment.EndMS; addedMS > 0 {
 		b.extendCommitment(&m, addedMS)
 	}
-
 	b.updateCommitment(&m, m.Commitment.StartedAtMS) // shrinks it if the new limit is shorter
 	Meters.Put(b.out, &m)
 }

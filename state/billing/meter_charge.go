@@ -46,7 +46,8 @@ func (s *span) segment(from int64) (day model.Day, end int64) {
 	return day, min(s.to, (day+1).StartMS()-s.startedAtMS)
 }
 
-// reserve reserves a span's cost in all budgets, day by day, and extends the grant. The caller checks that they cover it.
+// reserve reserves a span's cost in all budgets, day by day, and extends the grant. The caller must have checked that
+// the budgets cover it.
 func (b *Books) reserve(m *Meter, s span) {
 	all := slices.Clone(m.Reservations)
 	generation := b.budgetScope(m.Workspace, m.User).generation()
@@ -126,6 +127,7 @@ func (b *Books) Charge(run string, lifetime int64, unused model.UnusedTime) {
 	if old == nil || !old.isBehind(lifetime, unused) {
 		return
 	}
+
 	m := *old
 	b.chargeTimes(&m, lifetime, unused)
 	Meters.Put(b.out, &m)
@@ -136,11 +138,12 @@ func (m *Meter) isBehind(lifetime int64, unused model.UnusedTime) bool {
 	return lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS
 }
 
-// reserveAgain reserves the granted time of a run from the present time on, as far as the budgets pay. The
-// next renewal reserves the rest.
+// reserveAgain releases a run's granted time and reserves it again starting now, as far as the budgets allow. The next
+// renewal asks for the rest.
 func (b *Books) reserveAgain(m *Meter) {
 	granted := m.GrantedMS
 	b.release(m)
+
 	s := m.spanUntil(granted, m.ChargedMS, b.at)
 	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
 	b.reserve(m, s)

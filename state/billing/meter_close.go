@@ -5,8 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// Unsettled has the meters of runs that the cluster ended while their node was unreachable, by node and run. Only the
-// node knows how long they really ran, so their money stays reserved until it reports that.
+// Unsettled holds the meters of runs that the cluster gave up on while their node was unreachable, keyed by node and
+// run. Only the node knows how long they really ran, so their money stays reserved until it reports that.
 var Unsettled = memdb.NewTable("unsettled", func(m *Meter) []byte { return memdb.Key(m.Node, m.Run) })
 
 // Close charges a finished run up to lifetime, releases what's still reserved and deletes the meter. It sets the final
@@ -21,6 +21,7 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 	b.chargeLifetime(m, lifetime)
 	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
+
 	b.release(m)
 	for _, s := range m.Steps {
 		b.addMoney(m, s.Day, s.Generation, -s.Reserved, 0)
@@ -44,10 +45,12 @@ func (b *Books) CloseUnsettled(run *model.Run) {
 	m := *Meters.Get(b.state, run.ID)
 	last := m.LedgerEntry()
 	wasOpen := m.hasOpenEntry()
+
 	b.stopMeter(&m, run)
 	if wasOpen {
 		Ledger.Put(b.out, last) // not final yet
 	}
+
 	Meters.Delete(b.out, run.ID)
 	Unsettled.Put(b.out, &m)
 }

@@ -27,8 +27,8 @@ func (b *Books) Redate(old *Meter) {
 	}
 }
 
-// Adopt starts the lifetime of a run that takes over a running container. age is the age of the container's process in
-// ms, and isn't charged. The node's guard may still enforce an old deadline of the container.
+// Adopt starts billing a run that takes over a running container. age is how long the container's process has already
+// been running, in ms, and isn't charged. The node's guard may still be enforcing the container's old deadline.
 func (b *Books) Adopt(run string, age int64) {
 	m := *Meters.Get(b.state, run)
 	m.AgeAtAdoptionMS = max(0, age)

@@ -7,25 +7,24 @@ import (
 	"berth/model"
 )
 
-// Step is a paid action of an external run (a program outside of the cluster that reports its own costs), such as a call
-// of a language model. A step is open until its cost is reported. The real cost of a step is known only after the call.
-// Until the program reports the real cost, the estimated cost is reserved, but not after ExpiresAt, since a program that
-// has crashed reports nothing.
+// Step is a paid action, such as a call to a language model, by an external run (work that runs outside the cluster and
+// reports its own costs). The actual cost is known only afterward, and the step stays open until it's reported. In the
+// meantime the estimated cost is reserved, but only until ExpiresAt, because a client that crashed will never report.
 type Step struct {
 	ID         string    `cbor:"1,keyasint"`
 	Model      string    `cbor:"2,keyasint"`
-	Reserved   int64     `cbor:"3,keyasint,omitempty"` // micro-USD
-	Day        model.Day `cbor:"4,keyasint"`           // day on which the step began; the budgets of this day pay for the step
-	Generation uint64    `cbor:"5,keyasint,omitempty"` // which of the workspace's spending limits counts the step
-	ExpiresAt  time.Time `cbor:"6,keyasint,omitzero"`  // end of the reservation; zero: nothing is reserved
-	Released   int64     `cbor:"7,keyasint,omitempty"` // the estimated cost, after the end of the reservation
+	Reserved   int64     `cbor:"3,keyasint,omitempty"` // in micro-USD
+	Day        model.Day `cbor:"4,keyasint"`           // the day the step started, whose budgets pay for it
+	Generation uint64    `cbor:"5,keyasint,omitempty"` // the spending limit generation that it counts toward
+	ExpiresAt  time.Time `cbor:"6,keyasint,omitzero"`  // when the reservation expires, or zero if there is none
+	Released   int64     `cbor:"7,keyasint,omitempty"` // the estimated cost, once the reservation has expired
 	StartedAt  time.Time `cbor:"8,keyasint,omitzero"`
 }
 
 // Estimate returns the estimated cost, in micro-USD.
 func (s *Step) Estimate() int64 { return s.Reserved + s.Released }
 
-// FindStep returns an open step of a run, and nil if there is none with this id.
+// FindStep returns the open step with the given ID, or nil if there is none.
 func (m *Meter) FindStep(id string) *Step {
 	for i := range m.Steps {
 		if m.Steps[i].ID == id {
@@ -43,8 +42,8 @@ func (m *Meter) AbandonedStep(now time.Time) *Step {
 	return &m.Steps[0]
 }
 
-// StartStep reserves the estimated cost of a step of an active run, or returns the denial of the
-// first budget that doesn't pay for the step.
+// StartStep opens a step for an active run and reserves its estimated cost. If a budget can't pay for it, StartStep
+// returns the first such budget's denial.
 func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Error {
 	m := *Meters.Get(b.state, run)
 	day := model.DayOf(b.at)
@@ -67,14 +66,15 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 	return nil
 }
 
-// EndStep charges the real cost of an open step and releases the reservation. The cost may be above the estimate, and
-// then above a budget: the money is already spent. MaxCost limits what a program may report.
+// EndStep charges an open step's actual cost and releases its reservation. The cost can exceed the estimate, and even a
+// budget, because the money has already been spent. MaxCost limits how much a client can report.
 func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	m := *Meters.Get(b.state, run)
 	b.addMoney(&m, s.Day, s.Generation, -s.Reserved, used.Cost)
 	m.Steps = slices.DeleteFunc(slices.Clone(m.Steps), func(o Step) bool { return o.ID == s.ID })
 	m.StepCost += used.Cost
 	Meters.Put(b.out, &m)
+
 	if used == (model.StepUsage{}) {
 		return
 	}
@@ -88,15 +88,14 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 		Generation: s.Generation,
 		Model:      s.Model,
 	}
-
 	if old := Ledger.Get(b.state, "id", ledgerKey(e)); old != nil {
 		*e = *old
 	}
-
 	e.Amount += used.Cost
 	e.PromptTokens += used.PromptTokens
 	e.CompletionTokens += used.CompletionTokens
 	Ledger.Put(b.out, e)
+
 	b.addUsage(&Usage{
 		Workspace:        m.Workspace,
 		Day:              s.Day,
@@ -108,8 +107,8 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	}, 1)
 }
 
-// ExpireSteps releases the reserved money of steps whose reservation has ended, and returns when the next
-// reservation ends; zero: never. The steps stay open, so that their cost can still be reported.
+// ExpireSteps releases the money of steps whose reservation has expired. It returns when the next one expires, or the
+// zero time if none is left. The steps stay open, so that their cost can still be reported.
 func (b *Books) ExpireSteps(run string) (next time.Time) {
 	m := *Meters.Get(b.state, run)
 	m.Steps = slices.Clone(m.Steps)

@@ -10,12 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// numMeterPages is the number of rows that all meters share. A meter has the charges and the lease (prepaid time) of an
-// active run. With a row for each meter, a log entry that renews 10 000 leases would spend half its time on inserting
-// rows.
+// numMeterPages is the number of rows that the meters are spread across. With one row per meter, a log entry that
+// renews 10,000 leases would spend half its time inserting rows.
 const numMeterPages = 256
 
-// meterPage is a row of meters, sorted by run.
+// meterPage is a table row that holds many meters, sorted by run ID.
 type meterPage struct {
 	number int
 	meters []*Meter
@@ -31,10 +30,11 @@ func (p *meterPage) find(run string) (at int, ok bool) {
 	return slices.BinarySearchFunc(p.meters, run, func(m *Meter, run string) int { return cmp.Compare(m.Run, run) })
 }
 
-// MeterTable is a table of meters by run. Only snapshots have a row for each meter.
+// MeterTable is a table of meters, keyed by run ID. It groups them into pages in memory, but snapshots contain one row
+// per meter.
 type MeterTable struct{ *memdb.Table[meterPage] }
 
-// Meters has a meter for every active run, and for every ended external run whose open steps can still be reported.
+// Meters holds a meter for every active run, and for every finished external run that can still report open steps.
 var Meters = MeterTable{memdb.NewTable("meters", func(p *meterPage) []byte {
 	return memdb.Key(uint64(p.number)) // #nosec G115 -- not negative
 })}
@@ -46,7 +46,7 @@ func (t MeterTable) page(from memdb.Reader, number int) *meterPage {
 	return &meterPage{number: number}
 }
 
-// Get returns the meter of a run, nil when there is none.
+// Get returns a run's meter, or nil if there is none.
 func (t MeterTable) Get(from memdb.Reader, run string) *Meter {
 	p := t.page(from, meterPageOf(run))
 	if at, ok := p.find(run); ok {
@@ -65,6 +65,7 @@ func (t MeterTable) All(from memdb.Reader) iter.Seq[*Meter] {
 	return slices.Values(all)
 }
 
+// Put adds m, or replaces the run's existing meter.
 func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 	p := t.page(to, meterPageOf(m.Run))
 	at, found := p.find(m.Run)
@@ -75,7 +76,7 @@ func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 	t.Table.Put(to, &meterPage{number: p.number, meters: slices.Concat(p.meters[:at], []*Meter{m}, p.meters[next:])})
 }
 
-// Delete removes the meter of a run.
+// Delete removes a run's meter, if it has one.
 func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	p := t.page(from, meterPageOf(run))
 	if at, ok := p.find(run); ok && len(p.meters) == 1 {
@@ -85,6 +86,7 @@ func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	}
 }
 
+// RowCount returns the number of meters, which is how many rows EncodeRows returns.
 func (t MeterTable) RowCount(txn *memdb.Txn) (n uint64) {
 	for p := range t.Scan(txn, "id") {
 		n += uint64(len(p.meters))
@@ -97,7 +99,7 @@ func (t MeterTable) EncodeRows(txn *memdb.Txn) iter.Seq2[[]byte, error] {
 	return memdb.EncodeAll(t.All(txn))
 }
 
-// DecodeRow writes one meter.
+// DecodeRow decodes one meter from a snapshot and stores it.
 func (t MeterTable) DecodeRow(txn memdb.ReadWriter, row []byte) error {
 	m := new(Meter)
 	if err := memdb.Unmarshal(row, m); err != nil {
@@ -107,7 +109,7 @@ func (t MeterTable) DecodeRow(txn memdb.ReadWriter, row []byte) error {
 	return nil
 }
 
-// SetAssignedTimes restores Meter.AssignedAt after a snapshot was read.
+// SetAssignedTimes restores Meter.AssignedAt, which snapshots don't contain.
 func SetAssignedTimes(txn *memdb.Txn, assignedAt func(run string) time.Time) {
 	for m := range Meters.All(txn) {
 		n := *m

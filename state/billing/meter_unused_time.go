@@ -7,17 +7,19 @@ import (
 	"berth/model"
 )
 
-// A node reports three times in which a run holds GPUs without using them (model.UnusedTime):
-//   - broken: a GPU doesn't work. This time is free, and isn't part of the lifetime, the time that a run pays for.
-//   - idle: the program doesn't use the GPUs. This time is charged, and only shown separately.
-//   - start-up: the time before the process starts, beyond model.FreeStartupTime. This time is charged.
+// A node reports three kinds of time in which a run holds GPUs without using them (model.UnusedTime):
+//   - Broken time, when a GPU isn't working. It's free, so it isn't part of the lifetime that a run pays for.
+//   - Idle time, when the workload isn't using the GPUs. It's charged like any other time, but shown separately.
+//   - Startup time, before the process starts. Anything beyond model.FreeStartupTime is charged.
 
-// maxClockError is how far the cluster's clock may lag behind the clock of a node.
+// maxClockError is how far the cluster's clock can lag behind a node's.
 const maxClockError = 24 * time.Hour
 
-// ClampTimes checks the times that a node reports for a run, all in ms. It returns the lifetime, which is the charged
-// start-up plus the age of the process without the time in which a GPU was broken, and the unused time. The sum is at most
-// the time since the placement plus maxClockError: without this limit, one wrong number would reserve money for years.
+// ClampTimes limits the times that a node reports for a run to plausible values, and computes the run's lifetime from
+// them: the charged startup time, plus the age of the process, minus the broken time. All times are in ms.
+//
+// The lifetime is capped at the time since placement plus maxClockError. Otherwise a single wrong number could reserve
+// money for years.
 func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (lifetime int64, clamped model.UnusedTime) {
 	longest := at.Sub(m.AssignedAt) + maxClockError
 	// If the run has taken over (adopted) a running container, the time before that doesn't count.
@@ -32,7 +34,7 @@ func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (
 	return min(lifetime+clamped.StartupMS, longest.Milliseconds()), clamped
 }
 
-// setStartup raises the charged start-up of a run. The process still gets its whole max duration.
+// setStartup raises the run's charged startup time to ms. The process still gets its whole max duration.
 func (m *Meter) setStartup(ms int64) {
 	added := max(0, ms-m.Unused.StartupMS)
 	m.Unused.StartupMS += added
@@ -41,7 +43,7 @@ func (m *Meter) setStartup(ms int64) {
 	}
 }
 
-// UnusedTime returns the unused time that the ledger has of a run.
+// UnusedTime returns the run's unused time, as far as it has been recorded in the ledger.
 func (m *Meter) UnusedTime() model.UnusedTime {
 	return model.UnusedTime{
 		BrokenMS:  m.Unused.BrokenMS,
@@ -50,7 +52,7 @@ func (m *Meter) UnusedTime() model.UnusedTime {
 	}
 }
 
-// ExplainBrokenTime returns which GPU of the run was broken; empty: all GPUs have worked.
+// ExplainBrokenTime describes the GPU failure behind the run's broken time, or returns "" if there was none.
 func (m *Meter) ExplainBrokenTime() string {
 	if m.Unused.BrokenMS == 0 {
 		return ""
@@ -58,25 +60,28 @@ func (m *Meter) ExplainBrokenTime() string {
 	return cmp.Or(m.BrokenReason, "a GPU failed")
 }
 
-// chargeTimes charges a run for a lifetime, and adds the unused time that is new to the ledger.
+// chargeTimes charges a run up to lifetime, and adds any new unused time to the ledger.
 func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
 	if m.isBehind(lifetime, unused) {
 		m.ReportedAtMS = b.at.UnixMilli()
 	}
+
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
 	b.extendCommitment(m, unused.StartupMS-m.Unused.StartupMS)
 	m.setStartup(unused.StartupMS)
+
 	b.chargeLifetime(m, lifetime)
 	b.addBroken(m, unused.BrokenMS)
 }
 
-// addIdle adds the idle part of the next charged ms to the ledger. The idle time that a node has reported
-// belongs to the earliest time that isn't charged yet.
+// addIdle records how much of the next ms milliseconds being charged was idle. Idle time that the node has reported is
+// attributed to the earliest time that hasn't been charged yet.
 func (b *Books) addIdle(m *Meter, ms int64) {
 	idle := min(m.Unused.IdleMS-m.ChargedIdleMS, ms)
 	if idle == 0 {
 		return
 	}
+
 	a := b.openAccount(m.Workspace)
 	sum := m.ChargedIdleMS + idle
 	a.IdleGPUMS += GPUTime(sum, m.GPUMilli) - GPUTime(m.ChargedIdleMS, m.GPUMilli)
@@ -85,9 +90,8 @@ func (b *Books) addIdle(m *Meter, ms int64) {
 	m.OpenEntry.Unused.IdleMS += idle
 }
 
-// addBroken adds the time until now in which a GPU of a run was broken to the ledger, day by day. brokenMS
-// is the whole broken time of the run. Money that was reserved for an earlier day is reserved for today,
-// since it pays for the time after the repair.
+// addBroken adds a run's new broken time to the ledger, day by day, assuming that it lasted until now. brokenMS is the
+// run's total broken time.
 func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	added := brokenMS - m.Unused.BrokenMS
 	if added <= 0 {
@@ -105,19 +109,19 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 		from = end
 	}
 
+	// Money that was reserved on an earlier day now pays for the time after the repair, so move it to today.
 	if len(m.Reservations) > 0 && m.Reservations[0].Day < m.OpenEntry.Day {
 		b.reserveAgain(m)
 	}
 }
 
-// isPostponed reports whether broken time has moved the end of the paid time by at least MinGrantMS beyond the end of the
-// lease (the time until which the node may keep the run going). Such a lease gets a later end even if the budgets pay for
-// no more time.
+// isPostponed reports whether broken time has pushed the end of the paid time at least MinGrantMS past the end of the
+// lease. Such a lease is extended even if the budgets can't pay for more time.
 func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool {
 	return m.Unused.BrokenMS > 0 && m.leaseEndMS(heartbeat, lifetime) >= m.Lease.End.BoottimeMS+m.MinGrantMS()
 }
 
-// SetBrokenReason notes which GPU of an active run is broken.
+// SetBrokenReason records which of an active run's GPUs is broken.
 func (b *Books) SetBrokenReason(run, reason string) {
 	if old := Meters.Get(b.state, run); old != nil && old.BrokenReason != reason {
 		m := *old

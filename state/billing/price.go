@@ -14,7 +14,7 @@ var Prices = memdb.NewTable("prices", func(p *model.Price) []byte {
 	return memdb.Key(p.Resource, p.Node, gpu.TypeKey(p.GPUType))
 })
 
-// ModelPrices has the prices of language models, by name.
+// ModelPrices holds the prices of language models, keyed by name.
 var ModelPrices = memdb.NewTable("model_prices", func(p *model.ModelPrice) []byte { return memdb.Key(p.Model) })
 
 // The resources that have prices.
@@ -26,14 +26,14 @@ const (
 	anyGPUType = "*"
 )
 
-// HasPrices reports whether anything has a price above 0.
+// HasPrices reports whether anything has a price above zero.
 func HasPrices(in memdb.Reader) bool {
 	return memdb.Count(Prices.Scan(in, "id"), func(p *model.Price) bool { return p.Amount > 0 }) > 0 ||
 		memdb.Count(ModelPrices.Scan(in, "id"), func(p *model.ModelPrice) bool { return p.Input+p.Output > 0 }) > 0
 }
 
-// findPrice returns the price of an hour of cores or memory on a node. A price of the node
-// overrides the price of all nodes.
+// findPrice returns the hourly price of a core or a GiB of memory on a node. A price for that node overrides the
+// cluster-wide one.
 func findPrice(in memdb.Reader, resource, node string) int64 {
 	if p := cmp.Or(Prices.Get(in, "id", resource, node, ""), Prices.Get(in, "id", resource, "", "")); p != nil {
 		return p.Amount
@@ -41,8 +41,8 @@ func findPrice(in memdb.Reader, resource, node string) int64 {
 	return 0
 }
 
-// FindGPUPrice returns the price of an hour of a device. Prices of the node override prices of all nodes; within each
-// of these two groups, the longest matching GPU type wins.
+// FindGPUPrice returns a device's hourly price. Prices for its node override cluster-wide ones. Within each of those
+// groups, the longest matching GPU type wins.
 func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) {
 	for _, node := range []string{d.Node, ""} {
 		longest := -1
@@ -68,25 +68,26 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 	return 0, false
 }
 
-// Quote is the price of a run on a certain node and devices. The zero value is for a run that has no node yet.
+// Quote is the price of a run on a particular node and devices. The zero value is for a run that has no node yet.
 type Quote struct {
-	Rate               int64 // micro-USD an hour
-	OtherRanksRate     int64 // of the ranks of a gang that are placed after this run
+	Rate               int64 // in micro-USD per hour
+	OtherRanksRate     int64 // combined rate of the gang's ranks that will be placed after this run
 	IsGangOnOneNode    bool
-	UnpricedType       string     // a GPU type without a price; empty: all types have one
-	Job                string     // id of the job whose budget pays too; empty: none
-	Run                *model.Run // the pending run; nil: its length doesn't matter
+	UnpricedType       string     // one of the run's GPU types that has no price, if any
+	Job                string     // ID of the job whose budget also applies, if any
+	Run                *model.Run // the pending run, or nil if its length doesn't matter
 	IgnoresCommitments bool       // treats the money that budgets set aside for active jobs as available
-	gpuTypes           string     // joined by +
+	gpuTypes           string     // the distinct types, joined with "+"
 	gpuMilli           int64
 }
 
-// AddGPU adds the price of a device, or of thousandths of it.
+// AddGPU adds the price of milli thousandths of a device.
 func (q *Quote) AddGPU(prices memdb.Reader, d *gpu.Device, milli int64) {
 	amount, hasPrice := FindGPUPrice(prices, d)
 	if !hasPrice && q.UnpricedType == "" {
 		q.UnpricedType = d.Type
 	}
+
 	q.Rate += amount * milli / gpu.MilliPerDevice
 	q.gpuMilli += milli
 	if !strings.Contains("+"+q.gpuTypes+"+", "+"+d.Type+"+") {
@@ -94,14 +95,13 @@ func (q *Quote) AddGPU(prices memdb.Reader, d *gpu.Device, milli int64) {
 	}
 }
 
-// AddHost adds the price of the cores and the memory on a node, after all GPUs. Every part of
-// the rate is rounded down.
+// AddHost adds the price of a run's CPU and memory on a node, each rounded down. Call it after adding all GPUs.
 func (q *Quote) AddHost(prices memdb.Reader, node string, r *model.Resources) {
 	q.Rate += prorate(findPrice(prices, cpuResource, node), r.CPUMilli, 1000)
 	q.Rate += prorate(findPrice(prices, memoryResource, node), r.MemoryMiB, 1024)
 	q.Rate = min(q.Rate, model.MaxRate)
 }
 
-// prorate returns ⌊amount × n / unit⌋. The product can't overflow: amounts are at most
-// model.MaxRate, and n is the size of a host.
+// prorate returns ⌊amount × n / unit⌋. It can't overflow, because amount is at most model.MaxRate and n is bounded by
+// the size of a node.
 func prorate(amount, n, unit int64) int64 { return amount/unit*n + amount%unit*n/unit }
