@@ -66,10 +66,14 @@ const unchargedMS = int64(2 * time.Minute / time.Millisecond)
 func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 	b := Read(state, at)
 	for _, run := range stopped {
-		if m := Meters.Get(state, run.ID); m != nil && b.isLimited(m) {
-			b.countCommitment(m, -1)
-			b.releaseAfter(new(*m), min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS))
+		m := Meters.Get(state, run.ID)
+		if m == nil || !b.isLimited(m) {
+			continue
 		}
+
+		b.countCommitment(m, -1)
+		stopsAtMS := min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS)
+		b.releaseAfter(new(*m), stopsAtMS)
 	}
 	return b
 }
@@ -92,34 +96,42 @@ func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books 
 }
 
 // LimitsChanged drops the cached budgets. Call it after the entry has written a workspace or the cluster.
-func (b *Books) LimitsChanged() { b.scopes, b.latest = map[[2]string]*budgetScope{}, nil }
+func (b *Books) LimitsChanged() {
+	b.scopes = map[[2]string]*budgetScope{}
+	b.latest = nil
+}
 
 // openRow returns the working copy of a row, which the caller can modify and Flush writes. opened holds the copies made
 // so far. empty is the row with only its key fields set, and is the starting point if the table has no such row.
 func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb.Table[T], empty T) *T {
-	row := opened[key]
-	if row == nil {
-		row = new(empty)
-		if stored := table.Get(b.state, "id", table.Indexes[0].Key(row)); stored != nil {
-			*row = *stored
-		}
-		opened[key] = row
+	if row := opened[key]; row != nil {
+		return row
 	}
+
+	row := new(empty)
+	if stored := table.Get(b.state, "id", table.Indexes[0].Key(row)); stored != nil {
+		*row = *stored
+	}
+	opened[key] = row
 	return row
 }
 
 // Flush writes the changed totals, in the same order on every server. The books must not be used afterward.
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
-		s := b.totals[k]
-		if old := Totals.Get(b.state, "id", s.Key()); old == nil && (s.Spent != 0 || s.Reserved != 0) || old != nil && *old != *s {
-			Totals.Put(b.out, s)
+		totals := b.totals[k]
+		old := Totals.Get(b.state, "id", totals.Key())
+		added := old == nil && (totals.Spent != 0 || totals.Reserved != 0)
+		changed := old != nil && *old != *totals
+		if added || changed {
+			Totals.Put(b.out, totals)
 		}
 	}
 
 	for _, k := range slices.Sorted(maps.Keys(b.accounts)) {
 		a := b.accounts[k]
-		if *a != (Account{Workspace: a.Workspace}) || Accounts.Get(b.state, "id", a.Workspace) != nil {
+		empty := *a == Account{Workspace: a.Workspace}
+		if !empty || Accounts.Get(b.state, "id", a.Workspace) != nil {
 			Accounts.Put(b.out, a)
 		}
 	}

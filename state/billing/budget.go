@@ -20,7 +20,9 @@ type budget struct {
 // covers reports whether the budget pays for a user's runs in a workspace. job is the ID of the job that the runs
 // belong to, or empty if there is none.
 func (l *budget) covers(workspace, user, job string) bool {
-	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.job == nil || l.job.ID == job)
+	return (l.workspace == "" || l.workspace == workspace) &&
+		(l.user == "" || l.user == user) &&
+		(l.job == nil || l.job.ID == job)
 }
 
 // budgetKind defines whose spending a budget counts, and over what period.
@@ -46,12 +48,54 @@ const (
 
 // budgetKinds lists the budgets that can be set on a workspace or the cluster, in the order that admission checks them.
 var budgetKinds = []*budgetKind{
-	{WorkspaceDaily, model.CodeWorkspaceBudget, WorkspaceLevel, daily, "daily-budget", func(l *model.LimitValues) *int64 { return l.DailyBudget }},
-	{UserDaily, model.CodeUserBudget, UserLevel, daily, "user-daily-budget", func(l *model.LimitValues) *int64 { return l.UserDailyBudget }},
-	{WorkspaceMonthly, model.CodeMonthlyBudget, WorkspaceLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
-	{SpendingLimit, model.CodeSpendingLimit, WorkspaceLevel, forever, "spending-limit", func(l *model.LimitValues) *int64 { return l.SpendingLimit }},
-	{ClusterDaily, model.CodeSpendingLimit, ClusterLevel, daily, "daily-budget", func(l *model.LimitValues) *int64 { return l.DailyBudget }},
-	{ClusterMonthly, model.CodeMonthlyBudget, ClusterLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
+	{
+		kind:    WorkspaceDaily,
+		code:    model.CodeWorkspaceBudget,
+		level:   WorkspaceLevel,
+		period:  daily,
+		flag:    "daily-budget",
+		limitIn: func(l *model.LimitValues) *int64 { return l.DailyBudget },
+	},
+	{
+		kind:    UserDaily,
+		code:    model.CodeUserBudget,
+		level:   UserLevel,
+		period:  daily,
+		flag:    "user-daily-budget",
+		limitIn: func(l *model.LimitValues) *int64 { return l.UserDailyBudget },
+	},
+	{
+		kind:    WorkspaceMonthly,
+		code:    model.CodeMonthlyBudget,
+		level:   WorkspaceLevel,
+		period:  monthly,
+		flag:    "monthly-budget",
+		limitIn: func(l *model.LimitValues) *int64 { return l.MonthlyBudget },
+	},
+	{
+		kind:    SpendingLimit,
+		code:    model.CodeSpendingLimit,
+		level:   WorkspaceLevel,
+		period:  forever,
+		flag:    "spending-limit",
+		limitIn: func(l *model.LimitValues) *int64 { return l.SpendingLimit },
+	},
+	{
+		kind:    ClusterDaily,
+		code:    model.CodeSpendingLimit,
+		level:   ClusterLevel,
+		period:  daily,
+		flag:    "daily-budget",
+		limitIn: func(l *model.LimitValues) *int64 { return l.DailyBudget },
+	},
+	{
+		kind:    ClusterMonthly,
+		code:    model.CodeMonthlyBudget,
+		level:   ClusterLevel,
+		period:  monthly,
+		flag:    "monthly-budget",
+		limitIn: func(l *model.LimitValues) *int64 { return l.MonthlyBudget },
+	},
 }
 
 // jobKind is the kind of a job's own budget, whose limit is stored in the job.
@@ -59,7 +103,7 @@ var jobKind = &budgetKind{kind: JobBudget, code: model.CodeJobBudget, level: Wor
 
 // budgetOf returns the budget of this kind for a user in workspace w, and whether it has a limit. w can be nil at
 // ClusterLevel.
-func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l budget, isSet bool) {
+func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l budget, hasLimit bool) {
 	l.budgetKind = k
 	limits := &state.Cluster().Limits
 	if k.level != ClusterLevel {
@@ -70,11 +114,12 @@ func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l b
 		l.user = user
 	}
 
-	if limit := k.limitIn(limits); limit != nil {
-		l.limit = *limit
-		isSet = true
+	limit := k.limitIn(limits)
+	if limit == nil {
+		return l, false
 	}
-	return l, isSet
+	l.limit = *limit
+	return l, true
 }
 
 // period says how often a budget resets.
@@ -110,45 +155,47 @@ type budgetScope struct {
 }
 
 func (b *Books) budgetScope(workspace, user string) *budgetScope {
-	if p := b.latest; p != nil && p.workspace.ID == workspace && p.user == user {
-		return p
+	if s := b.latest; s != nil && s.workspace.ID == workspace && s.user == user {
+		return s
 	}
-	k := [2]string{workspace, user}
-	p := b.scopes[k]
-	if p == nil {
-		p = newBudgetScope(b.state, workspace, user)
-		b.scopes[k] = p
+
+	key := [2]string{workspace, user}
+	scope := b.scopes[key]
+	if scope == nil {
+		scope = newBudgetScope(b.state, workspace, user)
+		b.scopes[key] = scope
 	}
-	b.latest = p
-	return p
+	b.latest = scope
+	return scope
 }
 
 func newBudgetScope(state State, workspace, user string) *budgetScope {
 	w := state.Workspace(workspace)
-	p := &budgetScope{workspace: w, user: user, budgets: make([]budget, 0, 4)}
+	scope := &budgetScope{workspace: w, user: user, budgets: make([]budget, 0, 4)}
 	for _, k := range budgetKinds {
-		if l, isSet := k.budgetOf(state, w, user); isSet {
-			p.budgets = append(p.budgets, l)
+		if l, ok := k.budgetOf(state, w, user); ok {
+			scope.budgets = append(scope.budgets, l)
 		}
 	}
-	return p
+	return scope
 }
 
-func (p *budgetScope) findTotals(level Level, workspace, user string) *DailyTotals {
-	for _, s := range p.totals {
-		if s != nil && s.Level == level && s.Workspace == workspace && s.User == user {
-			return s
+// findTotals returns the matching cached totals, or nil if there are none.
+func (s *budgetScope) findTotals(level Level, workspace, user string) *DailyTotals {
+	for _, t := range s.totals {
+		if t != nil && t.Level == level && t.Workspace == workspace && t.User == user {
+			return t
 		}
 	}
 	return nil
 }
 
 // generation returns the generation of the workspace's spending limit, or 0 if it has none.
-func (p *budgetScope) generation() uint64 {
-	if p.workspace.Limits.SpendingLimit == nil {
+func (s *budgetScope) generation() uint64 {
+	if s.workspace.Limits.SpendingLimit == nil {
 		return 0
 	}
-	return p.workspace.Generation
+	return s.workspace.Generation
 }
 
 // HasBudget reports whether any budget applies to a user's runs. An empty user means any user in the workspace.
@@ -224,8 +271,10 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 		if left < 0 {
 			return from
 		}
-		if to := model.MaxAffordableMS(s.rate, model.Cost(s.rate, from)+left); to < end {
-			return max(from, to)
+
+		paidUntil := model.MaxAffordableMS(s.rate, model.Cost(s.rate, from)+left)
+		if paidUntil < end {
+			return max(from, paidUntil)
 		}
 		from = end
 	}

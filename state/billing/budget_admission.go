@@ -20,63 +20,78 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 	scope := b.budgetScope(workspace, user)
 	budgets := b.budgetsOf(workspace, user, q.Job)
 	rate := q.Rate + q.OtherRanksRate
+	today := model.DayOf(b.at)
+
 	for i := range budgets {
 		l := &budgets[i]
 		first := span{rate: rate, to: l.firstGrantMS(b, q.Run, minGrantMS), startedAtMS: b.at.UnixMilli()}
-		left := l.left(b, model.DayOf(b.at))
-		// Here committed money counts as available. That is right for a free run too, which takes nothing from the jobs.
+		left := l.left(b, today)
+
+		// Count committed money as available if the caller asks for that. Do the same for a free run, which takes
+		// nothing away from the jobs.
 		if q.IgnoresCommitments || q.Rate == 0 {
-			left = l.leftBeside(b, model.DayOf(b.at), 0)
+			left = l.leftBeside(b, today, 0)
 			first.committedMS = first.to
 		}
 
 		// A free run doesn't compete for reserved money either. External runs, for which q.Run is nil, don't qualify:
 		// they have no rate, but their steps cost money.
 		if q.Rate == 0 && q.Run != nil {
-			_, reserved := l.used(b, model.DayOf(b.at))
+			_, reserved := l.used(b, today)
 			left += reserved
 		}
 
-		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
+		if left <= 0 || (q.Rate > 0 && l.affordableUntil(b, first) < first.to) {
 			return l.denial(b, scope.workspace, rate, first.to)
 		}
 	}
 
-	if len(budgets) == 0 || q.UnpricedType == "" {
-		_, denial := b.planCommitment(q.Run, rate)
-		return denial
-	}
-	return missingPrice(q, budgets, scope.workspace)
-}
-
-// CheckPeriod returns why the budgets of a user wouldn't pay a price during a period that isn't over, even if nothing
-// else spent money from now on. An empty user stands for all users of the workspace together.
-func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Time) *model.Error {
-	scope := b.budgetScope(workspace, user)
-	length := until.Sub(from).Milliseconds()
-	budgets := slices.DeleteFunc(slices.Clone(scope.budgets), func(l budget) bool { return user == "" && l.level == UserLevel })
 	if len(budgets) > 0 && q.UnpricedType != "" {
 		return missingPrice(q, budgets, scope.workspace)
 	}
 
+	_, denial := b.planCommitment(q.Run, rate)
+	return denial
+}
+
+// CheckPeriod returns an error if a user's budgets couldn't pay the quoted price for the given period, even if nothing
+// else spent money from now on. The period must not be over yet. An empty user means the workspace as a whole.
+func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Time) *model.Error {
+	scope := b.budgetScope(workspace, user)
+	budgets := slices.Clone(scope.budgets)
+	if user == "" {
+		budgets = slices.DeleteFunc(budgets, func(l budget) bool { return l.level == UserLevel })
+	}
+	if len(budgets) > 0 && q.UnpricedType != "" {
+		return missingPrice(q, budgets, scope.workspace)
+	}
+
+	length := until.Sub(from).Milliseconds()
 	s := span{rate: q.Rate, to: length, committedMS: length, startedAtMS: from.UnixMilli()}
 	_, short := b.affordableUntil(budgets, s, length)
 	if short == nil {
 		return nil
 	}
 
-	return short.adviseRaise(model.Errorf(short.code, "at %s/hour, %s would run out around %s", words.Money(q.Rate),
-		short.title(scope.workspace), words.Time(from.Add(millis(short.affordableUntil(b, s))))), scope.workspace)
+	paidMS := short.affordableUntil(b, s)
+	runsOutAt := from.Add(millis(paidMS))
+	err := model.Errorf(short.code, "at %s/hour, %s would run out around %s",
+		words.Money(q.Rate), short.title(scope.workspace), words.Time(runsOutAt))
+	return short.adviseRaise(err, scope.workspace)
 }
 
 // missingPrice returns the error for budgets that can't be enforced because a GPU type has no price.
 func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
-	err := model.Errorf(model.CodeMissingPrice, "can't enforce %s: GPU type %s has no price", budgets[0].title(w), q.UnpricedType)
-	if job := budgets[0].job; job != nil { // no other budget applies
+	err := model.Errorf(model.CodeMissingPrice, "can't enforce %s: GPU type %s has no price",
+		budgets[0].title(w), q.UnpricedType)
+	gpuType := model.ShellWord(q.UnpricedType)
+
+	// A job's own budget comes last, so if it's also first, no other budget applies.
+	if job := budgets[0].job; job != nil {
 		return err.Advise("Ask a cluster admin to set one (`berth admin price set gpu %s USD-PER-HOUR`), "+
-			"or run without a budget: `berth set %s --budget %s`", model.ShellWord(q.UnpricedType), job.Name, model.NoLimit)
+			"or run without a budget: `berth set %s --budget %s`", gpuType, job.Name, model.NoLimit)
 	}
-	return err.Advise("Ask a cluster admin to set one: `berth admin price set gpu %s USD-PER-HOUR`", model.ShellWord(q.UnpricedType))
+	return err.Advise("Ask a cluster admin to set one: `berth admin price set gpu %s USD-PER-HOUR`", gpuType)
 }
 
 // denial returns the error, with advice, for a budget that can't pay for the shortest grant. rate is 0 if the run
@@ -84,9 +99,12 @@ func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *model.Error {
 	needs := ""
 	if rate > 0 {
-		needs = fmt.Sprintf("needs at least %s (%s/hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
+		cost := model.Cost(rate, minGrantMS)
+		needs = fmt.Sprintf("needs at least %s (%s/hour)", words.Money(cost), words.Money(rate))
 	}
-	return l.adviseRaise(l.denialOf(b, w, needs, l.committedNow(b) > 0), w)
+
+	err := l.denialOf(b, w, needs, l.committedNow(b) > 0)
+	return l.adviseRaise(err, w)
 }
 
 // stepDenial returns the error, with advice, for a budget that can't pay for a step's estimated cost. A step is a paid
@@ -96,10 +114,15 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 	if estimate > 0 {
 		needs = "this step needs about " + words.Money(estimate)
 	}
-	return l.adviseRaise(l.denialOf(b, w, needs, l.committedNow(b) > 0), w)
+
+	err := l.denialOf(b, w, needs, l.committedNow(b) > 0)
+	return l.adviseRaise(err, w)
 }
 
-func (l *budget) committedNow(b *Books) int64 { return l.committedSum(b, model.DayOf(b.at)).Amount }
+// committedNow returns how much the budget has set aside for jobs in its current period.
+func (l *budget) committedNow(b *Books) int64 {
+	return l.committedSum(b, model.DayOf(b.at)).Amount
+}
 
 // denialOf returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty if that's
 // unknown. The message gets stored, so it gives the time of the reset rather than a countdown.
@@ -109,14 +132,17 @@ func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJo
 	if needs != "" {
 		cause = needs + ", but " + cause
 	}
-	if _, next := l.period.around(day); l.period != forever {
+	if l.period != forever {
+		_, next := l.period.around(day)
 		cause += " (resets at " + words.Time(next.Start()) + ")"
 	}
-
 	err := model.Errorf(l.code, "insufficient budget: %s", cause).Advise("%s", l.explainHalf(b))
+
 	_, reserved := l.used(b, day)
-	if reserved += l.committedNow(b); reserved > 0 {
-		err = err.Advise("Active runs have reserved %s of the %s limit", words.Money(reserved), words.ExactMoney(l.limit))
+	reserved += l.committedNow(b)
+	if reserved > 0 {
+		err = err.Advise("Active runs have reserved %s of the %s limit",
+			words.Money(reserved), words.ExactMoney(l.limit))
 	}
 	if waitsForJobs {
 		err = err.Advise("Budget may free up as running jobs finish")
@@ -169,7 +195,8 @@ func (l *budget) adviseRaise(err *model.Error, w *model.Workspace) *model.Error 
 	case l.job != nil:
 		return err.Advise("To raise the budget: `berth set %s --budget AMOUNT`", l.job.Name)
 	case l.period == forever:
-		return err.Advise("Ask a cluster admin to raise the limit: `berth workspace set %s --%s AMOUNT`", w.Slug, l.flag)
+		return err.Advise("Ask a cluster admin to raise the limit: `berth workspace set %s --%s AMOUNT`",
+			w.Slug, l.flag)
 	case l.level == ClusterLevel:
 		return err.Advise("Ask a cluster admin to raise the budget: `berth admin cluster set --%s AMOUNT`", l.flag)
 	}

@@ -40,12 +40,15 @@ func (l *budget) claimed(b *Books, day model.Day) int64 {
 	return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External
 }
 
-// leftForStep returns the highest estimated cost of a new Step (a paid call of an external run). The real cost may be
-// above the estimate, and must still fit into the half that the claim may use. As a margin for that, a claim that is
-// limited to half starts no step when less than 5 % of the budget is left for it.
+// stepMarginDivisor sets the safety margin in leftForStep to 5% of the budget.
+const stepMarginDivisor = 20
+
+// leftForStep returns the highest estimate that a new Step can have. A step's actual cost can exceed its estimate, and
+// must still fit in the claim's half of the budget. To leave a margin for that, a halved claim can't start a step once
+// it has less than 5% of the budget left.
 func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	left := l.left(b, day)
-	if l.isHalved(b) && left < l.limit/20 {
+	if l.isHalved(b) && left < l.limit/stepMarginDivisor {
 		return 0
 	}
 	return left
@@ -53,14 +56,16 @@ func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 
 // MaxCost returns the highest cost that the claim can report for an open step. It's at least what the step reserved.
 func (b *Books) MaxCost(s *Step) int64 {
-	most := model.MaxStepCost
+	maxCost := model.MaxStepCost
 	scope := b.budgetScope(b.claim.Workspace, b.claim.User)
 	for i := range scope.budgets {
-		if l := &scope.budgets[i]; l.isHalved(b) {
-			most = min(most, s.Reserved+max(0, l.left(b, s.Day)))
+		l := &scope.budgets[i]
+		if l.isHalved(b) {
+			left := max(0, l.left(b, s.Day))
+			maxCost = min(maxCost, s.Reserved+left)
 		}
 	}
-	return most
+	return maxCost
 }
 
 // explainHalf returns a note for a denial if the claim is limited to half of the budget's remainder, or else "".

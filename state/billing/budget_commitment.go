@@ -48,8 +48,12 @@ type SumKey struct {
 }
 
 func (k SumKey) compare(o SumKey) int {
-	return cmp.Or(cmp.Compare(k.Kind, o.Kind), cmp.Compare(k.Workspace, o.Workspace), cmp.Compare(k.Holder, o.Holder),
-		cmp.Compare(k.FirstDay, o.FirstDay))
+	return cmp.Or(
+		cmp.Compare(k.Kind, o.Kind),
+		cmp.Compare(k.Workspace, o.Workspace),
+		cmp.Compare(k.Holder, o.Holder),
+		cmp.Compare(k.FirstDay, o.FirstDay),
+	)
 }
 
 // CommittedSums is the table of commitment totals. Rows that drop to zero are deleted.
@@ -72,14 +76,20 @@ func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 
 
 func (b *Books) flushCommittedSums() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.committed), SumKey.compare) {
-		s := b.committed[k]
-		empty := &CommittedSum{Of: k}
-		switch old := cmp.Or(CommittedSums.Get(b.state, "id", CommittedSums.Indexes[0].Key(s)), empty); *s {
-		case *old:
-		case *empty:
-			CommittedSums.Delete(b.out, s)
-		default:
-			CommittedSums.Put(b.out, s)
+		sum := b.committed[k]
+		empty := CommittedSum{Of: k}
+		old := empty
+		if stored := CommittedSums.Get(b.state, "id", CommittedSums.Indexes[0].Key(sum)); stored != nil {
+			old = *stored
+		}
+		if *sum == old {
+			continue
+		}
+
+		if *sum == empty {
+			CommittedSums.Delete(b.out, sum)
+		} else {
+			CommittedSums.Put(b.out, sum)
 		}
 	}
 }
@@ -90,8 +100,10 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 	if m.Commitment.StartedAtMS == 0 {
 		return
 	}
+
+	workspace := b.budgetScope(m.Workspace, m.User).workspace
 	for _, k := range budgetKinds {
-		l, _ := k.budgetOf(b.state, b.budgetScope(m.Workspace, m.User).workspace, m.User)
+		l, _ := k.budgetOf(b.state, workspace, m.User)
 		l.countCommitment(b, m, sign)
 	}
 	if m.Job != "" {
@@ -126,14 +138,19 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 // has outlived its commitment becomes open-ended.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
-	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
+
+	// An open-ended run only has to be added to the sums once, and only if a budget limits it.
+	counted := c.StartedAtMS != 0
+	if c.EndMS == 0 && (counted || !b.isLimited(m)) {
 		return
 	}
 
 	b.countCommitment(m, -1)
 	c.FromMS = m.GrantedMS
-	c.EndMS = min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS))
 	c.StartedAtMS = startedAtMS
+	if m.MaxDurationMS != 0 {
+		c.EndMS = min(c.EndMS, m.MaxDurationMS)
+	}
 	if m.ChargedMS > c.EndMS {
 		c.EndMS = 0
 	}
@@ -155,12 +172,14 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		startedAtMS:         c.StartedAtMS,
 		sparesOpenEndedRuns: true,
 	}
-
-	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), added, end); short == nil {
-		b.countCommitment(m, -1)
-		c.EndMS = end
-		b.countCommitment(m, 1)
+	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
+	if _, short := b.affordableUntil(budgets, added, end); short != nil {
+		return
 	}
+
+	b.countCommitment(m, -1)
+	c.EndMS = end
+	b.countCommitment(m, 1)
 }
 
 // costOfOpenEndedRuns estimates what the open-ended runs will cost while job runs, within the budget period that
@@ -170,11 +189,17 @@ func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from := now + msPerHour
 	to := now + msPerDay
-	if first, next := l.period.around(day); l.period != forever {
-		from, to = max(from, first.StartMS()), min(to, next.StartMS())
+	if l.period != forever {
+		first, next := l.period.around(day)
+		from = max(from, first.StartMS())
+		to = min(to, next.StartMS())
 	}
+
+	jobEnd := job.startedAtMS + job.to
+	openJobsEnd := max(jobEnd, now+assumedLengthMS)
+
 	active := l.activeRates(b)
-	end := job.startedAtMS + job.to
-	return model.Cost(active.OpenRate-active.OpenJobRate, min(to, end)-from) +
-		model.Cost(active.OpenJobRate, min(to, max(end, now+assumedLengthMS))-from)
+	costOfJobs := model.Cost(active.OpenJobRate, min(to, openJobsEnd)-from)
+	costOfOthers := model.Cost(active.OpenRate-active.OpenJobRate, min(to, jobEnd)-from)
+	return costOfJobs + costOfOthers
 }

@@ -50,8 +50,9 @@ func (b *Books) Forecast(expenses []Expense) *Forecast {
 	f.findSpenders(expenses)
 
 	today := model.DayOf(b.at)
-	_, nextMonth := today.Month()
 	f.spend(b.at, (today + 1).Start())
+
+	_, nextMonth := today.Month()
 	for day := today + 1; day < nextMonth; day++ {
 		f.addUnplanned(day)
 		f.spend(day.Start(), (day + 1).Start())
@@ -110,18 +111,23 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 		}
 	}
 
-	state, today := f.now.state, model.DayOf(f.now.at)
-	for a := range Accounts.Scan(state, "id") {
-		w := state.Workspace(a.Workspace)
-		first := memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), a.Workspace))
-		if first == nil || w == nil || w.IsArchived() || !w.DeletedAt.IsZero() || w.KillSwitch || state.Cluster().KillSwitch {
+	// Work out each user's usual daily cost, except in workspaces that can't start runs.
+	state := f.now.state
+	today := model.DayOf(f.now.at)
+	for account := range Accounts.Scan(state, "id") {
+		w := state.Workspace(account.Workspace)
+		oldest := memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), account.Workspace))
+		if oldest == nil || w == nil {
+			continue
+		}
+		if w.IsArchived() || !w.DeletedAt.IsZero() || w.KillSwitch || state.Cluster().KillSwitch {
 			continue
 		}
 
-		since := max(first.Day, today-usualDays)
+		since := max(oldest.Day, today-usualDays)
 		for day := since; day < today; day++ {
-			for s := range usersWithMoney(state, w.ID, day) {
-				spenderOf(w.ID, s.User).usual += s.Spent / int64(today-since)
+			for totals := range usersWithMoney(state, w.ID, day) {
+				spenderOf(w.ID, totals.User).usual += totals.Spent / int64(today-since)
 			}
 		}
 	}
@@ -132,17 +138,19 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 // addUnplanned tops up each workspace's cost for day to its usual amount. The difference is divided among the users
 // whose expenses are below their own usual cost.
 func (f *Forecast) addUnplanned(day model.Day) {
-	lacking, ofUsers := map[string]int64{}, map[string]int64{} // by workspace
+	// Both maps are keyed by workspace. Users who spend more than usual reduce netGap, but not sumOfGaps.
+	netGap := map[string]int64{}
+	sumOfGaps := map[string]int64{}
 	for _, s := range f.spenders {
-		s.unplanned = 0
-		below := s.usual - s.costBetween(day.Start(), (day+1).Start())
-		s.unplanned = max(0, below)
-		lacking[s.workspace] += below
-		ofUsers[s.workspace] += s.unplanned
+		s.unplanned = 0 // so that costBetween counts only the expenses
+		gap := s.usual - s.costBetween(day.Start(), (day+1).Start())
+		s.unplanned = max(0, gap)
+		netGap[s.workspace] += gap
+		sumOfGaps[s.workspace] += s.unplanned
 	}
 
 	for _, s := range f.spenders {
-		s.unplanned = scale(s.unplanned, max(0, lacking[s.workspace]), ofUsers[s.workspace])
+		s.unplanned = scale(s.unplanned, max(0, netGap[s.workspace]), sumOfGaps[s.workspace])
 	}
 }
 
@@ -179,7 +187,8 @@ func (f *Forecast) spend(from, until time.Time) {
 func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
 	spent, _ := l.used(f.then, model.DayOf(from))
 	left := max(0, l.limit-spent)
-	wanted := int64(0)
+
+	var wanted int64
 	for _, s := range spenders {
 		wanted = min(wanted+s.cost, model.MaxMoney)
 	}
@@ -187,15 +196,11 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 		return
 	}
 
-	if _, known := f.usedUpAt[l]; !known && (l.period != daily || from.Equal(f.now.at)) {
-		minutes := sort.Search(int(until.Sub(from)/time.Minute), func(minutes int) bool {
-			cost := int64(0)
-			for _, s := range spenders {
-				cost += min(s.cost, s.costBetween(from, from.Add(time.Duration(minutes)*time.Minute)))
-			}
-			return cost >= left
-		})
-		f.usedUpAt[l] = from.Add(time.Duration(minutes) * time.Minute)
+	// Record the first time that the budget runs out. For a daily budget, only today is of interest.
+	_, recorded := f.usedUpAt[l]
+	today := from.Equal(f.now.at)
+	if !recorded && (l.period != daily || today) {
+		f.usedUpAt[l] = timeToSpend(left, spenders, from, until)
 	}
 
 	for _, s := range spenders {
@@ -203,7 +208,21 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 	}
 }
 
-// Spending returns the sums and the budgets of some workspaces, as a user sees them.
+// timeToSpend returns the time between from and until, to the minute, by which the spenders will have spent amount.
+func timeToSpend(amount int64, spenders []*spender, from, until time.Time) time.Time {
+	totalMinutes := int(until.Sub(from) / time.Minute)
+	minutes := sort.Search(totalMinutes, func(minutes int) bool {
+		at := from.Add(time.Duration(minutes) * time.Minute)
+		var cost int64
+		for _, s := range spenders {
+			cost += min(s.cost, s.costBetween(from, at))
+		}
+		return cost >= amount
+	})
+	return from.Add(time.Duration(minutes) * time.Minute)
+}
+
+// Spending returns the totals and budgets of the given workspaces, as shown to user.
 func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.Spending {
 	out := &model.Spending{
 		At:      f.now.at,
@@ -215,10 +234,15 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
 	}
 
-	add := func(k *budgetKind, w *model.Workspace, of string) {
-		l, isSet := k.budgetOf(f.now.state, w, of)
-		// The budget of another user is shown only if it will be used up.
-		if !isSet || l.user != "" && l.user != user && f.usedUpAt[l].IsZero() {
+	add := func(k *budgetKind, w *model.Workspace, holder string) {
+		l, ok := k.budgetOf(f.now.state, w, holder)
+		if !ok {
+			return
+		}
+
+		// Another user's budget is shown only if it's going to run out.
+		otherUser := l.user != "" && l.user != user
+		if otherUser && f.usedUpAt[l].IsZero() {
 			return
 		}
 
@@ -233,22 +257,24 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 	}
 
 	for _, k := range budgetKinds {
-		if k.level == ClusterLevel && len(workspaces) > 0 {
-			add(k, nil, "")
+		if k.level == ClusterLevel {
+			if len(workspaces) > 0 {
+				add(k, nil, "")
+			}
+			continue
 		}
 
 		for _, w := range workspaces {
-			if k.level == ClusterLevel || w.IsArchived() || !w.DeletedAt.IsZero() {
+			if w.IsArchived() || !w.DeletedAt.IsZero() {
 				continue
 			}
 
-			users := f.now.usersOf(k, w.ID)
-			if k.level == UserLevel && !slices.Contains(users, user) {
-				users = append(users, user)
+			holders := f.now.usersOf(k, w.ID)
+			if k.level == UserLevel && !slices.Contains(holders, user) {
+				holders = append(holders, user)
 			}
-
-			for _, of := range users {
-				add(k, w, of)
+			for _, holder := range holders {
+				add(k, w, holder)
 			}
 		}
 	}
@@ -279,7 +305,8 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 		if k.period != p || k.level == UserLevel || len(spending) == 0 {
 			continue
 		}
-		if limit, usedUpAt := f.jointLimit(k, spending); limit != nil && model.IsAbove(sum.Limit, limit) {
+		limit, usedUpAt := f.jointLimit(k, spending)
+		if limit != nil && model.IsAbove(sum.Limit, limit) {
 			sum.Limit = limit
 			sum.UsedUpAt = usedUpAt
 		}
@@ -292,31 +319,36 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 // workspaces draw on it too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
-	enough := false
+	someRemains := false
 	today := model.DayOf(f.now.at)
 	for _, w := range workspaces {
-		l, isSet := k.budgetOf(f.now.state, w, "")
-		if !isSet {
+		l, ok := k.budgetOf(f.now.state, w, "")
+		if !ok {
 			return nil, time.Time{}
 		}
 
-		sum = min(sum+l.limit, model.MaxMoney)
-		spent += f.then.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
 		if k.level == ClusterLevel {
-			sum = l.limit
+			sum = l.limit // they all share the same budget
+		} else {
+			sum = min(sum+l.limit, model.MaxMoney)
 		}
+		spent += f.then.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
 
-		if at := f.usedUpAt[l]; at.After(usedUpAt) {
+		at := f.usedUpAt[l]
+		if at.IsZero() {
+			someRemains = true
+		} else if at.After(usedUpAt) {
 			usedUpAt = at
-		} else if at.IsZero() {
-			enough = true
 		}
 	}
 
-	switch {
-	case k.level == ClusterLevel && spent < f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly).Spent:
-		return nil, time.Time{}
-	case enough:
+	if k.level == ClusterLevel {
+		cluster := f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
+		if spent < cluster.Spent {
+			return nil, time.Time{}
+		}
+	}
+	if someRemains {
 		return &sum, time.Time{}
 	}
 	return &sum, usedUpAt

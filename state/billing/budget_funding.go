@@ -41,8 +41,11 @@ type funding struct {
 // planCommitment returns the length of time that the budgets commit money to a pending run for, or the reason why the
 // run has to wait. rate covers the whole gang. run can be nil.
 func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
-	// A pending run has an epoch only if it takes over a container that runs already, after a restore of the cluster.
-	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) {
+	if run == nil || rate == 0 {
+		return 0, nil
+	}
+	// A pending run has an epoch only if it's adopting a container that's still running after a cluster restore.
+	if run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
 
@@ -58,27 +61,33 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	}
 
 	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
-	// Only jobs get commitments. Another run waits only if its first lease would take money that restarting jobs need.
-	if run.Kind != model.KindJob {
-		return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), func(l *budget) bool { return len(f.restartsUnder(l)) > 0 })
+	if run.Kind == model.KindJob {
+		return f.plan()
 	}
-	return f.plan()
+
+	// Only jobs get commitments. Any other run waits only if its first lease would take money that restarting jobs
+	// need.
+	hasRestarts := func(l *budget) bool { return len(f.restartsUnder(l)) > 0 }
+	return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), hasRestarts)
 }
 
 // askedMS returns the max duration that a job's owner asked for, or 0 if they didn't set one.
 func (f *funding) askedMS(run *model.Run) int64 {
-	return min(run.AskedDuration(f.state.Instance(run.Instance))*1000, maxCommitmentMS)
+	seconds := run.AskedDuration(f.state.Instance(run.Instance))
+	return min(seconds*1000, maxCommitmentMS)
 }
 
 // planRestart returns the commitment for a job that restarts on the same node and GPUs. Such a job doesn't wait for a
 // full commitment, but continues with whatever money is left.
 func (f *funding) planRestart() int64 {
 	length := f.askedMS(f.run)
-	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
+	neverAffordable := func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }
+	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, neverAffordable) {
 		return 0
 	}
-	length, _ = f.affordableUntil(f.budgets, f.spanOf(length), 0)
-	return length
+
+	committedMS, _ := f.affordableUntil(f.budgets, f.spanOf(length), 0)
+	return committedMS
 }
 
 // plan decides whether a job starts with a commitment, starts without one, or waits.
@@ -88,24 +97,35 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	length := cmp.Or(f.askedMS(f.run), expected)
 
 	// If even waiting wouldn't free up enough for the max duration, an array task asks only for its expected length.
-	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
-	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
+	waitIsUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
+	if expected > 0 && f.findShortBudget(length, waitIsUseless) != nil {
 		length = expected
 	}
-	if length > 0 && f.findShortBudget(length, func(*budget) bool { return true }) == nil {
+
+	anyBudget := func(*budget) bool { return true }
+	if length > 0 && f.findShortBudget(length, anyBudget) == nil {
 		return length, nil
 	}
-	if denial = f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); denial != nil {
-		return 0, denial
+
+	// The job can't get a commitment now, so see whether it should wait.
+	if err := f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); err != nil {
+		return 0, err
 	}
 
 	// A job waits for midnight, but not for next month, because a max duration is often far above the actual length.
 	if f.askedMS(f.run) == 0 {
 		length = cmp.Or(least, msPerHour)
 	}
+	if err := f.checkNextDay(length); err != nil {
+		return 0, err
+	}
+	if err := f.checkNextDay(min(length, msPerHour)); err != nil {
+		return 0, err
+	}
 
-	return 0, cmp.Or(f.checkNextDay(length), f.checkNextDay(min(length, msPerHour)),
-		f.findDenial(least, func(l *budget) bool { return l.period != daily }))
+	// Don't start an array task if a longer-term budget can't even pay for the shortest task so far.
+	notDaily := func(l *budget) bool { return l.period != daily }
+	return 0, f.findDenial(least, notDaily)
 }
 
 // checkOtherJobs makes a job wait if a budget that it shares with other jobs can't pay for its length.
@@ -128,8 +148,9 @@ func (f *funding) checkOtherJobs(length int64) *model.Error {
 func (f *funding) checkNextDay(length int64) *model.Error {
 	return f.findDenial(length, func(l *budget) bool {
 		active := l.activeRates(f.Books)
-		others := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour)) + model.Cost(active.JobRate, msPerDay)
-		return l.period == daily && l.costInPeriod(f.rate, length)+others <= l.limit
+		costOfJobs := model.Cost(active.JobRate, msPerDay)
+		costOfOthers := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour))
+		return l.period == daily && l.costInPeriod(f.rate, length)+costOfJobs+costOfOthers <= l.limit
 	})
 }
 
@@ -141,19 +162,24 @@ func (f *funding) measuredLengths() (least, expected int64) {
 		return 0, 0
 	}
 
-	// The grace time is added, because SIGTERM comes that long before the end of the paid time. The shortest lease is
-	// added, because a lease is renewed only if there is money for that much.
-	a := array.JobArray
+	// Add the grace period, because SIGTERM is sent that long before the paid time runs out. Add the shortest lease
+	// too, because a lease is renewed only if there's money for that much.
+	tasks := array.JobArray
 	grace := f.run.Spec.StopGrace * 1000
-	least = a.ShortestMS + grace
-	expected = a.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
+	least = tasks.ShortestMS + grace
+	expected = tasks.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
 
 	// The shortest tasks finish first, so early measurements may be too low. The estimate therefore has a floor that
 	// starts at assumedLengthMS. Each success halves it, and each task that's still active undoes one halving.
-	ofArray := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}
-	active := ofArray.activeRates(f.Books).JobRate / f.rate
-	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
-	limit := min(cmp.Or(f.run.Spec.MaxDuration*1000, maxCommitmentMS), maxCommitmentMS)
+	arrayBudget := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}
+	activeTasks := arrayBudget.activeRates(f.Books).JobRate / f.rate
+	halvings := max(0, int64(tasks.Counts.Succeeded)-activeTasks)
+	expected = max(expected, assumedLengthMS>>halvings)
+
+	limit := maxCommitmentMS
+	if f.run.Spec.MaxDuration != 0 {
+		limit = min(limit, f.run.Spec.MaxDuration*1000)
+	}
 	return min(least, limit), min(expected, limit)
 }
 
@@ -176,7 +202,8 @@ func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *bud
 	for i, l := range f.budgets {
 		// Leave money for the jobs that are about to restart. This only changes the copy in l.
 		for _, r := range f.restartsUnder(&l) {
-			l.limit -= l.costInPeriod(r.Rate, cmp.Or(f.askedMS(r), assumedLengthMS))
+			restartMS := cmp.Or(f.askedMS(r), assumedLengthMS)
+			l.limit -= l.costInPeriod(r.Rate, restartMS)
 		}
 
 		if matches(&f.budgets[i]) && l.affordableUntil(f.Books, f.spanOf(length)) < length {
@@ -193,7 +220,9 @@ func (f *funding) spanOf(length int64) span {
 
 // restartsUnder returns the restarting jobs that l pays for.
 func (f *funding) restartsUnder(l *budget) []*model.Run {
-	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool { return !l.covers(r.Workspace, r.User, r.JobID()) })
+	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool {
+		return !l.covers(r.Workspace, r.User, r.JobID())
+	})
 }
 
 // hasOtherJobs reports whether l pays for active or restarting jobs that cost enough to be worth waiting for.
@@ -231,13 +260,17 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 
 	w := f.state.Workspace(f.run.Workspace)
 	if f.run.Kind != model.KindJob {
-		return l.adviseRaise(l.denialOf(f.Books, w, "", true).Advise("The remaining budget is set aside for a job that's restarting"), w)
+		err := l.denialOf(f.Books, w, "", true /* waitsForJobs */)
+		err = err.Advise("The remaining budget is set aside for a job that's restarting")
+		return l.adviseRaise(err, w)
 	}
 
-	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
+	cost := model.Cost(f.rate, length)
+	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(cost), words.Duration(millis(length)))
 	err := l.denialOf(f.Books, w, needs, f.hasOtherJobs(l))
 	if rate := l.activeRates(f.Books).OpenRate; rate > 0 {
 		err = err.Advise("Other runs are spending %s/hour", words.Money(rate))
 	}
-	return l.adviseRaise(err.Advise("If the job needs less time, set a shorter --max-duration"), w)
+	err = err.Advise("If the job needs less time, set a shorter --max-duration")
+	return l.adviseRaise(err, w)
 }

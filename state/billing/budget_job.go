@@ -36,7 +36,8 @@ func (b *Books) CloseJobAccount(job string) {
 
 	// Detach the job's unsettled meters, or settling them would create the account again.
 	for old := range Unsettled.Scan(b.state, "id") {
-		if m := *old; m.Job == job {
+		if old.Job == job {
+			m := *old
 			m.Job = ""
 			Unsettled.Put(b.out, &m)
 		}
@@ -45,7 +46,8 @@ func (b *Books) CloseJobAccount(job string) {
 
 func (b *Books) flushJobAccounts() {
 	for _, job := range slices.Sorted(maps.Keys(b.jobs)) {
-		if a := b.jobs[job]; a.Spent == 0 && a.Reserved == 0 {
+		a := b.jobs[job]
+		if a.Spent == 0 && a.Reserved == 0 {
 			JobAccounts.Delete(b.out, a)
 		} else {
 			JobAccounts.Put(b.out, a)
@@ -91,9 +93,13 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 		return end
 	}
 
-	a := inst.JobArray
-	atOnce := max(1, min(a.Counts.Waiting+a.Counts.Running, a.Layout().MaxActive)) * max(1, inst.Size)
-	portion := (*inst.Budget - b.openJobAccount(m.Job).Spent) / int64(atOnce)
+	// Divide the unspent money among the runs that can be active at the same time.
+	array := inst.JobArray
+	tasks := min(array.Counts.Waiting+array.Counts.Running, array.Layout().MaxActive)
+	runs := max(1, tasks) * max(1, inst.Size)
+	unspent := *inst.Budget - b.openJobAccount(m.Job).Spent
+	portion := unspent / int64(runs)
+
 	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }
@@ -102,8 +108,14 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 // minGrantMS. But while other tasks of an array hold reservations, the next one needs minPortionMS, or its max duration
 // if that's shorter. With less, its grant could run out even though most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, run *model.Run, minGrantMS int64) int64 {
-	if l.job == nil || l.job.JobArray == nil || b.openJobAccount(l.job.ID).Reserved == 0 || b.findPlacedRank(run.Group) != nil {
+	arrayBudget := l.job != nil && l.job.JobArray != nil
+	if !arrayBudget || b.openJobAccount(l.job.ID).Reserved == 0 {
 		return minGrantMS
 	}
-	return max(minGrantMS, min(minPortionMS, NewDemand(0, l.job.Spec.MaxDuration).LeftMS))
+	if b.findPlacedRank(run.Group) != nil {
+		return minGrantMS // the first rank has decided for the gang
+	}
+
+	taskMS := NewDemand(0, l.job.Spec.MaxDuration).LeftMS
+	return max(minGrantMS, min(minPortionMS, taskMS))
 }

@@ -35,34 +35,42 @@ type Demand struct {
 
 // NewDemand returns the demand of a run that starts now. maxDuration is in seconds, and 0 means unlimited.
 func NewDemand(rate, maxDuration int64) Demand {
-	return Demand{rate, cmp.Or(maxDuration*1000, maxForecastMS)}
+	return Demand{Rate: rate, LeftMS: cmp.Or(maxDuration*1000, maxForecastMS)}
 }
 
 func (m *Meter) demandAt(at time.Time) Demand {
 	if m.MaxDurationMS == 0 {
-		return Demand{m.Rate, maxForecastMS}
+		return Demand{Rate: m.Rate, LeftMS: maxForecastMS}
 	}
-	return Demand{m.Rate, m.MaxDurationMS - m.leasedMS() - m.leaseSlackMS() + m.Lease.PaidUntil.Sub(at).Milliseconds()}
+
+	restOfLease := m.Lease.PaidUntil.Sub(at).Milliseconds() - m.leaseSlackMS()
+	afterLease := m.MaxDurationMS - m.leasedMS()
+	return Demand{Rate: m.Rate, LeftMS: restOfLease + afterLease}
 }
 
 // ShortfallsOf returns the budgets that will run out before an active run finishes, earliest first.
 func (b *Books) ShortfallsOf(run string) []Shortfall {
 	m := Meters.Get(b.state, run)
-	if m == nil || m.Rate == 0 || m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
+	if m == nil || m.Rate == 0 {
 		return nil
 	}
+	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
+		return nil // the whole run is already reserved
+	}
 
-	all := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
-		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
+	fullyCommitted := m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS
+	forecast := func(l *budget, w *model.Workspace) *Shortfall {
+		if fullyCommitted && l.keepsCommitments(b) {
 			return nil
 		}
-		s, known := b.forecasts[*l]
-		if !known {
+		s, ok := b.forecasts[*l]
+		if !ok {
 			s = l.forecast(b, w, nil)
 			b.forecasts[*l] = s
 		}
 		return s
-	})
+	}
+	all := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, forecast)
 
 	// Whatever happens to the budgets, the run keeps the time that it has reserved.
 	for i := range all {
@@ -88,11 +96,16 @@ func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall
 }
 
 // shortfalls calls forecast for each of a user's budgets, and returns the ones that run out within withinMS.
-func (b *Books) shortfalls(workspace, user, job string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
+func (b *Books) shortfalls(
+	workspace, user, job string,
+	withinMS int64,
+	forecast func(*budget, *model.Workspace) *Shortfall,
+) (all []Shortfall) {
 	w := b.budgetScope(workspace, user).workspace
 	budgets := b.budgetsOf(workspace, user, job)
 	for i := range budgets {
-		if s := forecast(&budgets[i], w); s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
+		s := forecast(&budgets[i], w)
+		if s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
 			all = append(all, *s)
 		}
 	}
@@ -115,28 +128,33 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	// Collect the demands of the active runs. Money that they've reserved for the future is still theirs to spend, so
 	// it doesn't count as used. Open-ended runs are also tracked separately, since they can't spend committed money.
 	spent, reserved := l.used(b, day)
-	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
-	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
+	used := spent + reserved
+	openEnded := slices.Clone(demands)
+	leftForOpenEnded := l.left(b, day)
 	for m := range b.activeMeters(l.workspace) {
 		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Job) {
 			continue
 		}
 
-		paid := m.reservedUntil().Sub(b.at).Milliseconds()
+		prepaidMS := m.reservedUntil().Sub(b.at).Milliseconds()
 		if l.period != forever {
-			paid = min(paid, reset)
+			prepaidMS = min(prepaidMS, reset)
 		}
+		prepaid := model.Cost(m.Rate, prepaidMS)
+		demand := m.demandAt(b.at)
 
-		used -= model.Cost(m.Rate, paid)
-		demands = append(demands, m.demandAt(b.at))
+		used -= prepaid
+		demands = append(demands, demand)
 		if m.Commitment.EndMS == 0 {
-			open, forOpen = append(open, m.demandAt(b.at)), forOpen+model.Cost(m.Rate, paid)
+			openEnded = append(openEnded, demand)
+			leftForOpenEnded += prepaid
 		}
 	}
 
 	end := usedUpAfter(demands, 0, l.limit-used)
-	if l.committedSum(b, day).Amount > 0 { // money is kept for jobs, so the other runs may end earlier
-		end = min(end, usedUpAfter(open, 0, forOpen))
+	if l.committedSum(b, day).Amount > 0 {
+		// Money is set aside for jobs, so the other runs may run out sooner.
+		end = min(end, usedUpAfter(openEnded, 0, leftForOpenEnded))
 	}
 
 	s := &Shortfall{
@@ -156,9 +174,11 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 			// The money lasts until the budget resets, so look at the next period.
 			end = usedUpAfter(demands, reset, l.limit)
 		}
+		if end >= nextReset {
+			return nil
+		}
 	}
-
-	if end >= maxForecastMS || l.period != forever && end >= nextReset {
+	if end >= maxForecastMS {
 		return nil
 	}
 
@@ -177,11 +197,13 @@ func usedUpAfter(demands []Demand, from, money int64) int64 {
 
 	// The combined rate drops each time a run finishes, so go from one finish to the next.
 	for _, d := range demands {
-		if span := d.LeftMS - from; span > 0 && rate > 0 {
-			if paid := model.MaxAffordableMS(rate, money); paid < span {
+		interval := d.LeftMS - from
+		if interval > 0 && rate > 0 {
+			if paid := model.MaxAffordableMS(rate, money); paid < interval {
 				return from + paid
 			}
-			from, money = d.LeftMS, money-model.Cost(rate, span)
+			money -= model.Cost(rate, interval)
+			from = d.LeftMS
 		}
 		rate -= d.Rate
 	}
@@ -191,7 +213,8 @@ func usedUpAfter(demands []Demand, from, money int64) int64 {
 // costBetween returns what the demands cost between two times, given in ms from now. It's capped at model.MaxMoney.
 func costBetween(demands []Demand, from, to int64) (cost int64) {
 	for _, d := range demands {
-		cost = min(cost+model.Cost(d.Rate, max(0, min(to, d.LeftMS)-from)), model.MaxMoney)
+		ms := max(0, min(to, d.LeftMS)-from)
+		cost = min(cost+model.Cost(d.Rate, ms), model.MaxMoney)
 	}
 	return cost
 }

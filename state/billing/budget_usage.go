@@ -25,7 +25,7 @@ func (b *Books) Gauges(workspace string) (all []Gauge) {
 		if k.level != level {
 			continue
 		}
-		if l, isSet := k.budgetOf(b.state, w, ""); isSet {
+		if l, ok := k.budgetOf(b.state, w, ""); ok {
 			all = append(all, l.gauge(b))
 		}
 	}
@@ -43,8 +43,9 @@ func (l *budget) gauge(b *Books) Gauge {
 func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	for _, k := range budgetKinds {
 		for _, user := range b.usersOf(k, w.ID) {
-			if l, isSet := k.budgetOf(b.state, w, user); isSet || k.period != monthly {
-				all = append(all, l.usage(b, isSet))
+			l, hasLimit := k.budgetOf(b.state, w, user)
+			if hasLimit || k.period != monthly {
+				all = append(all, l.usage(b, hasLimit))
 			}
 		}
 	}
@@ -63,15 +64,18 @@ func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 	return users
 }
 
-func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
+func (l *budget) usage(b *Books, hasLimit bool) model.BudgetUsage {
 	u := model.BudgetUsage{Budget: l.kind, User: l.user}
 	day := model.DayOf(b.at)
 	u.Spent, u.Reserved = l.used(b, day)
-	switch first, next := l.period.around(day); {
+
+	switch {
 	case l.period != forever:
-		u.Day, u.ResetsAt = first, next.Start()
-	case isSet:
-		// The spending limit. Each limit that is set where none was is a new generation, and counts from 0.
+		first, next := l.period.around(day)
+		u.Day = first
+		u.ResetsAt = next.Start()
+	case hasLimit:
+		// Setting a spending limit on a workspace that had none starts a new generation, which counts from zero.
 		u.Generation = b.state.Workspace(l.workspace).Generation
 	default:
 		// Without a spending limit, show the all-time totals.
@@ -80,8 +84,8 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 		u.Reserved = a.Reserved
 	}
 
-	if isSet {
-		// Committed money is kept for running jobs, so that they can finish.
+	if hasLimit {
+		// Money that's set aside so that running jobs can finish is shown as reserved.
 		u.Reserved += l.committedSum(b, day).Amount
 		u.Limit = new(l.limit)
 		u.Left = new(max(0, l.limit-u.Spent-u.Reserved))
@@ -91,26 +95,30 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 
 // ExhaustedUsers returns how many users in the workspace have spent or reserved at least limit today.
 func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
-	return memdb.Count(usersWithMoney(b.state, workspace, model.DayOf(b.at)), func(s *DailyTotals) bool { return s.Spent+s.Reserved >= limit })
+	users := usersWithMoney(b.state, workspace, model.DayOf(b.at))
+	return memdb.Count(users, func(t *DailyTotals) bool { return t.Spent+t.Reserved >= limit })
 }
 
 // usersWithMoney returns the totals for day of every user in the workspace who has any. It seeks from one user to the
 // next instead of scanning, because each user gains a row every day.
 func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*DailyTotals] {
 	return func(yield func(*DailyTotals) bool) {
-		for user := ""; ; {
-			s := memdb.First(Totals.ScanFrom(in, "id", string(UserLevel), workspace, user, DayKey(day)))
-			switch {
-			case s == nil || s.Level != UserLevel || s.Workspace != workspace:
+		user := ""
+		for {
+			totals := memdb.First(Totals.ScanFrom(in, "id", string(UserLevel), workspace, user, DayKey(day)))
+			if totals == nil || totals.Level != UserLevel || totals.Workspace != workspace {
 				return
-			case s.User != user:
-				user = s.User // the row may be of another day: look up the right one
-			default:
-				if s.Day == day && !yield(s) {
-					return
-				}
-				user += "\x01" // sorts after all rows of this user
 			}
+			if totals.User != user {
+				// This is the next user's first row, which may be for another day. Seek again.
+				user = totals.User
+				continue
+			}
+
+			if totals.Day == day && !yield(totals) {
+				return
+			}
+			user += "\x01" // sorts after all of this user's rows
 		}
 	}
 }

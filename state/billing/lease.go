@@ -68,19 +68,22 @@ type renewal struct {
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
-	mayFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
-	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: mayFailOver || m.Rate > 0 && len(budgets) > 0}
-	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())
-	whole := r.span
-	switch {
-	case m.Gang == "" || m.Rate == 0:
-	case m.GrantedMS == 0: // ranks that were placed before have their first lease already
-		whole.rate += m.otherRanksRate
-	default:
-		whole.rate += b.otherRanksRate(m, end)
+	canFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
+	limited := m.Rate > 0 && len(budgets) > 0
+	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: canFailOver || limited}
+
+	wholeGang := r.span
+	if m.Gang != "" && m.Rate != 0 {
+		if m.GrantedMS == 0 {
+			// This is the first grant. The ranks that were placed earlier already have theirs.
+			wholeGang.rate += m.otherRanksRate
+		} else {
+			wholeGang.rate += b.otherRanksRate(m, end)
+		}
 	}
 
-	affordable, deniedBy := b.affordableUntil(budgets, whole, minEnd)
+	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())
+	affordable, deniedBy := b.affordableUntil(budgets, wholeGang, minEnd)
 	r.span.to = max(affordable, m.GrantedMS)
 	r.deniedBy = deniedBy
 	if r.isDeadline && r.span.to == end {
@@ -93,7 +96,11 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 // are the ranks whose grant ends closer to m's old grant, m.GrantedMS, than to its new one, end.
 func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
-		if other := Meters.Get(b.state, run.ID); other != nil && other.Run != m.Run && 2*other.GrantedMS < m.GrantedMS+end {
+		other := Meters.Get(b.state, run.ID)
+		if other == nil || other.Run == m.Run {
+			continue
+		}
+		if other.GrantedMS-m.GrantedMS < end-other.GrantedMS {
 			rate += other.Rate
 		}
 	}
@@ -103,29 +110,48 @@ func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 // isRenewalDue reports whether it's time to apply r in response to heartbeat, either to move the lease's end or to tell
 // the run's owner why it can't move. A heartbeat that's older than the last renewal never renews a lease.
 func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *renewal) bool {
-	l := &m.Lease
-	if l.End.BootID != heartbeat.BootID {
-		return true // the lease has no end in the node's present boot
+	lease := &m.Lease
+	if lease.End.BootID != heartbeat.BootID {
+		return true // the lease has no end in the node's current boot
 	}
-	used := heartbeat.BoottimeMS - (l.End.BoottimeMS - l.GrantedMS)
-	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > l.End.BoottimeMS
+
+	grantedAt := lease.End.BoottimeMS - lease.GrantedMS
+	elapsed := heartbeat.BoottimeMS - grantedAt
+	if elapsed <= 0 {
+		return false
+	}
+	if r.isDeadline != lease.IsDeadline {
+		return true
+	}
+
+	// The whole max duration may be paid for, and yet the lease would expire first because the run was slow to start.
+	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > lease.End.BoottimeMS
+	fullyLeased := m.leaseSlackMS() > 0
+	if endsLater && lease.IsDeadline && fullyLeased && lifetime > 0 && m.Unused.BrokenMS == 0 {
+		return true
+	}
+
 	hasNews := endsLater || r.deniedBy != nil || m.ExtendedMS > 0
-	// The whole max duration is paid, but after a slow start the lease would end first.
-	endsTooEarly := endsLater && l.IsDeadline && m.leaseSlackMS() > 0 && lifetime > 0 && m.Unused.BrokenMS == 0
-	return used > 0 && (r.isDeadline != l.IsDeadline || endsTooEarly || used >= m.renewalIntervalMS() && hasNews)
+	return hasNews && elapsed >= m.renewalIntervalMS()
 }
 
 // renewalIntervalMS returns how often the lease is renewed: after a quarter of the grant, or a quarter of the failover
 // time if that's shorter.
 func (m *Meter) renewalIntervalMS() int64 {
-	return min(m.Lease.GrantedMS, cmp.Or(m.FailoverMS, m.Lease.GrantedMS), model.DefaultLeaseDuration.Milliseconds()) / 4
+	length := min(m.Lease.GrantedMS, model.DefaultLeaseDuration.Milliseconds())
+	if m.FailoverMS != 0 {
+		length = min(length, m.FailoverMS)
+	}
+	return length / 4
 }
 
 // RaiseGrace makes an active run's future leases allow for a longer stop grace period. A shorter period is ignored,
 // because the node keeps its scheduled time for SIGTERM until the lease is extended.
 func (b *Books) RaiseGrace(run string, seconds int64) {
-	if m := *Meters.Get(b.state, run); seconds*1000 > m.GraceMS {
-		m.GraceMS = seconds * 1000
+	m := *Meters.Get(b.state, run)
+	graceMS := seconds * 1000
+	if graceMS > m.GraceMS {
+		m.GraceMS = graceMS
 		Meters.Put(b.out, &m)
 	}
 }
@@ -134,14 +160,26 @@ func (b *Books) RaiseGrace(run string, seconds int64) {
 // might outlive its lease, because a lease can become a deadline while the run is active.
 func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLifetime) bool {
 	end := m.Lease.End
-	return m.Lease.IsDeadline && end.BootID == heartbeat.BootID &&
-		(r.EndMS == end.BoottimeMS || r.EndMS > end.BoottimeMS && !m.MayHaveLaterDeadline)
+	if !m.Lease.IsDeadline || end.BootID != heartbeat.BootID {
+		return false
+	}
+
+	// A later deadline in the guard counts too, unless it could date from before a restore or a shortened lease.
+	if r.EndMS > end.BoottimeMS {
+		return !m.MayHaveLaterDeadline
+	}
+	return r.EndMS == end.BoottimeMS
 }
 
 // RenewLeases charges the runs in a node's heartbeat for their lifetime, and renews the leases that are due. It ignores
 // runs that aren't on the node. For each of the others, it calls renewed with the run's old and new meter.
-func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []model.RunLifetime, renewed func(before, after *Meter)) {
-	// The state stores meters in groups, called pages. Every page is written once, at the end.
+func (b *Books) RenewLeases(
+	node string,
+	heartbeat model.BootTimestamp,
+	runs []model.RunLifetime,
+	renewed func(before, after *Meter),
+) {
+	// Meters are stored in pages. Collect the changes, so that each page is written only once.
 	var oldPages, newPages [numMeterPages]*meterPage
 	for i := range runs {
 		run := &runs[i]
@@ -181,8 +219,12 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 	m := *old
 	lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
 	lifetime = max(lifetime, m.ChargedMS)
-	m.DeadlineConfirmed = m.DeadlineConfirmed || m.confirmsDeadline(heartbeat, r)
-	m.MayHaveLaterDeadline = m.MayHaveLaterDeadline && !m.DeadlineConfirmed
+
+	if m.DeadlineConfirmed || m.confirmsDeadline(heartbeat, r) {
+		m.DeadlineConfirmed = true
+		m.MayHaveLaterDeadline = false
+	}
+
 	b.chargeTimes(&m, lifetime, unused)
 	b.releaseExtension(&m, lifetime)
 
@@ -205,30 +247,34 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 
 // grant renews m's lease according to plan, or records which budget denied the renewal.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
-	l := &m.Lease
-	if plan.deniedBy != nil {
+	lease := &m.Lease
+	sameBoot := lease.End.BootID == heartbeat.BootID
+	denied := plan.deniedBy != nil
+	if denied {
 		plan.span.to = m.GrantedMS
 	}
 
 	shortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
 	m.ExtendedMS = plan.extendedMS
-	if plan.deniedBy != nil {
-		if m.DenialCode != plan.deniedBy.code {
-			denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
-			m.DenialCode = denial.Code
-			m.DenialMessage = denial.Message
-		}
 
-		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime) {
-			if l.IsDeadline != plan.isDeadline {
-				l.IsDeadline = plan.isDeadline
-				m.LeaseIndex = b.index
-			}
-			return
-		}
-	} else {
+	if !denied {
 		m.DenialCode = ""
 		m.DenialMessage = ""
+	} else if m.DenialCode != plan.deniedBy.code {
+		denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
+		m.DenialCode = denial.Code
+		m.DenialMessage = denial.Message
+	}
+
+	// A denied lease normally keeps its end. But if the run has spent free time starting up or on a broken GPU, the
+	// time that it still has reserved is counted from this heartbeat.
+	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
+	if keepsEnd {
+		if lease.IsDeadline != plan.isDeadline {
+			lease.IsDeadline = plan.isDeadline
+			m.LeaseIndex = b.index
+		}
+		return
 	}
 
 	b.reserve(m, plan.span)
@@ -239,22 +285,23 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
 		m.DeadlineConfirmed = false
 		m.MayHaveLaterDeadline = true
-	} else if l.End.BootID == heartbeat.BootID {
-		end.BoottimeMS = max(end.BoottimeMS, l.End.BoottimeMS)
+	} else if sameBoot {
+		end.BoottimeMS = max(end.BoottimeMS, lease.End.BoottimeMS)
 	}
 
-	if l.IsDeadline || plan.isDeadline { // nodes are told only about leases that are deadlines
+	// Nodes are only told about leases that are deadlines.
+	if lease.IsDeadline || plan.isDeadline {
 		m.LeaseIndex = b.index
 	}
 
 	granted := end.BoottimeMS - heartbeat.BoottimeMS
-	*l = model.Lease{
-		GrantNumber: l.GrantNumber + 1,
+	*lease = model.Lease{
+		GrantNumber: lease.GrantNumber + 1,
 		GrantedMS:   granted,
 		PaidUntil:   b.at.Add(millis(granted)),
 		IsDeadline:  plan.isDeadline,
 		End:         end,
-		IsShortened: shortened || l.IsShortened && !m.DeadlineConfirmed,
+		IsShortened: shortened || (lease.IsShortened && !m.DeadlineConfirmed),
 	}
 }
 
@@ -290,9 +337,11 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 			m = new(*m)
 			m.setStartup(unused.StartupMS)
 		}
-
 		lifetime = max(lifetime, m.ChargedMS)
+
 		plan := b.planRenewal(m, lifetime)
+		denied := plan.deniedBy != nil
+		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
 		all = append(all, LeaseState{
 			RunLifetime:  r,
@@ -300,8 +349,8 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 			Lease:        m.Lease,
 			GrantedMS:    m.GrantedMS,
 			IsDue:        m.isRenewalDue(heartbeat.Stamp, lifetime, &plan) || confirms,
-			IsRenewable:  plan.deniedBy == nil || m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0,
-			ChangesState: confirms || plan.deniedBy != nil && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline),
+			IsRenewable:  !denied || m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0,
+			ChangesState: confirms || newDenial,
 		})
 	}
 

@@ -31,7 +31,8 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	}
 
 	if end > grant.to && b.isLimited(m) {
-		end = min(end, m.Commitment.EndMS, lifetime+b.state.Cluster().OfflineLimit().Milliseconds())
+		offlineLimitMS := b.state.Cluster().OfflineLimit().Milliseconds()
+		end = min(end, m.Commitment.EndMS, lifetime+offlineLimitMS)
 		end = b.fundedUntil(m, span{from: grant.to, to: end, startedAtMS: grant.startedAtMS})
 	}
 
@@ -58,16 +59,20 @@ func (b *Books) fundedUntil(m *Meter, s span) int64 {
 // ReserveExtension reserves the rest of a run's lease because its node has become unreachable. The lease can't be
 // shortened anymore, so the money must stay available even if a budget is lowered or the run is abandoned.
 func (b *Books) ReserveExtension(run string) {
-	if old := Meters.Get(b.state, run); old != nil && old.ExtendedMS > old.GrantedMS {
-		m := *old
-		b.reserveThrough(&m, m.ExtendedMS)
-		Meters.Put(b.out, &m)
+	old := Meters.Get(b.state, run)
+	if old == nil || old.ExtendedMS <= old.GrantedMS {
+		return
 	}
+
+	m := *old
+	b.reserveThrough(&m, m.ExtendedMS)
+	Meters.Put(b.out, &m)
 }
 
 // releaseExtension undoes ReserveExtension once the node is back.
 func (b *Books) releaseExtension(m *Meter, lifetime int64) {
-	if keep := lifetime + model.DefaultLeaseDuration.Milliseconds(); m.ExtendedMS > 0 && m.GrantedMS > keep {
+	keep := lifetime + model.DefaultLeaseDuration.Milliseconds()
+	if m.ExtendedMS > 0 && m.GrantedMS > keep {
 		b.releaseAfter(m, keep)
 		b.updateCommitment(m, m.StartedAtMS)
 	}

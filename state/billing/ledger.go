@@ -143,13 +143,15 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 
 // postEntry moves m's open entry, if it has one, to the ledger.
 func (b *Books) postEntry(m *Meter) {
-	if m.hasOpenEntry() {
-		e := m.LedgerEntry()
-		e.Final = true
-		Ledger.Put(b.out, e)
-		b.addUsage(m.openEntryUsage(), 1)
-		m.OpenEntry = OpenEntry{}
+	if !m.hasOpenEntry() {
+		return
 	}
+
+	e := m.LedgerEntry()
+	e.Final = true
+	Ledger.Put(b.out, e)
+	b.addUsage(m.openEntryUsage(), 1)
+	m.OpenEntry = OpenEntry{}
 }
 
 // addUsage adds u to the daily usage if sign is 1, and subtracts it if sign is -1.
@@ -162,7 +164,8 @@ func (b *Books) addUsage(u *Usage, sign int64) {
 		GPUType:   u.GPUType,
 		Model:     u.Model,
 	}
-	openRow(b, b.usage, string(u.key()), UsageSums, empty).add(u, sign)
+	sum := openRow(b, b.usage, string(u.key()), UsageSums, empty)
+	sum.add(u, sign)
 }
 
 // closeEntries posts a run's last time entry, finalizes its step entries, and returns the total cost of all entries.
@@ -171,9 +174,9 @@ func (b *Books) closeEntries(m *Meter) (cost int64) {
 	for e := range Ledger.Scan(b.state, "id", m.Run) {
 		cost += e.Amount
 		if !e.Final {
-			n := *e
-			n.Final = true
-			Ledger.Put(b.out, &n)
+			final := *e
+			final.Final = true
+			Ledger.Put(b.out, &final)
 		}
 	}
 	return cost
@@ -205,7 +208,10 @@ func (b *Books) activeMeters(workspace string) iter.Seq[*Meter] {
 // Ledger returns a workspace's ledger entries for the days from since through until, inclusive. An empty workspace
 // means all workspaces, and a day of 0 means no bound. The open entries of active runs come last.
 func (b *Books) Ledger(workspace string, since, until model.Day) iter.Seq[*model.LedgerEntry] {
-	isWithin := func(d model.Day) bool { return (since == 0 || d >= since) && (until == 0 || d <= until) }
+	isWithin := func(d model.Day) bool {
+		return (since == 0 || d >= since) && (until == 0 || d <= until)
+	}
+
 	return func(yield func(*model.LedgerEntry) bool) {
 		for e := range Ledger.Scan(b.state, "day", workspacePrefix(workspace)...) {
 			if isWithin(e.Day) && !yield(e) {

@@ -74,7 +74,12 @@ type totalsKey struct {
 }
 
 func (k totalsKey) compare(o totalsKey) int {
-	return cmp.Or(cmp.Compare(k.level, o.level), cmp.Compare(k.workspace, o.workspace), cmp.Compare(k.user, o.user), cmp.Compare(k.day, o.day))
+	return cmp.Or(
+		cmp.Compare(k.level, o.level),
+		cmp.Compare(k.workspace, o.workspace),
+		cmp.Compare(k.user, o.user),
+		cmp.Compare(k.day, o.day),
+	)
 }
 
 // DailyTotals returns the totals of a day. user is empty for WorkspaceLevel; workspace and user are empty for
@@ -86,16 +91,13 @@ func (b *Books) DailyTotals(level Level, workspace, user string, day model.Day) 
 // openTotals returns the working copy of a day's totals, which Flush writes.
 func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *DailyTotals {
 	if b.latest != nil && b.latest.day == day {
-		if s := b.latest.findTotals(level, workspace, user); s != nil {
-			return s
+		if cached := b.latest.findTotals(level, workspace, user); cached != nil {
+			return cached
 		}
 	}
-	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, DailyTotals{
-		Level:     level,
-		Workspace: workspace,
-		User:      user,
-		Day:       day,
-	})
+
+	empty := DailyTotals{Level: level, Workspace: workspace, User: user, Day: day}
+	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, empty)
 }
 
 // sumTotals adds up the daily totals for k over the period that contains k.day.
@@ -114,10 +116,10 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 		b.months[k] = days
 	}
 
-	for _, s := range days {
-		sum.Spent = sum.Spent + s.Spent
-		sum.Reserved = sum.Reserved + s.Reserved
-		sum.External = sum.External + s.External
+	for _, t := range days {
+		sum.Spent += t.Spent
+		sum.Reserved += t.Reserved
+		sum.External += t.External
 	}
 	return sum
 }
@@ -141,13 +143,18 @@ func (b *Books) StartGeneration(workspace string, generation uint64) {
 // totalsOfRun returns the three totals that m's run counts toward on day: the cluster's, its workspace's and its
 // user's.
 func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
-	p := b.budgetScope(m.Workspace, m.User)
-	if p.day != day || p.totals[0] == nil {
-		p.day, p.totals = day, [3]*DailyTotals{
-			b.openTotals(ClusterLevel, "", "", day), b.openTotals(WorkspaceLevel, m.Workspace, "", day), b.openTotals(UserLevel, m.Workspace, m.User, day),
+	scope := b.budgetScope(m.Workspace, m.User)
+	if scope.day != day || scope.totals[0] == nil {
+		// openTotals consults this cache, so day must not change until the new totals have been loaded.
+		totals := [3]*DailyTotals{
+			b.openTotals(ClusterLevel, "", "", day),
+			b.openTotals(WorkspaceLevel, m.Workspace, "", day),
+			b.openTotals(UserLevel, m.Workspace, m.User, day),
 		}
+		scope.day = day
+		scope.totals = totals
 	}
-	return &p.totals
+	return &scope.totals
 }
 
 // addMoney adds reserved and spent money for m's run to the day's totals and to the accounts of its job and workspace.
@@ -158,10 +165,10 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 		external = reserved + spent
 	}
 
-	for _, s := range b.totalsOfRun(m, day) {
-		s.Reserved += reserved
-		s.Spent += spent
-		s.External += external
+	for _, t := range b.totalsOfRun(m, day) {
+		t.Reserved += reserved
+		t.Spent += spent
+		t.External += external
 	}
 
 	if m.Job != "" {

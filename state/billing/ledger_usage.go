@@ -16,16 +16,15 @@ import (
 func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	groups := map[string]*model.UsageRow{}
 	add := func(u *Usage) {
-		if q.Since != 0 && u.Day < q.Since || q.Until != 0 && u.Day > q.Until || q.Includes != nil && !q.Includes(u.Workspace) ||
-			q.User != "" && u.User != q.User {
+		if !matchesQuery(u, &q) {
 			return
 		}
 
-		row, k := newUsageRow(u, q.By)
-		sum := groups[k]
+		row, key := newUsageRow(u, q.By)
+		sum := groups[key]
 		if sum == nil {
 			sum = &row
-			groups[k] = sum
+			groups[key] = sum
 		}
 
 		sum.Spent += u.Spent
@@ -61,8 +60,22 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	return rows
 }
 
-// newUsageRow returns an empty row for the dimensions of a query, and a key that sorts the row.
-func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
+// matchesQuery reports whether u passes q's filters.
+func matchesQuery(u *Usage, q *model.UsageQuery) bool {
+	if q.Since != 0 && u.Day < q.Since {
+		return false
+	}
+	if q.Until != 0 && u.Day > q.Until {
+		return false
+	}
+	if q.Includes != nil && !q.Includes(u.Workspace) {
+		return false
+	}
+	return q.User == "" || u.User == q.User
+}
+
+// newUsageRow returns an empty row for u's group, with only the dimensions in by filled in, and the group's sort key.
+func newUsageRow(u *Usage, by []string) (row model.UsageRow, key string) {
 	var parts []any
 	for _, dimension := range by {
 		switch dimension {
@@ -121,12 +134,16 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 		// charged is how far into the run's lifetime (its billable time, in ms) the hours so far have reached.
 		charged := e.ChargedThrough - e.MS
 
-		// offset is the time at which the lifetime begins, in ms since 1970. The recorded start of a run is the
-		// time of a report of the node, a little later than the real start. So the computed time of the entry
-		// can be outside of its day, and is moved into that day.
-		offset := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned).UnixMilli() - run.Unused.StartupMS + charged
-		offset = max(e.Day.StartMS(), min(offset, (e.Day+1).StartMS()-e.MS)) - charged
-		for left := e.Amount; charged < e.ChargedThrough; {
+		// A run's recorded start comes from its node's report, so it's a little later than the actual start. That can
+		// push the entry outside its day, in which case it's moved back in.
+		runStart := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned)
+		entryStart := runStart.UnixMilli() - run.Unused.StartupMS + charged
+		latestStart := (e.Day + 1).StartMS() - e.MS
+		entryStart = max(e.Day.StartMS(), min(entryStart, latestStart))
+		offset := entryStart - charged // Unix time of lifetime 0, in ms
+
+		left := e.Amount
+		for charged < e.ChargedThrough {
 			hour := (offset + charged) / msPerHour
 			end := min(e.ChargedThrough, (hour+1)*msPerHour-offset)
 			cost := left // the last hour gets whatever remains
@@ -155,12 +172,13 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			}
 
 			charged = end
-			left = left - cost
+			left -= cost
 		}
 	}
 }
 
 // idleUntil returns how much of e's idle time falls before lifetime, assuming that it's spread evenly over the entry.
 func idleUntil(e *model.LedgerEntry, lifetime int64) int64 {
-	return e.Unused.IdleMS * (lifetime - e.ChargedThrough + e.MS) / e.MS
+	entryStart := e.ChargedThrough - e.MS
+	return e.Unused.IdleMS * (lifetime - entryStart) / e.MS
 }

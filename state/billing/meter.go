@@ -141,7 +141,9 @@ func (m *Meter) Reserved() int64 {
 
 // Cost returns the cost between two lifetimes, in micro-USD. It subtracts two rounded totals, so the costs of
 // consecutive intervals add up exactly.
-func (m *Meter) Cost(from, to int64) int64 { return model.Cost(m.Rate, to) - model.Cost(m.Rate, from) }
+func (m *Meter) Cost(from, to int64) int64 {
+	return model.Cost(m.Rate, to) - model.Cost(m.Rate, from)
+}
 
 // EstimateLifetime returns the lifetime of a run whose process ran between from and until: the charged time plus the
 // time since the last report, capped at the granted time.

@@ -49,21 +49,23 @@ func (s *span) segment(from int64) (day model.Day, end int64) {
 // reserve reserves a span's cost in all budgets, day by day, and extends the grant. The caller must have checked that
 // the budgets cover it.
 func (b *Books) reserve(m *Meter, s span) {
-	all := slices.Clone(m.Reservations)
+	periods := slices.Clone(m.Reservations)
 	generation := b.budgetScope(m.Workspace, m.User).generation()
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
 		b.addMoney(m, day, generation, m.Cost(from, end), 0 /* spent */)
-		if n := len(all); n > 0 && all[n-1].Day == day && all[n-1].Generation == generation {
-			all[n-1].EndMS = end
+
+		last := len(periods) - 1
+		if last >= 0 && periods[last].Day == day && periods[last].Generation == generation {
+			periods[last].EndMS = end
 		} else {
-			all = append(all, ReservedPeriod{Day: day, Generation: generation, EndMS: end})
+			periods = append(periods, ReservedPeriod{Day: day, Generation: generation, EndMS: end})
 		}
 		from = end
 		m.StartedAtMS = s.startedAtMS
 	}
 
-	m.Reservations = all
+	m.Reservations = periods
 	m.GrantedMS = max(m.GrantedMS, s.to)
 	b.updateCommitment(m, s.startedAtMS)
 }
@@ -71,7 +73,8 @@ func (b *Books) reserve(m *Meter, s span) {
 // reserveThrough extends the grant to lifetime, as far as the budgets allow. The added time follows the granted time on
 // the calendar, so it counts toward the days on which it's used, however late it's reported.
 func (b *Books) reserveThrough(m *Meter, lifetime int64) {
-	s := m.spanUntil(lifetime, 0, time.UnixMilli(min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)))
+	startedAtMS := min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)
+	s := m.spanUntil(lifetime, 0, time.UnixMilli(startedAtMS))
 	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
 	b.reserve(m, s)
 }
@@ -98,7 +101,8 @@ func (b *Books) releaseAfter(m *Meter, lifetime int64) {
 
 // chargeReserved charges up to lifetime, but not past the grant. Each charge goes to the day it was reserved for.
 func (b *Books) chargeReserved(m *Meter, lifetime int64) {
-	for to := min(lifetime, m.GrantedMS); m.ChargedMS < to; {
+	to := min(lifetime, m.GrantedMS)
+	for m.ChargedMS < to {
 		p := m.Reservations[0]
 		end := min(to, p.EndMS)
 		b.postCharge(m, p, end-m.ChargedMS)

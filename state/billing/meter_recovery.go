@@ -6,12 +6,14 @@ import "berth/model"
 // reserved, in which case the next renewal asks for the rest.
 func (b *Books) Redate(old *Meter) {
 	m := *old
-	today := model.DayOf(b.at)
-	// Lease.GrantedMS is the length of the latest grant.
-	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
+
+	// Lease.GrantedMS is the length of the latest grant, so the lease can't be paid any further ahead than that.
+	latest := b.at.Add(millis(m.Lease.GrantedMS))
+	if m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
 	}
 
+	today := model.DayOf(b.at)
 	hasFutureEntry := m.OpenEntry.Day > today
 	hasFutureReservation := len(m.Reservations) > 0 && m.Reservations[0].Day > today
 	hasFutureDay := hasFutureEntry || hasFutureReservation

@@ -114,14 +114,18 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 	m.Steps = slices.Clone(m.Steps)
 	for i := range m.Steps {
 		s := &m.Steps[i]
-		switch {
-		case s.ExpiresAt.IsZero():
-		case !s.ExpiresAt.After(b.at), s.ExpiresAt.After(b.at.Add(model.StepReservation)): // expired, or the clock was set back
+		if s.ExpiresAt.IsZero() {
+			continue
+		}
+
+		expired := !s.ExpiresAt.After(b.at)
+		clockSetBack := s.ExpiresAt.After(b.at.Add(model.StepReservation))
+		if expired || clockSetBack {
 			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
 			s.Released = s.Reserved
 			s.Reserved = 0
 			s.ExpiresAt = time.Time{}
-		case next.IsZero() || s.ExpiresAt.Before(next):
+		} else if next.IsZero() || s.ExpiresAt.Before(next) {
 			next = s.ExpiresAt
 		}
 	}

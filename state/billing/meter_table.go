@@ -73,17 +73,25 @@ func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 	if found {
 		next++
 	}
-	t.Table.Put(to, &meterPage{number: p.number, meters: slices.Concat(p.meters[:at], []*Meter{m}, p.meters[next:])})
+
+	meters := slices.Concat(p.meters[:at], []*Meter{m}, p.meters[next:])
+	t.Table.Put(to, &meterPage{number: p.number, meters: meters})
 }
 
 // Delete removes a run's meter, if it has one.
 func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	p := t.page(from, meterPageOf(run))
-	if at, ok := p.find(run); ok && len(p.meters) == 1 {
-		t.Table.Delete(from, p)
-	} else if ok {
-		t.Table.Put(from, &meterPage{number: p.number, meters: slices.Concat(p.meters[:at], p.meters[at+1:])})
+	at, ok := p.find(run)
+	if !ok {
+		return
 	}
+	if len(p.meters) == 1 {
+		t.Table.Delete(from, p)
+		return
+	}
+
+	meters := slices.Concat(p.meters[:at], p.meters[at+1:])
+	t.Table.Put(from, &meterPage{number: p.number, meters: meters})
 }
 
 // RowCount returns the number of meters, which is how many rows EncodeRows returns.
@@ -111,9 +119,9 @@ func (t MeterTable) DecodeRow(txn memdb.ReadWriter, row []byte) error {
 
 // SetAssignedTimes restores Meter.AssignedAt, which snapshots don't contain.
 func SetAssignedTimes(txn *memdb.Txn, assignedAt func(run string) time.Time) {
-	for m := range Meters.All(txn) {
-		n := *m
-		n.AssignedAt = assignedAt(m.Run)
-		Meters.Put(txn, &n)
+	for old := range Meters.All(txn) {
+		m := *old
+		m.AssignedAt = assignedAt(old.Run)
+		Meters.Put(txn, &m)
 	}
 }

@@ -20,18 +20,27 @@ const maxClockError = 24 * time.Hour
 //
 // The lifetime is capped at the time since placement plus maxClockError. Otherwise a single wrong number could reserve
 // money for years.
-func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (lifetime int64, clamped model.UnusedTime) {
-	longest := at.Sub(m.AssignedAt) + maxClockError
-	// If the run has taken over (adopted) a running container, the time before that doesn't count.
-	age := min(max(ageMS, m.AgeAtAdoptionMS)-m.AgeAtAdoptionMS, longest.Milliseconds())
-	clamped.BrokenMS = min(max(unused.BrokenMS, 0), max(age, 0))
+func (m *Meter) ClampTimes(
+	ageMS int64,
+	unused model.UnusedTime,
+	at time.Time,
+) (lifetime int64, clamped model.UnusedTime) {
+	longestMS := (at.Sub(m.AssignedAt) + maxClockError).Milliseconds()
+
+	// If the run adopted a running container, the time before that doesn't count.
+	age := max(ageMS, m.AgeAtAdoptionMS) - m.AgeAtAdoptionMS
+	age = min(age, longestMS)
+
+	clamped.BrokenMS = max(0, min(unused.BrokenMS, age))
 	lifetime = age - clamped.BrokenMS
-	clamped.IdleMS = min(max(unused.IdleMS, 0), max(lifetime, 0))
-	clamped.StartupMS = m.Unused.StartupMS // an agent forgets the time at its restart
+	clamped.IdleMS = max(0, min(unused.IdleMS, lifetime))
+
+	// An agent forgets the startup time when it restarts, so never go below what it reported earlier.
+	clamped.StartupMS = m.Unused.StartupMS
 	if m.AgeAtAdoptionMS == 0 {
-		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longest.Milliseconds()))
+		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longestMS))
 	}
-	return min(lifetime+clamped.StartupMS, longest.Milliseconds()), clamped
+	return min(lifetime+clamped.StartupMS, longestMS), clamped
 }
 
 // setStartup raises the run's charged startup time to ms. The process still gets its whole max duration.
@@ -123,9 +132,12 @@ func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool 
 
 // SetBrokenReason records which of an active run's GPUs is broken.
 func (b *Books) SetBrokenReason(run, reason string) {
-	if old := Meters.Get(b.state, run); old != nil && old.BrokenReason != reason {
-		m := *old
-		m.BrokenReason = reason
-		Meters.Put(b.out, &m)
+	old := Meters.Get(b.state, run)
+	if old == nil || old.BrokenReason == reason {
+		return
 	}
+
+	m := *old
+	m.BrokenReason = reason
+	Meters.Put(b.out, &m)
 }

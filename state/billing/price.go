@@ -1,7 +1,6 @@
 package billing
 
 import (
-	"cmp"
 	"strings"
 
 	"berth/gpu"
@@ -28,14 +27,19 @@ const (
 
 // HasPrices reports whether anything has a price above zero.
 func HasPrices(in memdb.Reader) bool {
-	return memdb.Count(Prices.Scan(in, "id"), func(p *model.Price) bool { return p.Amount > 0 }) > 0 ||
-		memdb.Count(ModelPrices.Scan(in, "id"), func(p *model.ModelPrice) bool { return p.Input+p.Output > 0 }) > 0
+	paidResource := func(p *model.Price) bool { return p.Amount > 0 }
+	paidModel := func(p *model.ModelPrice) bool { return p.Input+p.Output > 0 }
+	return memdb.Count(Prices.Scan(in, "id"), paidResource) > 0 ||
+		memdb.Count(ModelPrices.Scan(in, "id"), paidModel) > 0
 }
 
 // findPrice returns the hourly price of a core or a GiB of memory on a node. A price for that node overrides the
 // cluster-wide one.
 func findPrice(in memdb.Reader, resource, node string) int64 {
-	if p := cmp.Or(Prices.Get(in, "id", resource, node, ""), Prices.Get(in, "id", resource, "", "")); p != nil {
+	if p := Prices.Get(in, "id", resource, node, ""); p != nil {
+		return p.Amount
+	}
+	if p := Prices.Get(in, "id", resource, "", ""); p != nil {
 		return p.Amount
 	}
 	return 0
@@ -90,15 +94,21 @@ func (q *Quote) AddGPU(prices memdb.Reader, d *gpu.Device, milli int64) {
 
 	q.Rate += amount * milli / gpu.MilliPerDevice
 	q.gpuMilli += milli
-	if !strings.Contains("+"+q.gpuTypes+"+", "+"+d.Type+"+") {
+
+	listed := strings.Contains("+"+q.gpuTypes+"+", "+"+d.Type+"+")
+	if !listed {
 		q.gpuTypes = strings.TrimPrefix(q.gpuTypes+"+"+d.Type, "+")
 	}
 }
 
 // AddHost adds the price of a run's CPU and memory on a node, each rounded down. Call it after adding all GPUs.
 func (q *Quote) AddHost(prices memdb.Reader, node string, r *model.Resources) {
-	q.Rate += prorate(findPrice(prices, cpuResource, node), r.CPUMilli, 1000)
-	q.Rate += prorate(findPrice(prices, memoryResource, node), r.MemoryMiB, 1024)
+	const (
+		milliPerCore = 1000
+		mibPerGiB    = 1024
+	)
+	q.Rate += prorate(findPrice(prices, cpuResource, node), r.CPUMilli, milliPerCore)
+	q.Rate += prorate(findPrice(prices, memoryResource, node), r.MemoryMiB, mibPerGiB)
 	q.Rate = min(q.Rate, model.MaxRate)
 }
 
