@@ -9,53 +9,62 @@ import (
 	"berth/model"
 )
 
-// A reservation keeps GPUs, with their part of the cores and memory, for its holder (a user or a workspace) during a
-// period. Runs of others may use these resources until the period begins. CheckGPU and CheckCapacity decide whether a new
-// run has enough time left, and Displacements finds the active runs that must be stopped.
+// A reservation sets aside GPUs, along with their share of the CPU and memory, for a user or workspace (its holder)
+// during a time window. Other runs can use those resources until the window opens. CheckGPU and CheckCapacity decide
+// whether that leaves a new run enough time, and Displacements finds the active runs that have to be stopped.
 
-// Calendar has the reservations and the runs of one node.
+// Calendar holds the reservations and runs on one node.
 type Calendar struct {
 	Total    Capacity
-	Bookings []Booking // the earliest start first
+	Bookings []Booking // sorted by start time
 	Runs     []Occupant
 }
 
-// Booking is a reservation, and its part on the node of a calendar.
+// Booking is a reservation, together with the part of it that's on the calendar's node.
 type Booking struct {
 	*model.Reservation
 	Host *model.ReservedHost
 }
 
-// Occupant is a run that is on a node, or would be placed there.
+// Occupant is a run that's on a node, or that's being considered for it.
 type Occupant struct {
 	Run, Workspace, User string
-	Uses                 Capacity // storage isn't reserved, and doesn't count
+	Uses                 Capacity // storage is ignored, because reservations don't include it
 	GPUs                 []string
-	End                  time.Time // latest end without a stop for a reservation; zero: unknown
-	NeedsUntil           time.Time // a new run isn't worth starting if it is stopped before this time; zero: End
-	Placed               time.Time
-	StopsAt              time.Time // announced end for a reservation; zero: none
-	StopGrace            time.Duration
-	IsEndPostponed       bool // the owner has extended the run after its placement
+
+	// End is the latest time at which the run will finish on its own, or zero if that's unknown.
+	End time.Time
+
+	// NeedsUntil is how long a new run must be left alone to be worth starting. If it's zero, End is used.
+	NeedsUntil time.Time
+
+	Placed time.Time
+
+	// StopsAt is when the run has been told that it will be stopped for a reservation, or zero if it hasn't.
+	StopsAt time.Time
+
+	StopGrace      time.Duration
+	IsEndPostponed bool // whether the owner has extended the run since it was placed
 }
 
-// Term has the limits of the time of a run that hasn't started yet.
+// Term holds the time limits of a run that hasn't started yet.
 type Term struct {
-	MaxDuration time.Duration // 0: none
-	Deadline    time.Time     // the instance is gone by this time; zero: never
+	MaxDuration time.Duration // 0 if unlimited
+	Deadline    time.Time     // when the instance expires, or zero if it never does
 	StopGrace   time.Duration
-	IsUnbroken  bool // a job whose owner has asked for the max duration
+	IsUnbroken  bool // set for a job whose owner chose the max duration
 }
 
-// A run may start although a reservation will stop it, if the time until then is of use.
 const (
+	// minUsefulTime is the least time that makes it worth starting a run that a reservation will stop.
 	minUsefulTime = time.Minute
-	// A job with a max duration asks for this time in one piece, because it may have no checkpoints. It gets at most
-	// maxUnbrokenTime, since GPUs may stay idle while it waits.
+
+	// A job with a max duration needs that time without interruption, because it may not save checkpoints. It's
+	// promised at most maxUnbrokenTime, since GPUs may sit idle while it waits.
 	maxUnbrokenTime = 12 * time.Hour
 )
 
-// NeedsUntil returns Occupant.NeedsUntil for a run that is placed at a time.
+// NeedsUntil returns the value of Occupant.NeedsUntil for a run that's placed at the given time.
 func (t Term) NeedsUntil(placed time.Time) time.Time {
 	if t.IsUnbroken {
 		t.MaxDuration = min(t.MaxDuration, maxUnbrokenTime)
@@ -64,8 +73,7 @@ func (t Term) NeedsUntil(placed time.Time) time.Time {
 	return placed.Add(minUsefulTime + t.StopGrace)
 }
 
-// End returns the latest end of a run that is placed at a time; zero: unknown. The max duration counts from the start of
-// the process, so End adds a tenth, but at most ten minutes, for the start.
+// End returns the latest time at which a run that's placed at the given time will finish, or zero if that's unknown.
 func (t Term) End(placed time.Time) time.Time {
 	end := placed.Add(t.MaxDuration + min(t.MaxDuration/10, 10*time.Minute))
 	if t.MaxDuration == 0 || !t.Deadline.IsZero() && t.Deadline.Before(end) {
@@ -74,30 +82,29 @@ func (t Term) End(placed time.Time) time.Time {
 	return end
 }
 
-// IsHeldBy reports whether a run may use the reservation.
+// IsHeldBy reports whether o is allowed to use the reservation.
 func (b Booking) IsHeldBy(o *Occupant) bool { return b.Reservation.IsHeldBy(o.Workspace, o.User) }
 
-// Reaches reports whether a run with this end, which may be zero, is still there when the reservation begins.
+// Reaches reports whether a run that lasts from now until end overlaps the reservation. A zero end means never.
 func (b Booking) Reaches(end, now time.Time) bool {
 	return b.Until.After(now) && (end.IsZero() || end.After(b.From) || !b.From.After(now))
 }
 
-// conflicts returns the reservations of other holders that would stop a new run too early. While a reservation of the
-// run's user is active on the node, the run needs only the time until this reservation ends. Otherwise, if Anna has the
-// GPUs today and Bob tomorrow, Anna could start no long job. This exception ends when the time left is too short
-// for a warning and the grace time. A run that started then would keep the next holder waiting.
+// conflicts returns other holders' reservations that would stop the new run o too early.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
-	end := o.End // zero for never
+	end := o.End // zero means never
 	endBy := func(at time.Time) {
 		if end.IsZero() || at.Before(end) {
 			end = at
 		}
 	}
-
 	if !o.NeedsUntil.IsZero() {
 		endBy(o.NeedsUntil)
 	}
 
+	// During its own reservation, a run only needs the time until that reservation ends. Otherwise, if Anna had the
+	// GPUs today and Bob tomorrow, Anna couldn't start a long job. This no longer applies once there's too little time
+	// left for a warning and the grace period, because the run would keep the next holder waiting.
 	earliestStop := now.Add(model.PreemptWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
@@ -114,7 +121,7 @@ func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	}
 }
 
-// CheckGPU returns the first reservation that keeps a new run off a GPU; nil: there is none.
+// CheckGPU returns the first reservation that keeps the new run o off a GPU, or nil if there is none.
 func (c *Calendar) CheckGPU(o *Occupant, uuid string, now time.Time) *model.Reservation {
 	for b := range c.conflicts(o, now) {
 		if slices.Contains(b.Host.GPUs, uuid) {
@@ -124,7 +131,7 @@ func (c *Calendar) CheckGPU(o *Occupant, uuid string, now time.Time) *model.Rese
 	return nil
 }
 
-// CheckCapacity returns the first reservation whose cores or memory a new run would take; nil: there is none.
+// CheckCapacity returns the first reservation whose CPU or memory the new run o would take, or nil if there is none.
 func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation {
 	for b := range c.conflicts(o, now) {
 		at := latest(b.From, now)
@@ -136,7 +143,7 @@ func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation 
 	return nil
 }
 
-// livesAt reports whether a run may still be there at a time. A run that has passed its end still counts for the present.
+// livesAt reports whether o may still be running at the given time. A run that's past its end still counts right now.
 func (o *Occupant) livesAt(at, now time.Time) bool {
 	return o.End.IsZero() || o.End.After(at) || !at.After(now)
 }
@@ -152,8 +159,7 @@ func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 	return active
 }
 
-// hasRoom reports whether run o, together with the other runs, leaves the cores and the memory of the active
-// reservations free.
+// hasRoom reports whether o fits next to the other runs without taking CPU or memory from the active reservations.
 func (c *Calendar) hasRoom(active []Booking, others []Occupant, o *Occupant) bool {
 	all := append(slices.Clip(others), *o)
 	for _, amountOf := range []func(Capacity) int64{
@@ -167,8 +173,8 @@ func (c *Calendar) hasRoom(active []Booking, others []Occupant, o *Occupant) boo
 	return true
 }
 
-// neededAmount returns how much of a resource reservations and runs need together. The runs of a holder use the reserved
-// amount first.
+// neededAmount returns how much of one resource the reservations and runs need together. A holder's runs draw on their
+// reservation first.
 func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int64) (sum int64) {
 	unused := make([]int64, len(active))
 	for i, b := range active {
@@ -190,15 +196,15 @@ func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int
 	return sum
 }
 
-// Displacement is a run that must end for a reservation.
+// Displacement is a run that has to be stopped for a reservation.
 type Displacement struct {
 	Run string
 	For *model.Reservation
-	At  time.Time // the run must have ended by this time; now if the reservation is active
+	At  time.Time // when the run must be gone, which is now if the reservation has already started
 }
 
-// Displacements returns the runs that are in the way of reservations: runs on reserved GPUs, and as many other runs as
-// must end to free the reserved cores and memory. No run is displaced for GPUs that the holder can't use.
+// Displacements returns the runs that are in the way of reservations. Those are the runs on reserved GPUs, and as many
+// others as it takes to free the reserved CPU and memory. No run is displaced for GPUs that the holder can't use.
 func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 	runs := slices.Clone(c.Runs)
 	for _, next := range c.Bookings {
@@ -206,6 +212,7 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 		active := slices.DeleteFunc(c.activeAt(at), func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) })
 		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.livesAt(at, now) })
 		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at, now) })
+
 		var staying []Occupant
 		for i := range runs {
 			if r := c.findDisplacer(active, staying, &runs[i]); r != nil {
@@ -219,16 +226,15 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 	return all
 }
 
-// compareRightToStay puts the runs first that should stay if cores or memory are short. Runs whose stop is announced come
-// last, so that the choice is stable. Runs that were extended, or are placed now, come just before, so that they stop no
-// run of a colleague. Small runs come before large runs, so that few runs are stopped.
+// compareRightToStay orders runs so that the ones to keep when CPU or memory is short come first.
 func compareRightToStay(a, b *Occupant, at, now time.Time) int {
 	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)), compareBools(a.IsEndPostponed, b.IsEndPostponed),
 		compareBools(a.Placed.Equal(now), b.Placed.Equal(now)),
 		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
 }
 
-// findDisplacer returns the reservation for which a run can't stay beside the other runs; nil: the run can stay.
+// findDisplacer returns the reservation that o has to make way for, given that the other runs stay. It returns nil if o
+// can stay too. If o is only in the way because of CPU or memory, the reservation that started last is blamed.
 func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupant) (newest *model.Reservation) {
 	for _, b := range active {
 		if b.IsHeldBy(o) {
@@ -248,7 +254,7 @@ func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupan
 	return newest
 }
 
-// compareBools puts false first.
+// compareBools orders false before true.
 func compareBools(a, b bool) int {
 	switch {
 	case a == b:

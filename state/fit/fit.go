@@ -9,59 +9,59 @@ import (
 	"berth/model"
 )
 
-// Problems is a set of reasons against a placement. The empty set (0) means that the
-// run fits. Each caller chooses the problem to report, and its wording.
+// Problems is a set of reasons why a run can't be placed somewhere. The empty set, 0, means that the run fits. It's up
+// to each caller which problem to report, and how to word it.
 type Problems uint32
 
-// Problems of a node.
+// Problems with a node.
 const (
 	NodeUnreachable Problems = 1 << iota
 	NodeNotReady
-	NodeFenced // an operator has confirmed that no run is left on the host
+	NodeFenced // an operator has confirmed that nothing is running on the node anymore
 	NodeCordoned
 	NodeDraining
-	SharingOff // the run wants a share of a GPU, and runs can't share GPUs there
+	SharingOff // the run wants a fraction of a GPU, but the node doesn't allow GPU sharing
 	CPU
 	Memory
 	Storage
-	ShareMissing     // the node lacks a shared directory, or the workspace of the run may not use it
-	ShareUnavailable // a shared directory of the node can't be used at present
-	ImageMissing     // the node lacks the imported image of the run
-	CapacityReserved // the run would take cores or memory of a reservation ([Calendar.CheckCapacity])
+	ShareMissing     // the node lacks a shared directory, or the run's workspace isn't allowed to use it
+	ShareUnavailable // one of the node's shared directories is currently unusable
+	ImageMissing     // the node lacks the run's imported image
+	CapacityReserved // the run would take CPU or memory from a reservation ([Calendar.CheckCapacity])
 	NodeFull         // the node has MaxRuns active runs
-	NodeWithoutRuns  // a cluster admin keeps all runs off the node for good
-	PoolForbidden    // the workspace of the run may not use the pool of the node
-	NotSelected      // the node doesn't match the selector of the run
+	NodeWithoutRuns  // a cluster admin has disabled runs on the node
+	PoolForbidden    // the run's workspace isn't allowed to use the node's pool
+	NotSelected      // the node doesn't match the run's selector
 )
 
-// MaxRuns is the number of active runs that a node takes, however small the runs are. A bridge of Linux connects 1023
-// containers, and a heartbeat with more than model.MaxNodeRuns runs is refused.
+// MaxRuns is the most active runs that a node accepts, however small they are. A Linux bridge can connect only 1023
+// containers, and a heartbeat with more than model.MaxNodeRuns runs is rejected.
 const MaxRuns = 1000
 
-// Problems of a device.
+// Problems with a device. Their bits follow the 17 for nodes.
 const (
 	DeviceUnusable Problems = 1 << (iota + 17) // [gpu.Info.Unusable] says why
-	DeviceMissing                              // the driver doesn't list the device any more
+	DeviceMissing                              // the driver no longer lists the device
 	DeviceUnhealthy
-	DeviceBlocked    // a container that belongs to no run has the device
-	DeviceReleasing  // a short wait: for the release by an ended run, for a test, or for a run above its GPU fraction
-	DeviceStuck      // the node can't confirm the release of an ended run
+	DeviceBlocked    // a container that doesn't belong to any run is using the device
+	DeviceReleasing  // briefly waiting for a finished run, a health check, or a run that exceeds its GPU fraction
+	DeviceStuck      // the node can't confirm that a finished run has released the device
 	DeviceMismatch   // wrong type, or too little memory
 	DeviceVendor     // wrong vendor
 	DeviceFull       // other runs hold too much of the device
-	DeviceRelated    // another run holds the parent of a MIG slice, or a slice of the device
-	DeviceFaulty     // the device has a fault with which a run may start ([model.FaultPolicy.AcceptsFaults])
-	DeviceUnaccepted // no cluster admin has accepted the new or changed device of a worker
-	DeviceDrained    // an operator, a program or a repair keeps runs off the device ([gpu.Drain])
+	DeviceRelated    // another run holds this MIG slice's parent, or a slice of this device
+	DeviceFaulty     // the device has a fault that some runs accept ([model.FaultPolicy.AcceptsFaults])
+	DeviceUnaccepted // the device is new or has changed, and no cluster admin has accepted it yet
+	DeviceDrained    // an operator, automation or a repair has drained the device ([gpu.Drain])
 )
 
-// Capacity is an amount of what runs need besides GPUs.
+// Capacity is an amount of the resources that runs need besides GPUs.
 type Capacity struct{ CPUMilli, MemoryMiB, StorageMiB int64 }
 
-// CapacityOf returns the cores, the memory and the storage of a run.
+// CapacityOf returns the CPU, memory and storage in r.
 func CapacityOf(r *model.Resources) Capacity { return Capacity{r.CPUMilli, r.MemoryMiB, r.StorageMiB} }
 
-// NodeCapacity returns the cores, the memory and the storage that a node offers.
+// NodeCapacity returns the CPU, memory and storage that a node offers.
 func NodeCapacity(f *model.NodeFacts) Capacity {
 	return Capacity{f.CPUMilli, f.MemoryMiB, f.StorageMiB}
 }
@@ -71,7 +71,7 @@ func (c Capacity) Min(o Capacity) Capacity {
 	return Capacity{min(c.CPUMilli, o.CPUMilli), min(c.MemoryMiB, o.MemoryMiB), min(c.StorageMiB, o.StorageMiB)}
 }
 
-// AtLeastZero returns the amount with 0 for each negative number.
+// AtLeastZero returns c with negative amounts replaced by 0.
 func (c Capacity) AtLeastZero() Capacity { return c.Minus(c.Min(Capacity{})) }
 
 // Plus returns the sum of two amounts.
@@ -84,20 +84,22 @@ func (c Capacity) Minus(o Capacity) Capacity {
 	return Capacity{c.CPUMilli - o.CPUMilli, c.MemoryMiB - o.MemoryMiB, c.StorageMiB - o.StorageMiB}
 }
 
-// Node is the part of a node's state that decides whether a run fits.
+// Node is the part of a node's state that determines whether a run fits.
 type Node struct {
-	Status     Problems // from NodeStatus
-	SharesGPUs bool     // several runs may share one GPU
-	Free       Capacity // that the run may use (see GPUPart); negative where the node has less than its runs use
+	Status     Problems // the result of NodeStatus
+	SharesGPUs bool     // whether several runs can share one GPU
+	Free       Capacity // what's available to the run (see GPUPart), negative if the node is overcommitted
 	Runs       int      // number of active runs
 }
 
-// Run is what a run needs of a node.
+// Run is what a run needs from a node.
 type Run struct {
-	// Adds is the capacity that the run needs in addition to the present use of the node. Storage that the run's volume
-	// already occupies on the node isn't included.
-	Adds     Capacity
-	GPUMilli int // thousandths of each GPU; gpu.MilliPerDevice for whole ones
+	// Adds is the capacity that the run would add to the node's current use. It doesn't include storage that the run's
+	// volume already occupies there.
+	Adds Capacity
+
+	// GPUMilli is how many thousandths of each GPU the run needs, or gpu.MilliPerDevice for whole GPUs.
+	GPUMilli int
 }
 
 // NodeStatus returns the problems that keep all new runs off a node.
@@ -110,23 +112,23 @@ func NodeStatus(n *model.Node) Problems {
 		when(n.NoRuns, NodeWithoutRuns)
 }
 
-// Check returns what keeps a run off the node, GPUs aside.
+// Check returns the problems that keep r off the node. It doesn't look at individual GPUs.
 func (n *Node) Check(r *Run) Problems {
 	return n.Status |
 		when(n.Runs >= MaxRuns, NodeFull) |
 		when(r.GPUMilli < gpu.MilliPerDevice && !n.SharesGPUs, SharingOff) |
 		when(r.Adds.CPUMilli > n.Free.CPUMilli, CPU) |
 		when(r.Adds.MemoryMiB > n.Free.MemoryMiB, Memory) |
-		// A run that needs no more storage fits on a disk that is too full.
+		// A run that needs no additional storage fits even if the disk is overcommitted.
 		when(r.Adds.StorageMiB > 0 && r.Adds.StorageMiB > n.Free.StorageMiB, Storage)
 }
 
-// Device is the part of a device's state that decides whether a run can have a GPU fraction.
+// Device is the part of a device's state that determines whether a run can have all or part of it.
 type Device struct {
-	Status      Problems // from DeviceStatus
-	HeldMilli   int      // thousandths that runs hold
-	RelatedHeld bool     // a run holds the parent of this MIG slice, or a slice of this device
-	IsExclusive bool     // only one process at a time can use the device
+	Status      Problems // the result of DeviceStatus
+	HeldMilli   int      // thousandths of the device that runs hold
+	RelatedHeld bool     // whether a run holds this MIG slice's parent, or a slice of this device
+	IsExclusive bool     // whether only one process at a time can use the device
 }
 
 // DeviceStatus returns the problems that keep all new runs off a device.
@@ -143,24 +145,23 @@ func DeviceStatus(d *gpu.Device) Problems {
 		when(state == gpu.Stuck, DeviceStuck)
 }
 
-// IsMultiGPU reports whether a run uses its GPUs together with other GPUs. A rank of a gang counts even with one GPU,
-// because other ranks can be on the same host.
+// IsMultiGPU reports whether a run's GPUs have to work together with other GPUs. That includes a gang rank with a
+// single GPU, because other ranks can be on the same node.
 func IsMultiGPU(r *model.Resources, isGangRank bool) bool { return r.GPUCount > 1 || isGangRank }
 
-// IsKeptOff reports whether a fault with the severity [gpu.SingleGPUOnly] keeps a run off a device.
+// IsKeptOff reports whether a fault of severity [gpu.SingleGPUOnly] keeps run off d. node is the node's fault policy.
 func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
 	return d.IsSingleGPUOnly() && IsMultiGPU(&run.Resources, run.Group != "") && !node.AcceptsFaults(run.Spec.OnFault)
 }
 
-// Check returns the problems that keep a run from holding a share of the device. milli is the
-// share in thousandths.
+// Check returns the problems that keep a run from getting milli thousandths of the device.
 func (d *Device) Check(milli int) Problems {
 	return d.Status |
 		when(d.HeldMilli+milli > gpu.MilliPerDevice || d.IsExclusive && d.HeldMilli > 0, DeviceFull) |
 		when(d.RelatedHeld, DeviceRelated)
 }
 
-// Hardware is everything of a device that requests can tell apart.
+// Hardware holds all the properties of a device that a run can ask for.
 type Hardware struct {
 	Type, Vendor string
 	IsSlice      bool
@@ -172,8 +173,7 @@ func HardwareOf(info *gpu.Info) Hardware {
 	return Hardware{info.Type, info.Vendor, info.Parent != "", info.MemoryMiB}
 }
 
-// CheckHardware returns the problems of a device that isn't of the kind that a run asks for; 0:
-// the device is of that kind.
+// CheckHardware returns the ways in which a device differs from what r asks for, or 0 if it matches.
 func CheckHardware(info *gpu.Info, r *model.Resources) Problems {
 	return when(!info.HasMemory(r.GPUMemoryMiB) || !gpu.Matches(r.GPUType, info), DeviceMismatch) |
 		when(r.GPUVendor != "" && !strings.EqualFold(r.GPUVendor, info.Vendor), DeviceVendor)

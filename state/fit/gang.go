@@ -8,25 +8,25 @@ import (
 	"berth/model"
 )
 
-// GangNode has the properties of a node that decide whether the node can exchange the packets of gangs.
+// GangNode holds the properties of a node that determine whether it can exchange gang traffic with other nodes.
 type GangNode struct {
 	ID, Name, Address string
 	FailedPaths       []model.FailedPath
 }
 
-// GangNodeOf returns the GangNode of a node.
+// GangNodeOf returns the GangNode for n.
 func GangNodeOf(n *model.Node) GangNode {
 	return GangNode{ID: n.ID, Name: n.Name, Address: n.Facts.GangAddress, FailedPaths: n.FailedPaths}
 }
 
-// HasAddress reports whether other nodes can send the packets of gangs to the host.
+// HasAddress reports whether the node has an address that other nodes can send gang traffic to.
 func (h *GangNode) HasAddress() bool {
 	_, ok := model.ParseGangAddress(h.Address)
 	return ok
 }
 
-// failedPath returns the stored failure of the network path to a peer. The result is the zero value if no failure is
-// stored for the present address of the peer.
+// failedPath returns the recorded failure of the network path to peer's current address, or the zero value if there is
+// none.
 func (h *GangNode) failedPath(peer *GangNode) model.FailedPath {
 	for _, p := range h.FailedPaths {
 		if p.Node == peer.ID && p.Address == peer.Address {
@@ -36,14 +36,14 @@ func (h *GangNode) failedPath(peer *GangNode) model.FailedPath {
 	return model.FailedPath{}
 }
 
-// GangConflict is a pair of hosts that can't both have ranks of one gang. A is the more probable cause: the host
-// without an address, or else the host with more failed paths.
+// GangConflict is a pair of nodes that can't run ranks of the same gang. A is the more likely culprit: the node without
+// an address, or else the one with more failed paths.
 type GangConflict struct {
 	A, B    GangNode
 	Message string
 }
 
-// FindGangConflict returns the first conflict among the hosts of a gang's ranks; nil: there is none.
+// FindGangConflict returns the first conflict among the nodes of a gang's ranks, or nil if there is none.
 func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 	for i := range nodes {
 		for j := range i {
@@ -53,6 +53,7 @@ func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 				continue
 			}
 
+			// Make a the more likely culprit.
 			if a.HasAddress() && (!b.HasAddress() || len(b.FailedPaths) > len(a.FailedPaths)) {
 				a, b = b, a
 			}
@@ -64,6 +65,7 @@ func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 	return nil
 }
 
+// checkGangPath explains why a and b can't exchange gang traffic, or returns "" if they can.
 func checkGangPath(a, b *GangNode, now time.Time) string {
 	path := a.failedPath(b)
 	avoided := path.Until.After(now) && b.failedPath(a).Until.After(now)

@@ -8,21 +8,25 @@ import (
 	"berth/model"
 )
 
-// GPUPart is the part of a host that belongs to its GPUs, in equal amounts. A run with GPUs gets their cores and memory
-// unless the run asks for other amounts. Runs without GPUs can use only the rest of the host, so they never keep a run
-// off a GPU. In the zero value, nothing belongs to the GPUs.
+// GPUPart is the part of a node's CPU, memory and storage that's set aside for its GPUs, divided equally among them. By
+// default, a run gets the CPU and memory that come with its GPUs. Runs without GPUs can use only the rest of the node,
+// so they never keep a run off a GPU. The zero value sets nothing aside.
 type GPUPart struct {
 	GPUs  int64    // number of cards
-	Total Capacity // of all cards
-	// UnifiedMiB is the memory of the node if its GPUs share that memory, and 0 otherwise.
+	Total Capacity // for all cards together
+
+	// UnifiedMiB is the node's memory if its GPUs share that memory, and 0 otherwise.
 	UnifiedMiB int64
 
-	Percent       int64 // model.NodeFacts.GPUHostPercent
-	MinStorageMiB int64 // what the GPUs keep of a disk that is nearly full
+	// Percent is the share of the node that's set aside, from model.NodeFacts.GPUHostPercent.
+	Percent int64
+
+	// MinStorageMiB is the storage that stays set aside even when the disk is nearly full.
+	MinStorageMiB int64
 }
 
-// GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is enough for two runs with the
-// default resources. But even on a small disk, the GPUs have the default storage of one run.
+// GPUPartOf returns the part of a node that's set aside for its GPUs. It leaves enough for two runs with the default
+// resources, except that even on a small disk, the GPUs get one run's default storage.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	var unifiedMiB int64
 	if slices.ContainsFunc(devices, func(d *gpu.Device) bool { return d.UnifiedMemory }) {
@@ -45,11 +49,11 @@ func (p GPUPart) partOf(total, ofOneRun int64) int64 {
 	return max(0, min(total*p.Percent/100, total-2*ofOneRun))
 }
 
-// Kept returns the capacity that runs without GPUs must leave free. active has the granted resources of the node's active
-// runs, and freeMiB is its free storage.
+// Kept returns the capacity that runs without GPUs must leave free. active holds the resources granted to the node's
+// active runs, and freeMiB is its free storage.
 //
-// Volumes outlive their runs, so stopping a run gives a GPU its cores and memory back, but not its storage. The GPUs
-// therefore keep their part of whatever stored data and runs with GPUs have left.
+// Volumes outlive their runs, so stopping a run gives a GPU its CPU and memory back, but not its storage. The GPUs'
+// share of storage is therefore computed from what's left after stored data and runs with GPUs.
 func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
 	kept := p.Total
 	leftMiB := freeMiB
@@ -59,13 +63,14 @@ func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
 			leftMiB += r.StorageMiB
 		}
 	}
+
 	kept.StorageMiB = max(p.MinFreeStorage(active), p.partOf(leftMiB, model.DefaultStorageMiB))
 	return kept
 }
 
-// MinFreeStorage returns the MiB that only runs with GPUs may take, however full the disk is.
+// MinFreeStorage returns how much storage, in MiB, is reserved for runs with GPUs no matter how full the disk is.
 func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
-	p.Total.StorageMiB = p.MinStorageMiB
+	p.Total.StorageMiB = p.MinStorageMiB // p is a copy, so this only affects UsedBy below
 	mib := p.MinStorageMiB
 	for _, r := range active {
 		mib -= p.UsedBy(r).StorageMiB
@@ -73,7 +78,8 @@ func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
 	return max(0, mib)
 }
 
-// KeptRuns returns how many of a node's MaxRuns a run may not take. Each card keeps enough for all its MIG slices.
+// KeptRuns returns how many of a node's MaxRuns are off limits to a run that needs r. Each card reserves one for every
+// possible MIG slice.
 func (p GPUPart) KeptRuns(r *model.Resources) int {
 	if r.GPUCount > 0 {
 		return 0
@@ -81,8 +87,8 @@ func (p GPUPart) KeptRuns(r *model.Resources) int {
 	return int(p.GPUs * gpu.SeventhsPerCard)
 }
 
-// countOfferedCards counts the cards that runs can get, whole or in MIG slices. A broken card counts, because it needs its
-// part again after the repair.
+// countOfferedCards counts the cards that runs can get, either whole or as MIG slices. A broken card counts too,
+// because it will need its part again once it's repaired.
 func countOfferedCards(devices []*gpu.Device) (n int64) {
 	for _, d := range devices {
 		isOfferedSlice := func(s *gpu.Device) bool { return s.Parent == d.UUID && s.Unusable == "" }
@@ -93,11 +99,14 @@ func countOfferedCards(devices []*gpu.Device) (n int64) {
 	return n
 }
 
-// Of returns the part of the GPUs that a run asks for. A GPU fraction and a MIG slice have a fraction of their card's part.
+// Of returns the capacity that comes with the GPUs that r asks for. A GPU fraction or a MIG slice gets a proportional
+// share of its card's part.
 func (p GPUPart) Of(r *model.Resources) Capacity {
 	if p.GPUs == 0 {
 		return Capacity{}
 	}
+
+	// Count in thousandths of a seventh of a card, so that both fractions and slices are whole numbers.
 	sevenths, _ := gpu.Sevenths(r.GPUType)
 	requested := r.GPUMilli() * sevenths
 	all := p.GPUs * gpu.MilliPerDevice * gpu.SeventhsPerCard
@@ -105,13 +114,14 @@ func (p GPUPart) Of(r *model.Resources) Capacity {
 	return Capacity{p.Total.CPUMilli * requested / all, p.Total.MemoryMiB * requested / all, p.Total.StorageMiB * requested / all}
 }
 
-// defaults returns the part of a run's GPUs in half cores and whole GiB of memory, but at least the default resources.
+// defaults is like Of, but rounds down to half cores and whole GiB of memory, and never returns less CPU or memory than
+// a run gets by default.
 func (p GPUPart) defaults(r *model.Resources) Capacity {
 	part := p.Of(r)
 	return Capacity{max(part.CPUMilli/500*500, model.DefaultCPUMilli), max(part.MemoryMiB/1024*1024, model.DefaultMemoryMiB), part.StorageMiB}
 }
 
-// Grant returns the resources that a run gets on the host: r with amounts for the cores and the memory that r leaves open.
+// Grant returns the resources that a run gets on the node, which is r with CPU and memory filled in if they're unset.
 func (p GPUPart) Grant(r model.Resources) model.Resources {
 	if r.CPUMilli == 0 || r.MemoryMiB == 0 {
 		defaults := p.defaults(&r)
@@ -124,8 +134,8 @@ func (p GPUPart) Grant(r model.Resources) model.Resources {
 	return r
 }
 
-// UsedBy returns how much of a run's granted resources comes from the part of its GPUs. What the run has beyond that
-// comes from the rest of the host.
+// UsedBy returns how much of a run's granted resources comes out of its GPUs' part. Anything beyond that comes from the
+// rest of the node.
 func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 	if p.GPUs == 0 || granted.GPUCount == 0 {
 		return Capacity{}
@@ -133,9 +143,9 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 	return p.defaults(granted).Min(CapacityOf(granted))
 }
 
-// CanPreemptFrom reports whether a run may stop all victims to get its guaranteed GPUs. A run that needs only the part of
-// its GPUs may stop all runs that have taken this part. For a larger run, the GPUs limit the number of victims: otherwise a
-// request for one GPU and all cores would empty a host.
+// CanPreemptFrom reports whether a run that needs r can preempt all the victims to get its guaranteed GPUs. A run that
+// fits within its GPUs' part can preempt every run that has taken some of that part. For a larger run, its GPU count
+// limits the number of victims, or else a request for one GPU and all cores would empty a node.
 func (p GPUPart) CanPreemptFrom(r *model.Resources, victims []*model.Run) bool {
 	granted := p.Grant(*r)
 	return p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted) || r.MayStopAll(victims)

@@ -11,21 +11,24 @@ import (
 	"berth/model/label"
 )
 
-// A pool is a set of nodes with the same value of the label "pool". Each workspace has a list of pools. A pool that is
-// in any such list is closed: only the workspaces that list it may use it. All other nodes are open, and label.Open
-// stands for them in a list of pools.
+// A pool is the set of nodes that have the same value for the label "pool". Each workspace has a list of pools. A pool
+// that appears in any of those lists is closed, meaning that only the workspaces that list it can use it. All other
+// nodes are open, and label.Open stands for them in a list of pools.
 
-// NodeRule says which nodes a run may use: the nodes that the run selects, in the pools that its workspace may use. The
-// zero value allows all nodes that take runs. Runs with equal values may use the same nodes.
+// NodeRule says which nodes a run can use: those that match its selector and are in a pool that its workspace can use.
+// The zero value allows every node that accepts runs. Runs with equal rules can use the same nodes.
 type NodeRule struct {
 	selector string
-	// The lists are separated by commas. Empty pools mean label.Open.
-	pools  string // of the workspace
-	closed string // pools that any workspace names; empty if the workspace can't use open nodes anyway
+
+	// pools lists the workspace's pools, separated by commas. An empty list is the same as label.Open.
+	pools string
+
+	// closed lists the closed pools in the same way. It's left empty if the workspace can't use open nodes anyway.
+	closed string
 }
 
-// NewNodeRule returns the rule for a run with a valid selector. pools are those of the run's workspace, and closed are
-// the pools of all workspaces.
+// NewNodeRule returns the rule for a run. selector must be valid. pools are the pools of the run's workspace, and
+// closed are the pools of all workspaces.
 func NewNodeRule(selector string, pools, closed []string) NodeRule {
 	r := NodeRule{selector: selector, pools: strings.Join(pools, ",")}
 	if len(pools) == 0 || slices.Contains(pools, label.Open) {
@@ -34,37 +37,39 @@ func NewNodeRule(selector string, pools, closed []string) NodeRule {
 	return r
 }
 
-// NodeSettings has the name of a node, and what cluster admins have set.
+// NodeSettings holds a node's name and the admin settings that a NodeRule looks at.
 type NodeSettings struct {
 	Name   string
 	Labels map[string]string
 	NoRuns bool
 }
 
-// SettingsOf returns the NodeSettings of a node.
+// SettingsOf returns the NodeSettings for n.
 func SettingsOf(n *model.Node) NodeSettings { return NodeSettings{n.Name, n.Labels, n.NoRuns} }
 
-// RuleProblems are all problems that [NodeRule.Check] can return.
+// RuleProblems is the set of all problems that [NodeRule.Check] can return.
 const RuleProblems = NodeWithoutRuns | PoolForbidden | NotSelected
 
-// Check returns why the rule keeps a run off a node.
+// Check returns the reasons why the rule keeps a run off n.
 func (r NodeRule) Check(n NodeSettings) Problems {
 	problems := when(n.NoRuns, NodeWithoutRuns) | when(!r.allowsPool(n.Labels[label.Pool]), PoolForbidden)
 	if r.selector == "" {
 		return problems
 	}
+
 	selector, err := label.Parse(r.selector)
 	return problems | when(err != nil || !selector.Matches(n.Name, n.Labels), NotSelected)
 }
 
-// Allows reports whether a run may use a node.
+// Allows reports whether the rule lets a run use n.
 func (r NodeRule) Allows(n *model.Node) bool { return r.Check(SettingsOf(n)) == 0 }
 
-// allowsPool reports whether the workspace may use the nodes of a pool. An empty pool stands for the nodes without a pool.
+// allowsPool reports whether the workspace can use the nodes in pool, which is empty for nodes that aren't in any.
 func (r NodeRule) allowsPool(pool string) bool {
 	return hasItem(r.pools, pool) || (r.pools == "" || hasItem(r.pools, label.Open)) && !hasItem(r.closed, pool)
 }
 
+// hasItem reports whether a comma-separated list contains item.
 func hasItem(list, item string) bool {
 	for list != "" {
 		var first string
@@ -75,7 +80,8 @@ func hasItem(list, item string) bool {
 	return false
 }
 
-// Describe says why the rule keeps a run off a node, in words that follow the node's name; empty: the run may use the node.
+// Describe says why the rule keeps a run off n, in a phrase that follows the node's name. It returns "" if the run can
+// use the node.
 func (r NodeRule) Describe(n NodeSettings) string {
 	switch problems := r.Check(n); {
 	case problems&NodeWithoutRuns != 0:
@@ -90,7 +96,7 @@ func (r NodeRule) Describe(n NodeSettings) string {
 	return "isn't in the workspace's pools (" + r.pools + ")"
 }
 
-// Limits names the parts of the rule that keep a run off some of the nodes, such as "--on rack=3".
+// Limits describes the parts of the rule that keep a run off at least one of the nodes, such as "--on rack=3".
 func (r NodeRule) Limits(nodes []NodeSettings) string {
 	var problems Problems
 	for _, n := range nodes {
@@ -107,14 +113,13 @@ func (r NodeRule) Limits(nodes []NodeSettings) string {
 	} else if problems&PoolForbidden != 0 {
 		parts = append(parts, "restricted pools: "+r.closed)
 	}
-
 	if problems&NodeWithoutRuns != 0 {
 		parts = append(parts, "runs disabled on some nodes")
 	}
 	return strings.Join(parts, "; ")
 }
 
-// ExplainNoNode says why the rule allows none of the nodes, and lists what the nodes have instead.
+// ExplainNoNode says why the rule allows none of the nodes, and lists the labels or pools that they do have.
 func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	selected := slices.DeleteFunc(slices.Clone(nodes), func(n NodeSettings) bool { return r.Check(n)&NotSelected != 0 })
 	taking := slices.DeleteFunc(slices.Clone(selected), func(n NodeSettings) bool { return n.NoRuns })
@@ -138,7 +143,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 		which, r.pools, DescribePools(nodes))
 }
 
-// DescribePools returns a clause with the pools that have nodes.
+// DescribePools returns a clause that lists the pools that the nodes are in.
 func DescribePools(nodes []NodeSettings) string {
 	if pools := listValues(label.Pool, nodes); pools != "" {
 		return "existing pools: " + pools
@@ -146,7 +151,7 @@ func DescribePools(nodes []NodeSettings) string {
 	return "no nodes are in a pool"
 }
 
-// describeValues lists the values that the nodes have for the keys of the selector.
+// describeValues lists the values that the nodes have for each key in the selector.
 func (r NodeRule) describeValues(nodes []NodeSettings) string {
 	selector, _ := label.Parse(r.selector) // the selector is valid
 	var parts []string
@@ -162,6 +167,7 @@ func (r NodeRule) describeValues(nodes []NodeSettings) string {
 	return strings.Join(parts, "; ") + ". To list node labels: berth admin node ls"
 }
 
+// describeKeys returns a clause that lists the label keys that are set on the nodes.
 func describeKeys(nodes []NodeSettings) string {
 	keys := map[string]string{}
 	for _, n := range nodes {
@@ -173,7 +179,7 @@ func describeKeys(nodes []NodeSettings) string {
 	return "existing labels: " + joinFirst(slices.Sorted(maps.Keys(keys)))
 }
 
-// listValues returns the values that the nodes have for a key.
+// listValues lists the distinct values that the nodes have for key, for use in a message.
 func listValues(key string, nodes []NodeSettings) string {
 	var values []string
 	for _, n := range nodes {
@@ -188,6 +194,7 @@ func listValues(key string, nodes []NodeSettings) string {
 // maxListed limits the number of keys or values in a message.
 const maxListed = 12
 
+// joinFirst joins the first maxListed names with commas, and says how many were left out.
 func joinFirst(names []string) string {
 	if len(names) <= maxListed {
 		return strings.Join(names, ", ")

@@ -7,41 +7,40 @@ import (
 	"berth/model"
 )
 
-// An offer is hardware or a setting that a worker reports and that lets more runs fit there. A node gets the secrets of
-// its runs, so false reports could attract secrets. The cluster therefore stores the accepted offers of each worker, and
-// cuts each report down to these offers (Accepted). A cluster admin must accept new or larger offers. A share is a
-// directory of the host that runs can mount.
+// An offer is hardware or a setting that a worker reports, and that lets more runs fit on it. A node receives the
+// secrets of its runs, so it could lie in order to attract secrets. The cluster therefore stores each worker's accepted
+// offers, and trims every report to them (see Accepted). A cluster admin has to accept new or larger offers.
+//
+// In this file, a share is a directory on the host that runs can mount.
 
-// driftPercent is by how much memory and storage may exceed the accepted amount. Updates of the kernel and of the GPU
-// driver change these amounts a little.
+// driftPercent is how far memory and storage can exceed the accepted amount. Kernel and GPU driver updates change these
+// amounts slightly.
 const driftPercent = 5
 
-// maxPastOffers limits the number of accepted offers that a worker doesn't report any more.
+// maxPastOffers limits how many accepted offers are remembered after a worker has stopped reporting them.
 const maxPastOffers = model.MaxNodeDevices
 
-// OffersOf returns what a worker offers now. facts may be nil.
+// OffersOf returns what a worker currently offers. facts can be nil.
 func OffersOf(facts *model.NodeFacts, shares []model.Share, devices []*gpu.Device) []model.Offer {
 	var all []model.Offer
 	existing := sliceCounter{}
 	for _, d := range devices {
 		all = append(all, existing.offersOf(d)...)
 	}
-
 	if facts != nil {
 		all = append(all, offersOfFacts(facts)...)
 	}
-
 	for i := range shares {
 		all = append(all, offersOfShare(&shares[i])...)
 	}
 	return joinOffers(all)
 }
 
-// sliceCounter counts the existing MIG slices, by their offer without amounts.
+// sliceCounter counts identical MIG slices. It's keyed by their offer, without amounts.
 type sliceCounter map[model.Offer]int
 
-// offersOf returns the offers of a device. Equal MIG slices of a GPU are counted across calls: the offer for the third
-// such slice has Count 3.
+// offersOf returns a device's offers. A GPU's identical MIG slices are counted across calls, so the offer for the third
+// one has a Count of 3.
 func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 	switch {
 	case d.Missing:
@@ -64,7 +63,7 @@ func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 	return offers
 }
 
-// offerOfSlices leaves out the UUID of the slice, because a slice that is made again may get another UUID.
+// offerOfSlices returns the offer for a MIG slice. It omits the slice's UUID, which can change when it's recreated.
 func offerOfSlices(slice *gpu.Info) model.Offer {
 	return model.Offer{
 		Kind:   model.OfferSlices,
@@ -86,18 +85,19 @@ func offersOfFacts(f *model.NodeFacts) []model.Offer {
 		offers = append(offers, model.Offer{Kind: model.OfferSharing, Name: f.Sharing})
 	}
 
-	// With this policy, new runs start on faulty GPUs too.
+	// This policy lets new runs start on faulty GPUs.
 	if f.OnFault == model.FaultObserve {
 		offers = append(offers, model.Offer{Kind: model.OfferFaultyGPUs})
 	}
 
-	// The node stores images that members of workspaces have imported.
+	// The node is willing to store images that workspace members have imported.
 	if !f.RefusesMemberImages {
 		offers = append(offers, model.Offer{Kind: model.OfferMemberImages})
 	}
 	return offers
 }
 
+// offersOfShare returns an offer for each workspace that can use s, or a single one if all workspaces can.
 func offersOfShare(s *model.Share) (offers []model.Offer) {
 	if len(s.Workspaces) == 0 {
 		return []model.Offer{{Kind: model.OfferShare, Name: s.Name}}
@@ -108,13 +108,14 @@ func offersOfShare(s *model.Share) (offers []model.Offer) {
 	return offers
 }
 
+// withoutAmounts returns o with only the fields that identify what's being offered.
 func withoutAmounts(o model.Offer) model.Offer {
 	o.Amount = 0
 	o.Count = 0
 	return o
 }
 
-// joinOffers joins offers that differ only in their amounts to one offer with the largest amounts. The order stays.
+// joinOffers merges offers that differ only in their amounts, keeping the largest amounts. It preserves their order.
 func joinOffers(offers []model.Offer) (joined []model.Offer) {
 	positions := map[model.Offer]int{}
 	for _, o := range offers {
@@ -128,8 +129,8 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 	return joined
 }
 
-// Accept returns the union of accepted and more. present has all offers that the worker reports now; of the other
-// offers, at most maxPastOffers stay.
+// Accept returns the union of accepted and more. current lists everything that the worker offers right now. Of the
+// offers that aren't in it, at most maxPastOffers are kept.
 func Accept(accepted, more, present []model.Offer) []model.Offer {
 	isPresent := NewAccepted(present)
 	past := 0
@@ -142,13 +143,13 @@ func Accept(accepted, more, present []model.Offer) []model.Offer {
 	})
 }
 
-// Accepted decides which part of the reports of a worker the cluster uses.
+// Accepted is a worker's accepted offers, which determine how much of its reports the cluster uses.
 type Accepted struct {
 	offers  []model.Offer
-	largest map[model.Offer]model.Offer // by the offer without amounts
+	largest map[model.Offer]model.Offer // keyed by the offer without amounts
 }
 
-// NewAccepted indexes the accepted offers of a worker.
+// NewAccepted indexes a worker's accepted offers.
 func NewAccepted(offers []model.Offer) Accepted {
 	a := Accepted{offers: offers, largest: make(map[model.Offer]model.Offer, len(offers))}
 	for _, o := range offers {
@@ -157,11 +158,13 @@ func NewAccepted(offers []model.Offer) Accepted {
 	return a
 }
 
-// Covers reports whether an offer is at most what was accepted.
+// Covers reports whether o stays within what was accepted.
 func (a Accepted) Covers(o model.Offer) bool {
-	if o.Workspace != "" && a.Covers(model.Offer{Kind: o.Kind, Name: o.Name}) { // the share is accepted for all workspaces
+	// A share that's accepted for all workspaces is accepted for each of them.
+	if o.Workspace != "" && a.Covers(model.Offer{Kind: o.Kind, Name: o.Name}) {
 		return true
 	}
+
 	accepted, ok := a.largest[withoutAmounts(o)]
 	if o.Kind != model.OfferCPU {
 		accepted.Amount += accepted.Amount * driftPercent / 100
@@ -196,7 +199,7 @@ func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
 	return f
 }
 
-// LimitShares returns the accepted shares, each for the accepted workspaces.
+// LimitShares returns the accepted shares, each restricted to the workspaces that it was accepted for.
 func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 	for _, s := range shares {
 		if len(a.Uncovered(offersOfShare(&s))) == 0 {
@@ -204,6 +207,7 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 			continue
 		}
 
+		// Keep the workspaces that are both offered and accepted. An empty list offers the share to all of them.
 		offered := s.Workspaces
 		s.Workspaces = nil
 		for _, o := range a.offers {
@@ -211,7 +215,6 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 				s.Workspaces = append(s.Workspaces, o.Workspace)
 			}
 		}
-
 		if len(s.Workspaces) > 0 {
 			limited = append(limited, s)
 		}
@@ -219,11 +222,13 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 	return limited
 }
 
-// UncoveredDevices returns the devices with offers that a cluster admin has yet to accept, by UUID. If a GPU has more
-// slices of a type than accepted, the slices that were accepted before stay accepted.
+// UncoveredDevices returns the UUIDs of the devices that a cluster admin has yet to accept. If a GPU has more slices of
+// one type than were accepted, the ones that were accepted before stay accepted.
 func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 	uncovered := map[string]bool{}
 	existing := sliceCounter{}
+
+	// Count the previously accepted devices first, so that they're the ones that fit within the accepted count.
 	for _, wasUnaccepted := range []bool{false, true} {
 		for _, d := range devices {
 			if d.Unaccepted == wasUnaccepted && len(a.Uncovered(existing.offersOf(d))) > 0 {

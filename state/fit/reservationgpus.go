@@ -8,12 +8,12 @@ import (
 	"berth/model"
 )
 
-// A reservation keeps GPUs for its holder (a user or a workspace) during a period, and the runs of others on these GPUs
-// are stopped at its start. The choice of the GPUs is greedy: host by host, and on each host stop by stop, so that little
-// work is lost.
+// A reservation sets aside GPUs for a user or workspace (its holder) during a time window. Other people's runs on those
+// GPUs are stopped when it starts. This file chooses the GPUs so that little work is lost. The choice is greedy: one
+// node at a time, and on each node, one stopped run at a time.
 
-// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
-// takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
+// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all the GPUs if the nodes have fewer. It uses as
+// few nodes as possible, and then prefers the GPUs with the lowest choiceCost.
 func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time) (uuids []string) {
 	var stopped stops
 	for nodes = slices.Clone(nodes); len(uuids) < count && len(nodes) > 0; {
@@ -34,7 +34,8 @@ func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time
 	return uuids
 }
 
-// PreferGPUs returns the hosts with only the preferred GPUs, or the unchanged hosts if fewer than count of these GPUs are free.
+// PreferGPUs narrows nodes down to the preferred GPUs. If fewer than count of those are free, it returns nodes
+// unchanged.
 func PreferGPUs(nodes []FreeNode, preferred []string, count int) []FreeNode {
 	var narrowed []FreeNode
 	for _, h := range nodes {
@@ -53,19 +54,19 @@ func PreferGPUs(nodes []FreeNode, preferred []string, count int) []FreeNode {
 
 // FreeNode is a node with GPUs that a reservation could get.
 type FreeNode struct {
-	Calendar                 // without the reservation
-	GPUs     []FreeGPU       // usable, of the right type, and in no reservation at the same time
-	IsAway   bool            // the node has just become unreachable or not ready
-	Stops    map[string]Stop // by the id of each run of the calendar
+	Calendar                 // doesn't include the reservation itself
+	GPUs     []FreeGPU       // usable, of the right type, and not otherwise reserved at that time
+	IsAway   bool            // whether the node has just become unreachable or not ready
+	Stops    map[string]Stop // what it takes to stop each run in the calendar, keyed by run ID
 }
 
-// Stop is the stop of a run, or of a whole gang. The ranks of a gang have equal values.
+// Stop describes stopping a run, or a whole gang. All ranks of a gang have the same Stop.
 type Stop struct {
-	ID       string // of the run or the gang
-	LostWork int64  // see model.Run.LostWork
+	ID       string // the run's or gang's ID
+	LostWork int64  // the work that would be lost, as defined by model.Run.LostWork
 }
 
-// stops is a set.
+// stops is a set of Stop values. Its methods return new sets.
 type stops []Stop
 
 func (s stops) without(other stops) stops {
@@ -81,19 +82,19 @@ func (s stops) lostWork() (sum int64) {
 	return sum
 }
 
-// FreeGPU is a GPU, with the cores and the memory that go with the GPU.
+// FreeGPU is a GPU, together with the CPU and memory that come with it.
 type FreeGPU struct {
 	UUID    string
 	Portion Capacity
 }
 
-// choiceCost says how good a choice of GPUs is. Earlier fields count more.
+// choiceCost says how undesirable a choice of GPUs is. Earlier fields take precedence over later ones.
 type choiceCost struct {
-	away     bool
-	lostWork int64         // of the runs of other users that would be stopped
-	taken    int           // GPUs that runs of the holder would still use at the start
+	away     bool          // whether the node is unreachable or not ready
+	lostWork int64         // work lost by stopping other users' runs
+	taken    int           // GPUs that the holder's own runs would still be using at the start
 	added    int           // GPUs that the reservation doesn't have yet
-	idle     time.Duration // total time before the start in which the GPUs are free, but only for runs that end in time
+	idle     time.Duration // total time before the start in which the GPUs could take only runs that finish in time
 }
 
 func (c choiceCost) compare(o choiceCost) int {
@@ -105,27 +106,27 @@ func (c choiceCost) plus(o choiceCost) choiceCost {
 	return choiceCost{c.away, c.lostWork + o.lostWork, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
 }
 
-// gpuOption is a GPU with the cost of its choice.
+// gpuOption is a GPU and what it would cost to choose it.
 type gpuOption struct {
 	FreeGPU
-	inTheWay stops      // of the runs of other users that would use the GPU at the start
-	cost     choiceCost // without these runs
+	inTheWay stops      // other users' runs that would still be on the GPU at the start
+	cost     choiceCost // doesn't include stopping those runs
 }
 
-// choice has the chosen GPUs of one host, and the further stops that they need.
+// choice is the GPUs chosen on one node, and the additional stops that they require.
 type choice struct {
 	uuids []string
 	stops stops
 	cost  choiceCost
 }
 
-// choose returns n GPUs of the host. The stops that the GPUs of other hosts need already cost nothing more.
+// choose picks count of the node's GPUs. stopped holds the stops that other nodes' GPUs already require, which cost
+// nothing extra.
 func (h *FreeNode) choose(r *model.Reservation, n int, stopped stops, now time.Time) (c choice) {
 	var options []gpuOption
 	for _, g := range h.GPUs {
 		options = append(options, h.newOption(r, g, now))
 	}
-
 	slices.SortStableFunc(options, func(a, b gpuOption) int {
 		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
 	})
@@ -148,7 +149,7 @@ func (h *FreeNode) choose(r *model.Reservation, n int, stopped stops, now time.T
 	return c
 }
 
-// stopsFor returns the stops that the reservations of a calendar of the host need.
+// stopsFor returns the stops that the reservations in c would require on this node.
 func (h *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
 	for _, d := range c.Displacements(now) {
 		all = all.with(stops{h.Stops[d.Run]})
@@ -156,7 +157,7 @@ func (h *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
 	return all
 }
 
-// SortBookings puts the earliest start first.
+// SortBookings sorts bookings by start time.
 func SortBookings(all []Booking) {
 	slices.SortStableFunc(all, func(a, b Booking) int { return a.From.Compare(b.From) })
 }
@@ -194,21 +195,21 @@ func (h *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 	return o
 }
 
-// freedBy returns the GPUs that are free after some stops.
+// freedBy returns the GPUs that are free once the given stops have happened.
 func freedBy(options []gpuOption, stopped stops) []gpuOption {
 	return slices.DeleteFunc(slices.Clone(options), func(o gpuOption) bool {
 		return slices.ContainsFunc(o.inTheWay, func(stop Stop) bool { return !slices.Contains(stopped, stop) })
 	})
 }
 
-// chooseStops adds stops until n GPUs are free. Then it takes back the stops that later ones have made needless, the
-// most expensive first.
+// chooseStops returns the earlier stops, plus enough new ones to free n GPUs.
 func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	all := earlier
 	for len(freedBy(options, all)) < n {
 		all = all.with(findNextStops(options, all, n))
 	}
 
+	// A later stop can make an earlier one unnecessary. Drop those, starting with the most expensive.
 	added := all.without(earlier)
 	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
 	for _, stop := range added {
@@ -219,8 +220,9 @@ func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	return all
 }
 
-// findNextStops returns the further stops for one GPU that lose the least work for each of the n needed GPUs that they
-// free. Of equal stops, those that free the most GPUs win, so that few people are disturbed.
+// findNextStops returns the additional stops that would free one more GPU, choosing those that lose the least work per
+// GPU freed. GPUs beyond the n that are needed don't count. In a tie, the stops that free the most GPUs win, so that
+// fewer people are disturbed.
 func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 	free := len(freedBy(options, stopped))
 	bestFreed := int64(0)

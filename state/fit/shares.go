@@ -7,15 +7,15 @@ import (
 	"berth/model"
 )
 
-// Shares names the shared directories ("shares") of a node that a run mounts, and the workspace that must be allowed to
-// use them. Runs with equal values fit on the same nodes.
+// Shares identifies the shared directories (shares) that a run mounts from its node, and the workspace that needs
+// access to them. Runs with equal values fit on the same nodes.
 type Shares struct {
-	names           string // separated by spaces; empty: the run needs none
+	names           string // separated by spaces, or empty if the run mounts none
 	workspace, slug string
 	slugUnconfirmed bool
 }
 
-// SharesOf returns the shares that a run of a workspace needs. w may be nil.
+// SharesOf returns the Shares for a run in workspace w with the given mounts. w can be nil.
 func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	if len(mounts) == 0 {
 		return Shares{}
@@ -39,8 +39,8 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 // Names returns the names of the shares in alphabetical order.
 func (s Shares) Names() []string { return strings.Fields(s.names) }
 
-// UnconfirmedSlug returns the slug (short name) of the workspace if a user has chosen it and no cluster admin has
-// confirmed it, else "". Such a slug gives no access to shares: a user could choose a slug that a share allows.
+// UnconfirmedSlug returns the workspace's slug (short name) if a user chose it and no cluster admin has confirmed it,
+// or else "". Such a slug doesn't grant access to shares, because a user could simply pick one that a share allows.
 func (s Shares) UnconfirmedSlug() string {
 	if s.slugUnconfirmed {
 		return s.slug
@@ -48,7 +48,7 @@ func (s Shares) UnconfirmedSlug() string {
 	return ""
 }
 
-// Allowed returns the shares of a node that the workspace may use.
+// Allowed returns those of a node's shares that the workspace can use.
 func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
 	w := &model.Workspace{ID: s.workspace, Slug: s.slug, SlugUnconfirmed: s.slugUnconfirmed}
 	for i := range onNode {
@@ -59,8 +59,8 @@ func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
 	return allowed
 }
 
-// Check returns the first problem with the shares of a node, and the share that has the problem. For
-// ShareMissing, only the name of the share is set.
+// Check returns the first problem that the run would have with a node's shares, and the share concerned. A missing
+// share takes precedence over an unavailable one, and has only its name set.
 func (s Shares) Check(onNode []model.Share) (Problems, model.Share) {
 	if s.names == "" {
 		return 0, model.Share{}
