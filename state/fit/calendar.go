@@ -62,6 +62,9 @@ const (
 	// A job with a max duration needs that time without interruption, because it may not save checkpoints. It's
 	// promised at most maxUnbrokenTime, since GPUs may sit idle while it waits.
 	maxUnbrokenTime = 12 * time.Hour
+
+	// maxStartupAllowance caps the time that Term.End allows for a run to start.
+	maxStartupAllowance = 10 * time.Minute
 )
 
 // NeedsUntil returns the value of Occupant.NeedsUntil for a run that's placed at the given time.
@@ -75,8 +78,14 @@ func (t Term) NeedsUntil(placed time.Time) time.Time {
 
 // End returns the latest time at which a run that's placed at the given time will finish, or zero if that's unknown.
 func (t Term) End(placed time.Time) time.Time {
-	end := placed.Add(t.MaxDuration + min(t.MaxDuration/10, 10*time.Minute))
-	if t.MaxDuration == 0 || !t.Deadline.IsZero() && t.Deadline.Before(end) {
+	if t.MaxDuration == 0 {
+		return t.Deadline
+	}
+
+	// The max duration counts from when the process starts, so allow another 10% for startup.
+	startup := min(t.MaxDuration/10, maxStartupAllowance)
+	end := placed.Add(t.MaxDuration + startup)
+	if !t.Deadline.IsZero() && t.Deadline.Before(end) {
 		return t.Deadline
 	}
 	return end
@@ -87,7 +96,11 @@ func (b Booking) IsHeldBy(o *Occupant) bool { return b.Reservation.IsHeldBy(o.Wo
 
 // Reaches reports whether a run that lasts from now until end overlaps the reservation. A zero end means never.
 func (b Booking) Reaches(end, now time.Time) bool {
-	return b.Until.After(now) && (end.IsZero() || end.After(b.From) || !b.From.After(now))
+	if !b.Until.After(now) {
+		return false
+	}
+	started := !b.From.After(now)
+	return started || end.IsZero() || end.After(b.From)
 }
 
 // conflicts returns other holders' reservations that would stop the new run o too early.
@@ -135,7 +148,9 @@ func (c *Calendar) CheckGPU(o *Occupant, uuid string, now time.Time) *model.Rese
 func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation {
 	for b := range c.conflicts(o, now) {
 		at := latest(b.From, now)
-		others := slices.DeleteFunc(slices.Clone(c.Runs), func(r Occupant) bool { return !r.livesAt(at, now) || r.isStoppedBy(at) })
+		others := slices.DeleteFunc(slices.Clone(c.Runs), func(r Occupant) bool {
+			return !r.livesAt(at, now) || r.isStoppedBy(at)
+		})
 		if !c.hasRoom(c.activeAt(at), others, o) {
 			return b.Reservation
 		}
@@ -148,7 +163,10 @@ func (o *Occupant) livesAt(at, now time.Time) bool {
 	return o.End.IsZero() || o.End.After(at) || !at.After(now)
 }
 
-func (o *Occupant) isStoppedBy(at time.Time) bool { return !o.StopsAt.IsZero() && !o.StopsAt.After(at) }
+// isStoppedBy reports whether o is already scheduled to be stopped by the given time.
+func (o *Occupant) isStoppedBy(at time.Time) bool {
+	return !o.StopsAt.IsZero() && !o.StopsAt.After(at)
+}
 
 func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 	for _, b := range c.Bookings {
@@ -162,15 +180,15 @@ func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 // hasRoom reports whether o fits next to the other runs without taking CPU or memory from the active reservations.
 func (c *Calendar) hasRoom(active []Booking, others []Occupant, o *Occupant) bool {
 	all := append(slices.Clip(others), *o)
-	for _, amountOf := range []func(Capacity) int64{
-		func(c Capacity) int64 { return c.CPUMilli },
-		func(c Capacity) int64 { return c.MemoryMiB },
-	} {
-		if needed := neededAmount(active, all, amountOf); needed > amountOf(c.Total) && needed > neededAmount(active, others, amountOf) {
-			return false
-		}
+	fits := func(amountOf func(Capacity) int64) bool {
+		// Even on an overcommitted node, o fits if it doesn't make things worse.
+		needed := neededAmount(active, all, amountOf)
+		return needed <= amountOf(c.Total) || needed <= neededAmount(active, others, amountOf)
 	}
-	return true
+
+	cpu := func(c Capacity) int64 { return c.CPUMilli }
+	memory := func(c Capacity) int64 { return c.MemoryMiB }
+	return fits(cpu) && fits(memory)
 }
 
 // neededAmount returns how much of one resource the reservations and runs need together. A holder's runs draw on their
@@ -187,8 +205,8 @@ func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int
 		for i, b := range active {
 			if b.IsHeldBy(&runs[r]) {
 				taken := min(rest, unused[i])
-				rest = rest - taken
-				unused[i] = unused[i] - taken
+				rest -= taken
+				unused[i] -= taken
 			}
 		}
 		sum += rest
@@ -206,17 +224,20 @@ type Displacement struct {
 // Displacements returns the runs that are in the way of reservations. Those are the runs on reserved GPUs, and as many
 // others as it takes to free the reserved CPU and memory. No run is displaced for GPUs that the holder can't use.
 func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
+	allUnusable := func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) }
+
+	// At the start of each reservation, go through the runs that are still there and keep those that fit.
 	runs := slices.Clone(c.Runs)
 	for _, next := range c.Bookings {
 		at := latest(next.From, now)
-		active := slices.DeleteFunc(c.activeAt(at), func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) })
+		active := slices.DeleteFunc(c.activeAt(at), allUnusable)
 		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.livesAt(at, now) })
 		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at, now) })
 
 		var staying []Occupant
 		for i := range runs {
 			if r := c.findDisplacer(active, staying, &runs[i]); r != nil {
-				all = append(all, Displacement{runs[i].Run, r, at})
+				all = append(all, Displacement{Run: runs[i].Run, For: r, At: at})
 			} else {
 				staying = append(staying, runs[i])
 			}
@@ -228,21 +249,35 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 
 // compareRightToStay orders runs so that the ones to keep when CPU or memory is short come first.
 func compareRightToStay(a, b *Occupant, at, now time.Time) int {
-	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)), compareBools(a.IsEndPostponed, b.IsEndPostponed),
+	return cmp.Or(
+		// Runs that have already been told to stop come last, so that the choice is stable.
+		compareBools(a.isStoppedBy(at), b.isStoppedBy(at)),
+
+		// Extending a run or placing a new one shouldn't get a colleague's run stopped.
+		compareBools(a.IsEndPostponed, b.IsEndPostponed),
 		compareBools(a.Placed.Equal(now), b.Placed.Equal(now)),
-		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
+
+		// Keep small runs rather than large ones, so that fewer runs are stopped.
+		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli),
+		cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB),
+
+		cmp.Compare(a.Run, b.Run),
+	)
 }
 
 // findDisplacer returns the reservation that o has to make way for, given that the other runs stay. It returns nil if o
 // can stay too. If o is only in the way because of CPU or memory, the reservation that started last is blamed.
-func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupant) (newest *model.Reservation) {
+func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupant) *model.Reservation {
+	var newest *model.Reservation
 	for _, b := range active {
 		if b.IsHeldBy(o) {
 			continue
 		}
-		if slices.ContainsFunc(o.GPUs, func(uuid string) bool {
+
+		reserved := func(uuid string) bool {
 			return slices.Contains(b.Host.GPUs, uuid) && !slices.Contains(b.Host.Unusable, uuid)
-		}) {
+		}
+		if slices.ContainsFunc(o.GPUs, reserved) {
 			return b.Reservation
 		}
 		newest = b.Reservation

@@ -59,7 +59,9 @@ const (
 type Capacity struct{ CPUMilli, MemoryMiB, StorageMiB int64 }
 
 // CapacityOf returns the CPU, memory and storage in r.
-func CapacityOf(r *model.Resources) Capacity { return Capacity{r.CPUMilli, r.MemoryMiB, r.StorageMiB} }
+func CapacityOf(r *model.Resources) Capacity {
+	return Capacity{r.CPUMilli, r.MemoryMiB, r.StorageMiB}
+}
 
 // NodeCapacity returns the CPU, memory and storage that a node offers.
 func NodeCapacity(f *model.NodeFacts) Capacity {
@@ -72,7 +74,9 @@ func (c Capacity) Min(o Capacity) Capacity {
 }
 
 // AtLeastZero returns c with negative amounts replaced by 0.
-func (c Capacity) AtLeastZero() Capacity { return c.Minus(c.Min(Capacity{})) }
+func (c Capacity) AtLeastZero() Capacity {
+	return Capacity{max(0, c.CPUMilli), max(0, c.MemoryMiB), max(0, c.StorageMiB)}
+}
 
 // Plus returns the sum of two amounts.
 func (c Capacity) Plus(o Capacity) Capacity {
@@ -134,11 +138,12 @@ type Device struct {
 // DeviceStatus returns the problems that keep all new runs off a device.
 func DeviceStatus(d *gpu.Device) Problems {
 	state := d.DeriveState()
+	fatalFault := d.FailsAllRuns() && !d.CanRunWithFault()
 	return when(d.Unusable != "", DeviceUnusable) |
 		when(d.Missing, DeviceMissing) |
 		when(d.Unaccepted, DeviceUnaccepted) |
 		when(d.IsDrained(), DeviceDrained) |
-		when(d.FailsAllRuns() && !d.CanRunWithFault() || !d.RunsFailSince.IsZero(), DeviceUnhealthy) |
+		when(fatalFault || !d.RunsFailSince.IsZero(), DeviceUnhealthy) |
 		when(d.CanRunWithFault(), DeviceFaulty) |
 		when(d.Blocked != "", DeviceBlocked) |
 		when(state == gpu.Releasing || d.IsBeingTested() || d.IsOverused(), DeviceReleasing) |
@@ -147,7 +152,7 @@ func DeviceStatus(d *gpu.Device) Problems {
 
 // IsMultiGPU reports whether a run's GPUs have to work together with other GPUs. That includes a gang rank with a
 // single GPU, because other ranks can be on the same node.
-func IsMultiGPU(r *model.Resources, isGangRank bool) bool { return r.GPUCount > 1 || isGangRank }
+func IsMultiGPU(r *model.Resources, gangRank bool) bool { return r.GPUCount > 1 || gangRank }
 
 // IsKeptOff reports whether a fault of severity [gpu.SingleGPUOnly] keeps run off d. node is the node's fault policy.
 func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
@@ -156,8 +161,10 @@ func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
 
 // Check returns the problems that keep a run from getting milli thousandths of the device.
 func (d *Device) Check(milli int) Problems {
+	full := d.HeldMilli+milli > gpu.MilliPerDevice
+	heldExclusively := d.IsExclusive && d.HeldMilli > 0
 	return d.Status |
-		when(d.HeldMilli+milli > gpu.MilliPerDevice || d.IsExclusive && d.HeldMilli > 0, DeviceFull) |
+		when(full || heldExclusively, DeviceFull) |
 		when(d.RelatedHeld, DeviceRelated)
 }
 
@@ -170,7 +177,7 @@ type Hardware struct {
 
 // HardwareOf returns the hardware of a device.
 func HardwareOf(info *gpu.Info) Hardware {
-	return Hardware{info.Type, info.Vendor, info.Parent != "", info.MemoryMiB}
+	return Hardware{Type: info.Type, Vendor: info.Vendor, IsSlice: info.Parent != "", MemoryMiB: info.MemoryMiB}
 }
 
 // CheckHardware returns the ways in which a device differs from what r asks for, or 0 if it matches.
@@ -179,8 +186,9 @@ func CheckHardware(info *gpu.Info, r *model.Resources) Problems {
 		when(r.GPUVendor != "" && !strings.EqualFold(r.GPUVendor, info.Vendor), DeviceVendor)
 }
 
-func when(is bool, p Problems) Problems {
-	if is {
+// when returns p if cond is true, and the empty set otherwise.
+func when(cond bool, p Problems) Problems {
+	if cond {
 		return p
 	}
 	return 0

@@ -20,15 +20,15 @@ func GangNodeOf(n *model.Node) GangNode {
 }
 
 // HasAddress reports whether the node has an address that other nodes can send gang traffic to.
-func (h *GangNode) HasAddress() bool {
-	_, ok := model.ParseGangAddress(h.Address)
+func (n *GangNode) HasAddress() bool {
+	_, ok := model.ParseGangAddress(n.Address)
 	return ok
 }
 
 // failedPath returns the recorded failure of the network path to peer's current address, or the zero value if there is
 // none.
-func (h *GangNode) failedPath(peer *GangNode) model.FailedPath {
-	for _, p := range h.FailedPaths {
+func (n *GangNode) failedPath(peer *GangNode) model.FailedPath {
+	for _, p := range n.FailedPaths {
 		if p.Node == peer.ID && p.Address == peer.Address {
 			return p
 		}
@@ -58,7 +58,7 @@ func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 				a, b = b, a
 			}
 			if message := checkGangPath(a, b, now); message != "" {
-				return &GangConflict{*a, *b, message}
+				return &GangConflict{A: *a, B: *b, Message: message}
 			}
 		}
 	}

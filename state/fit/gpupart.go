@@ -39,14 +39,22 @@ func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	}
 
 	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUHostPercent}
-	storage := max(p.partOf(f.StorageMiB, model.DefaultStorageMiB), min(p.partOf(f.StorageMiB, 0), model.DefaultStorageMiB))
-	p.Total = Capacity{p.partOf(f.CPUMilli, model.DefaultCPUMilli), p.partOf(f.MemoryMiB, model.DefaultMemoryMiB), storage}
-	p.MinStorageMiB = min(storage, max(f.StorageMiB/10, cards*model.DefaultStorageMiB))
+	storageOnSmallDisk := min(p.partOf(f.StorageMiB, 0), model.DefaultStorageMiB)
+	p.Total = Capacity{
+		CPUMilli:   p.partOf(f.CPUMilli, model.DefaultCPUMilli),
+		MemoryMiB:  p.partOf(f.MemoryMiB, model.DefaultMemoryMiB),
+		StorageMiB: max(p.partOf(f.StorageMiB, model.DefaultStorageMiB), storageOnSmallDisk),
+	}
+
+	// The minimum is a tenth of the disk or the default storage for each card, whichever is more.
+	minStorage := max(f.StorageMiB/10, cards*model.DefaultStorageMiB)
+	p.MinStorageMiB = min(minStorage, p.Total.StorageMiB)
 	return p
 }
 
-func (p GPUPart) partOf(total, ofOneRun int64) int64 {
-	return max(0, min(total*p.Percent/100, total-2*ofOneRun))
+// partOf returns the GPUs' percentage of total, capped so as to leave enough for two runs that each need perRun.
+func (p GPUPart) partOf(total, perRun int64) int64 {
+	return max(0, min(total*p.Percent/100, total-2*perRun))
 }
 
 // Kept returns the capacity that runs without GPUs must leave free. active holds the resources granted to the node's
@@ -91,8 +99,12 @@ func (p GPUPart) KeptRuns(r *model.Resources) int {
 // because it will need its part again once it's repaired.
 func countOfferedCards(devices []*gpu.Device) (n int64) {
 	for _, d := range devices {
-		isOfferedSlice := func(s *gpu.Device) bool { return s.Parent == d.UUID && s.Unusable == "" }
-		if d.Parent == "" && !d.LeftHost && !d.Unaccepted && (d.Unusable == "" || slices.ContainsFunc(devices, isOfferedSlice)) {
+		if d.Parent != "" || d.LeftHost || d.Unaccepted {
+			continue
+		}
+
+		usableSlice := func(s *gpu.Device) bool { return s.Parent == d.UUID && s.Unusable == "" }
+		if d.Unusable == "" || slices.ContainsFunc(devices, usableSlice) {
 			n++
 		}
 	}
@@ -108,29 +120,43 @@ func (p GPUPart) Of(r *model.Resources) Capacity {
 
 	// Count in thousandths of a seventh of a card, so that both fractions and slices are whole numbers.
 	sevenths, _ := gpu.Sevenths(r.GPUType)
-	requested := r.GPUMilli() * sevenths
 	all := p.GPUs * gpu.MilliPerDevice * gpu.SeventhsPerCard
-	requested = min(requested, all)
-	return Capacity{p.Total.CPUMilli * requested / all, p.Total.MemoryMiB * requested / all, p.Total.StorageMiB * requested / all}
+	requested := min(r.GPUMilli()*sevenths, all)
+	return Capacity{
+		CPUMilli:   p.Total.CPUMilli * requested / all,
+		MemoryMiB:  p.Total.MemoryMiB * requested / all,
+		StorageMiB: p.Total.StorageMiB * requested / all,
+	}
 }
 
 // defaults is like Of, but rounds down to half cores and whole GiB of memory, and never returns less CPU or memory than
 // a run gets by default.
 func (p GPUPart) defaults(r *model.Resources) Capacity {
+	const (
+		halfCore = 500  // in millicores
+		oneGiB   = 1024 // in MiB
+	)
 	part := p.Of(r)
-	return Capacity{max(part.CPUMilli/500*500, model.DefaultCPUMilli), max(part.MemoryMiB/1024*1024, model.DefaultMemoryMiB), part.StorageMiB}
+	return Capacity{
+		CPUMilli:   max(part.CPUMilli/halfCore*halfCore, model.DefaultCPUMilli),
+		MemoryMiB:  max(part.MemoryMiB/oneGiB*oneGiB, model.DefaultMemoryMiB),
+		StorageMiB: part.StorageMiB,
+	}
 }
 
 // Grant returns the resources that a run gets on the node, which is r with CPU and memory filled in if they're unset.
 func (p GPUPart) Grant(r model.Resources) model.Resources {
-	if r.CPUMilli == 0 || r.MemoryMiB == 0 {
-		defaults := p.defaults(&r)
-		// With unified memory, the limit must also cover the GPU memory that the run has asked for.
-		withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
-		defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))
-		r.CPUMilli = cmp.Or(r.CPUMilli, defaults.CPUMilli)
-		r.MemoryMiB = cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
+	if r.CPUMilli != 0 && r.MemoryMiB != 0 {
+		return r
 	}
+
+	// With unified memory, the memory limit must also cover the GPU memory that the run asked for.
+	defaults := p.defaults(&r)
+	withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
+	defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))
+
+	r.CPUMilli = cmp.Or(r.CPUMilli, defaults.CPUMilli)
+	r.MemoryMiB = cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
 	return r
 }
 
@@ -148,5 +174,6 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 // limits the number of victims, or else a request for one GPU and all cores would empty a node.
 func (p GPUPart) CanPreemptFrom(r *model.Resources, victims []*model.Run) bool {
 	granted := p.Grant(*r)
-	return p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted) || r.MayStopAll(victims)
+	withinPart := p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted)
+	return withinPart || r.MayStopAll(victims)
 }

@@ -45,20 +45,24 @@ type NodeSettings struct {
 }
 
 // SettingsOf returns the NodeSettings for n.
-func SettingsOf(n *model.Node) NodeSettings { return NodeSettings{n.Name, n.Labels, n.NoRuns} }
+func SettingsOf(n *model.Node) NodeSettings {
+	return NodeSettings{Name: n.Name, Labels: n.Labels, NoRuns: n.NoRuns}
+}
 
 // RuleProblems is the set of all problems that [NodeRule.Check] can return.
 const RuleProblems = NodeWithoutRuns | PoolForbidden | NotSelected
 
 // Check returns the reasons why the rule keeps a run off n.
 func (r NodeRule) Check(n NodeSettings) Problems {
-	problems := when(n.NoRuns, NodeWithoutRuns) | when(!r.allowsPool(n.Labels[label.Pool]), PoolForbidden)
+	pool := n.Labels[label.Pool]
+	problems := when(n.NoRuns, NodeWithoutRuns) | when(!r.allowsPool(pool), PoolForbidden)
 	if r.selector == "" {
 		return problems
 	}
 
 	selector, err := label.Parse(r.selector)
-	return problems | when(err != nil || !selector.Matches(n.Name, n.Labels), NotSelected)
+	selected := err == nil && selector.Matches(n.Name, n.Labels)
+	return problems | when(!selected, NotSelected)
 }
 
 // Allows reports whether the rule lets a run use n.
@@ -66,16 +70,21 @@ func (r NodeRule) Allows(n *model.Node) bool { return r.Check(SettingsOf(n)) == 
 
 // allowsPool reports whether the workspace can use the nodes in pool, which is empty for nodes that aren't in any.
 func (r NodeRule) allowsPool(pool string) bool {
-	return hasItem(r.pools, pool) || (r.pools == "" || hasItem(r.pools, label.Open)) && !hasItem(r.closed, pool)
+	if hasItem(r.pools, pool) {
+		return true
+	}
+	usesOpenNodes := r.pools == "" || hasItem(r.pools, label.Open)
+	return usesOpenNodes && !hasItem(r.closed, pool)
 }
 
 // hasItem reports whether a comma-separated list contains item.
 func hasItem(list, item string) bool {
 	for list != "" {
-		var first string
-		if first, list, _ = strings.Cut(list, ","); first == item {
+		first, rest, _ := strings.Cut(list, ",")
+		if first == item {
 			return true
 		}
+		list = rest
 	}
 	return false
 }
@@ -83,13 +92,14 @@ func hasItem(list, item string) bool {
 // Describe says why the rule keeps a run off n, in a phrase that follows the node's name. It returns "" if the run can
 // use the node.
 func (r NodeRule) Describe(n NodeSettings) string {
-	switch problems := r.Check(n); {
+	problems := r.Check(n)
+	switch {
+	case problems == 0:
+		return ""
 	case problems&NodeWithoutRuns != 0:
 		return "has runs disabled"
 	case problems&NotSelected != 0:
 		return "doesn't match --on " + r.selector
-	case problems == 0:
-		return ""
 	case r.pools == "":
 		return "is in pool " + n.Labels[label.Pool] + ", which is restricted to other workspaces"
 	}
@@ -107,11 +117,12 @@ func (r NodeRule) Limits(nodes []NodeSettings) string {
 	if problems&NotSelected != 0 {
 		parts = append(parts, "--on "+r.selector)
 	}
-
-	if problems&PoolForbidden != 0 && r.pools != "" {
-		parts = append(parts, "workspace pools: "+r.pools)
-	} else if problems&PoolForbidden != 0 {
-		parts = append(parts, "restricted pools: "+r.closed)
+	if problems&PoolForbidden != 0 {
+		if r.pools != "" {
+			parts = append(parts, "workspace pools: "+r.pools)
+		} else {
+			parts = append(parts, "restricted pools: "+r.closed)
+		}
 	}
 	if problems&NodeWithoutRuns != 0 {
 		parts = append(parts, "runs disabled on some nodes")
@@ -122,7 +133,8 @@ func (r NodeRule) Limits(nodes []NodeSettings) string {
 // ExplainNoNode says why the rule allows none of the nodes, and lists the labels or pools that they do have.
 func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	selected := slices.DeleteFunc(slices.Clone(nodes), func(n NodeSettings) bool { return r.Check(n)&NotSelected != 0 })
-	taking := slices.DeleteFunc(slices.Clone(selected), func(n NodeSettings) bool { return n.NoRuns })
+	enabled := slices.DeleteFunc(slices.Clone(selected), func(n NodeSettings) bool { return n.NoRuns })
+
 	which := "node"
 	if r.selector != "" {
 		which = "node matching --on " + r.selector
@@ -131,12 +143,12 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	switch {
 	case len(selected) == 0:
 		return fmt.Sprintf("no node matches --on %s; %s", r.selector, r.describeValues(nodes))
-	case len(taking) == 0:
+	case len(enabled) == 0:
 		return fmt.Sprintf("runs are disabled on every %s. Ask a cluster admin to add a node or run berth admin node set NODE --runs on", which)
 	case r.pools == "":
 		return fmt.Sprintf("every %s is in a pool restricted to other workspaces (%s). "+
 			"Ask a cluster admin for access: berth workspace set WORKSPACE --pools %s,POOL",
-			which, listValues(label.Pool, taking), label.Open)
+			which, listValues(label.Pool, enabled), label.Open)
 	}
 
 	return fmt.Sprintf("no %s is in the workspace's pools (%s); %s. Ask a cluster admin for access: berth workspace set WORKSPACE --pools POOL",
@@ -156,8 +168,9 @@ func (r NodeRule) describeValues(nodes []NodeSettings) string {
 	selector, _ := label.Parse(r.selector) // the selector is valid
 	var parts []string
 	for _, t := range selector {
-		part := fmt.Sprintf("known values for %s: %s", t.Key, listValues(t.Key, nodes))
-		if listValues(t.Key, nodes) == "" {
+		values := listValues(t.Key, nodes)
+		part := fmt.Sprintf("known values for %s: %s", t.Key, values)
+		if values == "" {
 			part = fmt.Sprintf("label %s isn't set on any node (%s)", t.Key, describeKeys(nodes))
 		}
 		if !slices.Contains(parts, part) {

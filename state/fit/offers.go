@@ -41,26 +41,25 @@ type sliceCounter map[model.Offer]int
 
 // offersOf returns a device's offers. A GPU's identical MIG slices are counted across calls, so the offer for the third
 // one has a Count of 3.
-func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
-	switch {
-	case d.Missing:
+func (c sliceCounter) offersOf(d *gpu.Device) []model.Offer {
+	if d.Missing || d.Unusable != "" {
 		return nil
-	case d.Unusable != "":
-	case d.Parent == "":
-		offers = append(offers, model.Offer{
+	}
+	if d.Parent == "" {
+		return []model.Offer{{
 			Kind:   model.OfferGPU,
 			GPU:    d.UUID,
 			Vendor: d.Vendor,
 			Name:   d.Type,
 			Amount: d.MemoryMiB,
-		})
-	default:
-		o := offerOfSlices(&d.Info)
-		c[withoutAmounts(o)]++
-		o.Count = c[withoutAmounts(o)]
-		offers = append(offers, o)
+		}}
 	}
-	return offers
+
+	o := offerOfSlices(&d.Info)
+	key := withoutAmounts(o)
+	c[key]++
+	o.Count = c[key]
+	return []model.Offer{o}
 }
 
 // offerOfSlices returns the offer for a MIG slice. It omits the slice's UUID, which can change when it's recreated.
@@ -75,11 +74,12 @@ func offerOfSlices(slice *gpu.Info) model.Offer {
 }
 
 func offersOfFacts(f *model.NodeFacts) []model.Offer {
-	offers := slices.DeleteFunc([]model.Offer{
+	offers := []model.Offer{
 		{Kind: model.OfferCPU, Amount: f.CPUMilli},
 		{Kind: model.OfferMemory, Amount: f.MemoryMiB},
 		{Kind: model.OfferStorage, Amount: max(f.StorageMiB, f.MaxStorageMiB)},
-	}, func(o model.Offer) bool { return o.Amount == 0 })
+	}
+	offers = slices.DeleteFunc(offers, func(o model.Offer) bool { return o.Amount == 0 })
 
 	if f.Sharing != "" {
 		offers = append(offers, model.Offer{Kind: model.OfferSharing, Name: f.Sharing})
@@ -119,11 +119,13 @@ func withoutAmounts(o model.Offer) model.Offer {
 func joinOffers(offers []model.Offer) (joined []model.Offer) {
 	positions := map[model.Offer]int{}
 	for _, o := range offers {
-		if at, ok := positions[withoutAmounts(o)]; ok {
-			joined[at].Amount, joined[at].Count = max(joined[at].Amount, o.Amount), max(joined[at].Count, o.Count)
+		key := withoutAmounts(o)
+		if at, ok := positions[key]; ok {
+			joined[at].Amount = max(joined[at].Amount, o.Amount)
+			joined[at].Count = max(joined[at].Count, o.Count)
 			continue
 		}
-		positions[withoutAmounts(o)] = len(joined)
+		positions[key] = len(joined)
 		joined = append(joined, o)
 	}
 	return joined
@@ -131,11 +133,13 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 
 // Accept returns the union of accepted and more. current lists everything that the worker offers right now. Of the
 // offers that aren't in it, at most maxPastOffers are kept.
-func Accept(accepted, more, present []model.Offer) []model.Offer {
-	isPresent := NewAccepted(present)
+func Accept(accepted, more, current []model.Offer) []model.Offer {
+	reported := NewAccepted(current).largest
+	union := joinOffers(slices.Concat(more, accepted))
+
 	past := 0
-	return slices.DeleteFunc(joinOffers(slices.Concat(more, accepted)), func(o model.Offer) bool {
-		if _, ok := isPresent.largest[withoutAmounts(o)]; ok {
+	return slices.DeleteFunc(union, func(o model.Offer) bool {
+		if _, ok := reported[withoutAmounts(o)]; ok {
 			return false
 		}
 		past++
@@ -177,7 +181,11 @@ func (a Accepted) Uncovered(offers []model.Offer) []model.Offer {
 	return slices.DeleteFunc(slices.Clone(offers), a.Covers)
 }
 
-// LimitFacts returns facts without the capacity and the settings that aren't accepted.
+func (a Accepted) coversAll(offers []model.Offer) bool {
+	return len(a.Uncovered(offers)) == 0
+}
+
+// LimitFacts returns f without any capacity or settings that haven't been accepted.
 func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
 	limit := func(kind model.OfferKind, amount int64) int64 {
 		if a.Covers(model.Offer{Kind: kind, Amount: amount}) {
@@ -186,23 +194,27 @@ func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
 		return a.largest[model.Offer{Kind: kind}].Amount
 	}
 
-	f.CPUMilli, f.MemoryMiB = limit(model.OfferCPU, f.CPUMilli), limit(model.OfferMemory, f.MemoryMiB)
-	f.StorageMiB, f.MaxStorageMiB = limit(model.OfferStorage, f.StorageMiB), limit(model.OfferStorage, f.MaxStorageMiB)
+	f.CPUMilli = limit(model.OfferCPU, f.CPUMilli)
+	f.MemoryMiB = limit(model.OfferMemory, f.MemoryMiB)
+	f.StorageMiB = limit(model.OfferStorage, f.StorageMiB)
+	f.MaxStorageMiB = limit(model.OfferStorage, f.MaxStorageMiB)
+
 	if !a.Covers(model.Offer{Kind: model.OfferSharing, Name: f.Sharing}) {
 		f.Sharing = ""
 	}
 	if f.OnFault == model.FaultObserve && !a.Covers(model.Offer{Kind: model.OfferFaultyGPUs}) {
 		f.OnFault = model.FaultExclude
 	}
-
-	f.RefusesMemberImages = f.RefusesMemberImages || !a.Covers(model.Offer{Kind: model.OfferMemberImages})
+	if !a.Covers(model.Offer{Kind: model.OfferMemberImages}) {
+		f.RefusesMemberImages = true
+	}
 	return f
 }
 
 // LimitShares returns the accepted shares, each restricted to the workspaces that it was accepted for.
 func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 	for _, s := range shares {
-		if len(a.Uncovered(offersOfShare(&s))) == 0 {
+		if a.coversAll(offersOfShare(&s)) {
 			limited = append(limited, s)
 			continue
 		}
@@ -211,7 +223,10 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 		offered := s.Workspaces
 		s.Workspaces = nil
 		for _, o := range a.offers {
-			if o.Kind == model.OfferShare && o.Name == s.Name && (len(offered) == 0 || slices.Contains(offered, o.Workspace)) {
+			if o.Kind != model.OfferShare || o.Name != s.Name {
+				continue
+			}
+			if len(offered) == 0 || slices.Contains(offered, o.Workspace) {
 				s.Workspaces = append(s.Workspaces, o.Workspace)
 			}
 		}
@@ -231,7 +246,12 @@ func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 	// Count the previously accepted devices first, so that they're the ones that fit within the accepted count.
 	for _, wasUnaccepted := range []bool{false, true} {
 		for _, d := range devices {
-			if d.Unaccepted == wasUnaccepted && len(a.Uncovered(existing.offersOf(d))) > 0 {
+			if d.Unaccepted != wasUnaccepted {
+				continue
+			}
+
+			offers := existing.offersOf(d)
+			if !a.coversAll(offers) {
 				uncovered[d.UUID] = true
 			}
 		}

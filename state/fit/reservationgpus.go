@@ -16,20 +16,27 @@ import (
 // few nodes as possible, and then prefers the GPUs with the lowest choiceCost.
 func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time) (uuids []string) {
 	var stopped stops
-	for nodes = slices.Clone(nodes); len(uuids) < count && len(nodes) > 0; {
-		best := 0
-		bestChoice := choice{}
+	nodes = slices.Clone(nodes)
+	for len(uuids) < count && len(nodes) > 0 {
+		// Find the node that provides the most of the missing GPUs, at the lowest cost.
+		var best choice
+		bestNode := 0
 		for i := range nodes {
 			n := min(count-len(uuids), len(nodes[i].GPUs))
-			if n < len(bestChoice.uuids) {
+			if n < len(best.uuids) {
 				continue
 			}
-			if c := nodes[i].choose(r, n, stopped, now); n > len(bestChoice.uuids) || c.cost.compare(bestChoice.cost) < 0 {
-				best = i
-				bestChoice = c
+
+			c := nodes[i].choose(r, n, stopped, now)
+			if n > len(best.uuids) || c.cost.compare(best.cost) < 0 {
+				best = c
+				bestNode = i
 			}
 		}
-		uuids, stopped, nodes = append(uuids, bestChoice.uuids...), stopped.with(bestChoice.stops), slices.Delete(nodes, best, best+1)
+
+		uuids = append(uuids, best.uuids...)
+		stopped = stopped.with(best.stops)
+		nodes = slices.Delete(nodes, bestNode, bestNode+1)
 	}
 	return uuids
 }
@@ -37,16 +44,19 @@ func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time
 // PreferGPUs narrows nodes down to the preferred GPUs. If fewer than count of those are free, it returns nodes
 // unchanged.
 func PreferGPUs(nodes []FreeNode, preferred []string, count int) []FreeNode {
+	notPreferred := func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) }
+
 	var narrowed []FreeNode
-	for _, h := range nodes {
-		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
-		count -= len(h.GPUs)
-		if len(h.GPUs) > 0 {
-			narrowed = append(narrowed, h)
+	found := 0
+	for _, node := range nodes {
+		node.GPUs = slices.DeleteFunc(slices.Clone(node.GPUs), notPreferred)
+		found += len(node.GPUs)
+		if len(node.GPUs) > 0 {
+			narrowed = append(narrowed, node)
 		}
 	}
 
-	if count > 0 {
+	if found < count {
 		return nodes
 	}
 	return narrowed
@@ -98,12 +108,21 @@ type choiceCost struct {
 }
 
 func (c choiceCost) compare(o choiceCost) int {
-	return cmp.Or(compareBools(c.away, o.away), cmp.Compare(c.lostWork, o.lostWork),
-		cmp.Compare(c.taken, o.taken), cmp.Compare(c.added, o.added), cmp.Compare(c.idle, o.idle))
+	return cmp.Or(
+		compareBools(c.away, o.away),
+		cmp.Compare(c.lostWork, o.lostWork),
+		cmp.Compare(c.taken, o.taken),
+		cmp.Compare(c.added, o.added),
+		cmp.Compare(c.idle, o.idle),
+	)
 }
 
 func (c choiceCost) plus(o choiceCost) choiceCost {
-	return choiceCost{c.away, c.lostWork + o.lostWork, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
+	c.lostWork += o.lostWork
+	c.taken += o.taken
+	c.added += o.added
+	c.idle += o.idle
+	return c
 }
 
 // gpuOption is a GPU and what it would cost to choose it.
@@ -122,37 +141,45 @@ type choice struct {
 
 // choose picks count of the node's GPUs. stopped holds the stops that other nodes' GPUs already require, which cost
 // nothing extra.
-func (h *FreeNode) choose(r *model.Reservation, n int, stopped stops, now time.Time) (c choice) {
+func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now time.Time) (c choice) {
+	// Rank the GPUs, starting with those that no run has to be stopped for.
 	var options []gpuOption
-	for _, g := range h.GPUs {
-		options = append(options, h.newOption(r, g, now))
+	for _, g := range n.GPUs {
+		options = append(options, n.newOption(r, g, now))
 	}
 	slices.SortStableFunc(options, func(a, b gpuOption) int {
 		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
 	})
 
-	node := &model.ReservedHost{}
-	for _, o := range freedBy(options, chooseStops(options, stopped, n))[:n] {
+	// Stop as little as possible, and take the best of the GPUs that are free then.
+	free := freedBy(options, chooseStops(options, stopped, count))
+	reserved := &model.ReservedHost{}
+	for _, o := range free[:count] {
 		c.cost = c.cost.plus(o.cost)
-		node.GPUs = append(node.GPUs, o.UUID)
-		node.CPUMilli += o.Portion.CPUMilli
-		node.MemoryMiB += o.Portion.MemoryMiB
+		reserved.GPUs = append(reserved.GPUs, o.UUID)
+		reserved.CPUMilli += o.Portion.CPUMilli
+		reserved.MemoryMiB += o.Portion.MemoryMiB
 	}
 
-	with := h.Calendar
-	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, node})
-	SortBookings(with.Bookings)
+	// The reserved CPU and memory can displace more runs, so find the actual stops by comparing the calendar with and
+	// without the reservation.
+	booked := n.Calendar
+	booked.Bookings = append(slices.Clone(booked.Bookings), Booking{Reservation: r, Host: reserved})
+	SortBookings(booked.Bookings)
+	stopsAfter := n.stopsFor(&booked, now)
+	stopsBefore := n.stopsFor(&n.Calendar, now)
 
-	// The reserved cores and memory can need further stops.
-	c.uuids, c.stops = node.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
-	c.cost.away, c.cost.lostWork = h.IsAway, c.stops.lostWork()
+	c.uuids = reserved.GPUs
+	c.stops = stopsAfter.without(stopsBefore).without(stopped)
+	c.cost.away = n.IsAway
+	c.cost.lostWork = c.stops.lostWork()
 	return c
 }
 
 // stopsFor returns the stops that the reservations in c would require on this node.
-func (h *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
+func (n *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
 	for _, d := range c.Displacements(now) {
-		all = all.with(stops{h.Stops[d.Run]})
+		all = all.with(stops{n.Stops[d.Run]})
 	}
 	return all
 }
@@ -162,13 +189,17 @@ func SortBookings(all []Booking) {
 	slices.SortStableFunc(all, func(a, b Booking) int { return a.From.Compare(b.From) })
 }
 
-func (h *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
+// newOption works out what it would cost to give g to the reservation r.
+func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
 	o := gpuOption{FreeGPU: g}
 	start := latest(r.From, now)
 	busyUntil := now
-	for _, run := range h.Runs {
+	for _, run := range n.Runs {
+		if !slices.Contains(run.GPUs, g.UUID) {
+			continue
+		}
+
 		switch {
-		case !slices.Contains(run.GPUs, g.UUID):
 		case run.isStoppedBy(start):
 			busyUntil = latest(busyUntil, run.StopsAt)
 		case !run.livesAt(start, now):
@@ -177,19 +208,21 @@ func (h *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 			o.cost.taken = 1
 			busyUntil = start
 		default:
-			o.inTheWay = o.inTheWay.with(stops{h.Stops[run.Run]})
+			o.inTheWay = o.inTheWay.with(stops{n.Stops[run.Run]})
 			busyUntil = start
 		}
 	}
 
-	for _, b := range h.Bookings { // before another reservation, the GPU takes only runs with an end anyway
+	// Time before another reservation isn't wasted, since the GPU can only take runs that finish in time anyway.
+	for _, b := range n.Bookings {
 		if slices.Contains(b.Host.GPUs, g.UUID) {
 			busyUntil = latest(busyUntil, b.Until)
 		}
 	}
-
 	o.cost.idle = max(0, start.Sub(busyUntil))
-	if !slices.ContainsFunc(r.Hosts, func(node model.ReservedHost) bool { return slices.Contains(node.GPUs, g.UUID) }) {
+
+	hasGPU := func(reserved model.ReservedHost) bool { return slices.Contains(reserved.GPUs, g.UUID) }
+	if !slices.ContainsFunc(r.Hosts, hasGPU) {
 		o.cost.added = 1
 	}
 	return o
@@ -213,7 +246,8 @@ func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	added := all.without(earlier)
 	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
 	for _, stop := range added {
-		if rest := all.without(stops{stop}); len(freedBy(options, rest)) >= n {
+		rest := all.without(stops{stop})
+		if len(freedBy(options, rest)) >= n {
 			all = rest
 		}
 	}
@@ -232,9 +266,13 @@ func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 			continue
 		}
 
-		freed := int64(min(len(freedBy(options, stopped.with(next))), n) - free)
-		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed) // two fractions, cross-multiplied
-		if best == nil || cmp.Or(byWorkPerGPU, cmp.Compare(bestFreed, freed)) < 0 {
+		freeAfter := len(freedBy(options, stopped.with(next)))
+		freed := int64(min(freeAfter, n) - free)
+
+		// Compare the two ratios of lost work to freed GPUs by cross-multiplying.
+		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed)
+		better := byWorkPerGPU < 0 || (byWorkPerGPU == 0 && freed > bestFreed)
+		if best == nil || better {
 			best = next
 			bestFreed = freed
 		}

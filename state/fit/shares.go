@@ -25,8 +25,8 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	for i, m := range mounts {
 		names[i] = m.Name
 	}
-
 	slices.Sort(names)
+
 	s := Shares{names: strings.Join(names, " ")}
 	if w != nil {
 		s.workspace = w.ID
