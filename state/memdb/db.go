@@ -11,28 +11,26 @@ import (
 	"sync/atomic"
 )
 
-// DB is a database: the latest version of all tables, and signals for the goroutines that wait
-// for a change.
+// DB is a database. It holds the latest version of all tables, and lets goroutines wait for changes.
 type DB struct {
 	schema    *Schema
 	current   atomic.Pointer[Txn]
 	closed    chan struct{}
-	changed   []signal     // one for each table, at the position of its primary index in Txn.trees
-	spareUndo []undoRecord // memory for the undo log of the next transaction
+	changed   []signal     // one per table, at the position of its primary index in Txn.trees
+	spareUndo []undoRecord // buffer that the next transaction reuses for its undo log
 }
 
-// signal has a channel that the next commit closes if it has changed the table; nil while no
-// goroutine waits.
+// signal holds a channel that's closed by the next commit that changes a table. It's nil while nobody is waiting.
 type signal struct{ atomic.Pointer[chan struct{}] }
 
-// maxSpareUndo is the largest undo log whose memory is used again. An entry with many
-// placements needs less.
+// maxSpareUndo is the capacity of the largest undo log that's kept for reuse. It's enough even for a log entry with
+// many placements.
 const maxSpareUndo = 1 << 15
 
 // Read returns the latest committed version of all tables.
 func (db *DB) Read() *Txn { return db.current.Load() }
 
-// Begin starts a transaction. Readers don't see its writes before Commit.
+// Begin starts a transaction. Readers don't see its writes until it's committed.
 func (db *DB) Begin() *Txn {
 	t := db.current.Load().Fork()
 	t.undo = db.spareUndo
@@ -40,13 +38,15 @@ func (db *DB) Begin() *Txn {
 	return t
 }
 
-// Commit shows the writes of a transaction to readers, and wakes the goroutines that wait
-// for the written tables. The transaction is read-only afterwards.
+// Commit makes a transaction's writes visible to readers, and wakes the goroutines that are waiting for the changed
+// tables. The transaction is read-only afterward.
 func (db *DB) Commit(t *Txn) {
+	// Freeze the trees, so that later writes copy their nodes.
 	for i := range t.trees {
 		t.trees[i].owner = nil
 	}
 
+	// Keep the undo log's memory for the next transaction.
 	t.DiscardUndo()
 	t.packOldRows()
 	if cap(t.undo) <= maxSpareUndo {
@@ -65,19 +65,19 @@ func (db *DB) Commit(t *Txn) {
 	}
 }
 
-// Close wakes all goroutines that wait for a change: another database has taken the place
-// of this one, which can still be read.
+// Close wakes all goroutines that are waiting for a change. Call it when another database has replaced this one. A
+// closed database can still be read.
 func (db *DB) Close() { close(db.closed) }
 
-// Wait blocks until one of the tables has changed since a version, the database is closed, or ctx ends. Wait returns an
-// error only if ctx ends.
+// Wait blocks until one of the tables has changed since the given version, the database is closed, or ctx is done. It
+// returns an error only in the last case.
 func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 	cases := []reflect.SelectCase{receiveFrom(ctx.Done()), receiveFrom(db.closed)}
 	for _, table := range tables {
 		cases = append(cases, receiveFrom(db.changed[db.firstTree(table)].channel()))
 	}
 
-	// Check after getting the channels: an earlier commit doesn't close these channels, so select would miss it.
+	// A commit that happened before we got the channels won't close them, so check for one now.
 	if db.Changed(since, tables...) {
 		return nil
 	}
@@ -87,8 +87,8 @@ func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 	return nil
 }
 
-// Changed reports whether one of the tables has changed since a version. A write that was
-// rolled back counts as a change.
+// Changed reports whether one of the tables has changed since the given version. A write that was rolled back counts as
+// a change.
 func (db *DB) Changed(since *Txn, tables ...string) bool {
 	now := db.Read()
 	return slices.ContainsFunc(tables, func(table string) bool {
@@ -97,11 +97,13 @@ func (db *DB) Changed(since *Txn, tables ...string) bool {
 	})
 }
 
+// firstTree returns the position of a table's primary index in Txn.trees.
 func (db *DB) firstTree(table string) int {
 	first, _ := db.schema.byName[table].treeRange()
 	return first
 }
 
+// channel returns the channel that the next change closes, creating it if necessary.
 func (s *signal) channel() <-chan struct{} {
 	for {
 		if waiting := s.Load(); waiting != nil {
@@ -115,15 +117,15 @@ func receiveFrom(c <-chan struct{}) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
 }
 
-// Schema is the set of tables of a database. A table belongs to one schema.
+// Schema is the set of tables in a database. A table can belong to only one schema.
 type Schema struct {
-	saved  []AnyTable // in the order of a snapshot file
+	saved  []AnyTable // in the order in which they appear in snapshots
 	byName map[string]AnyTable
-	trees  int // one for each index of each table
+	trees  int // total number of indexes in all tables
 }
 
-// NewSchema makes a schema. Snapshot files hold the saved tables in this order. They
-// don't hold the derived tables, whose rows are computed from those of other tables.
+// NewSchema returns a schema with the given tables. Snapshots contain the saved tables, in this order. They leave out
+// the derived tables, whose rows are computed from other tables.
 func NewSchema(saved, derived []AnyTable) *Schema {
 	s := &Schema{saved: saved, byName: map[string]AnyTable{}}
 	for _, t := range slices.Concat(saved, derived) {
@@ -133,7 +135,7 @@ func NewSchema(saved, derived []AnyTable) *Schema {
 	return s
 }
 
-// NewDB makes an empty database.
+// NewDB returns an empty database.
 func (s *Schema) NewDB() *DB {
 	db := &DB{schema: s, closed: make(chan struct{}), changed: make([]signal, s.trees)}
 	db.current.Store(&Txn{trees: make([]tree, s.trees), packer: &packer{compressors: map[AnyTable]*compressor{}}})

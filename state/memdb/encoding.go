@@ -2,9 +2,9 @@ package memdb
 
 import "github.com/fxamacker/cbor/v2"
 
-// Rows and log entries have one encoding, deterministic CBOR: equal values have equal
-// bytes. Empty collections have one form. The decoder refuses unknown fields and duplicate
-// keys, so that no data is lost silently.
+// Rows and log entries are both encoded as deterministic CBOR, so equal values produce equal bytes. Nil and empty
+// collections are encoded the same way. The decoder rejects unknown fields and duplicate keys, so that data is never
+// lost silently.
 var (
 	encoder = must(encodeOptions().EncMode())
 	decoder = must(cbor.DecOptions{
@@ -13,24 +13,24 @@ var (
 		MaxArrayElements:  maxElements,
 		MaxMapPairs:       maxElements,
 		MaxNestedLevels:   maxDepth,
-		// Accept invalid UTF-8: the error text of a container may hold any bytes, and a decoding error would stop the
+		// Accept invalid UTF-8. A container's error message can contain any bytes, and a decoding error would stop the
 		// server.
 		UTF8: cbor.UTF8DecodeInvalid,
 	}.DecMode())
 )
 
-// The encoder has no limits. Those of the decoder are far above what a request of 1 MiB
-// can hold, since a log entry that can't be decoded stops every server. The decoder counts
-// the elements that are there before it allocates memory for them.
+// The encoder has no limits, and a log entry that can't be decoded stops every server. So the decoder's limits are far
+// above what fits in a 1 MiB request. That's safe, because it checks that the elements are really there before it
+// allocates memory for them.
 const (
 	maxElements = 16 << 20
 	maxDepth    = 256
 )
 
-// Marshal encodes a row, or the content of a log entry.
+// Marshal encodes a row or the contents of a log entry.
 func Marshal(v any) ([]byte, error) { return encoder.Marshal(v) }
 
-// Unmarshal decodes what Marshal has encoded.
+// Unmarshal decodes data that was produced by Marshal.
 func Unmarshal(data []byte, v any) error { return decoder.Unmarshal(data, v) }
 
 func encodeOptions() cbor.EncOptions {
@@ -42,7 +42,7 @@ func encodeOptions() cbor.EncOptions {
 
 func must[T any](v T, err error) T {
 	if err != nil {
-		panic(err) // the options are constants: every test would show a wrong one
+		panic(err) // the options are constant, so any test would catch a bad one
 	}
 	return v
 }

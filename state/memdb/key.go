@@ -5,12 +5,15 @@ import (
 	"strings"
 )
 
-// keySize is enough for nearly all keys: three UUIDs and a number.
+// keySize is the size of the stack buffers that keys are built in. It fits three UUIDs and a number, which is enough
+// for nearly all keys.
 const keySize = 128
 
-// Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of another with as many parts: a
-// zero byte ends a text, numbers are big-endian, and a []byte part must itself be a result of Key. Different parts of the
-// same types never give the same key.
+// Key joins parts into an index key. A string is terminated by a zero byte, a uint64 is big-endian, and a []byte must
+// itself be a result of Key.
+//
+// Keys sort in the same order as their parts, and no key is a prefix of another key with the same number of parts.
+// Different values of the same types never produce the same key.
 func Key(parts ...any) []byte {
 	var onStack [keySize]byte
 	key := appendKey(onStack[:0], parts)
@@ -27,19 +30,20 @@ func appendKey(b []byte, parts []any) []byte {
 		case uint64:
 			b = binary.BigEndian.AppendUint64(b, p)
 		default:
-			// The message doesn't contain p: that would make all parts of all keys escape to the heap.
+			// Including p in the message would make every key part escape to the heap.
 			panic("memdb: key parts must be strings, bytes or uint64")
 		}
 	}
 	return b
 }
 
-// appendText appends a text without its zero bytes, which would end it. 0x00 becomes 0x01 0x01, and 0x01 becomes 0x01
-// 0x02, so that texts keep their order.
+// appendText appends text with its zero bytes escaped, since they would terminate it. 0x00 becomes 0x01 0x01, and 0x01
+// becomes 0x01 0x02, which preserves the sort order.
 func appendText(b []byte, text string) []byte {
 	if strings.IndexByte(text, 0) < 0 && strings.IndexByte(text, 1) < 0 {
 		return append(b, text...)
 	}
+
 	for _, c := range []byte(text) {
 		if c <= 1 {
 			b = append(b, 1)
@@ -50,7 +54,7 @@ func appendText(b []byte, text string) []byte {
 	return b
 }
 
-// KeyIf returns the joined key, or nil if the row doesn't belong into the index.
+// KeyIf returns Key(parts...) if indexed is true. Otherwise it returns nil, which leaves the row out of the index.
 func KeyIf(indexed bool, parts ...any) []byte {
 	if !indexed {
 		return nil

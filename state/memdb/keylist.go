@@ -2,18 +2,23 @@ package memdb
 
 import "slices"
 
-// keyList has the sorted keys of a tree's node. They are in one text, with their common beginning only once, because a
-// text for each key would take more memory than the packed rows. A keyList never changes.
+// keyList is an immutable list of a tree node's keys, in sorted order. They're stored in a single string, with their
+// common prefix only once, because a string for each key would take more memory than the packed rows do.
 type keyList struct {
-	text string   // the common beginning, and then the rest of each key
-	ends []uint32 // in text: of the common beginning, and of each key; nil: there are no keys
+	// text is the common prefix, followed by the rest of each key.
+	text string
+
+	// ends holds the offsets in text at which the prefix and each key end. It's nil if there are no keys.
+	ends []uint32
 }
 
+// newKeyList returns a list of keys, which must be sorted.
 func newKeyList(keys []string) keyList {
 	if len(keys) == 0 {
 		return keyList{}
 	}
 
+	// The keys are sorted, so a prefix that the first and the last one share is common to all.
 	first := keys[0]
 	last := keys[len(keys)-1]
 	common := 0
@@ -40,14 +45,17 @@ func lengthOf(text []byte) uint32 { return uint32(len(text)) } // #nosec G115 --
 
 func (l keyList) len() int { return max(0, len(l.ends)-1) }
 
+// common returns the prefix that all keys share. The list must not be empty.
 func (l keyList) common() string { return l.text[:l.ends[0]] }
 
+// rest returns key i without the common prefix.
 func (l keyList) rest(i int) string { return l.text[l.ends[i]:l.ends[i+1]] }
 
 func (l keyList) appendKey(to []byte, i int) []byte {
 	return append(append(to, l.common()...), l.rest(i)...)
 }
 
+// all returns the whole keys, in a slice with spare capacity for one more.
 func (l keyList) all() []string {
 	var text []byte
 	for i := range l.len() {
@@ -62,7 +70,7 @@ func (l keyList) all() []string {
 	return keys
 }
 
-// cutCommon returns a key without the common beginning; ok is false if the key doesn't have it.
+// cutCommon returns key without the common prefix. ok is false if key doesn't start with it, or if the list is empty.
 func (l keyList) cutCommon(key []byte) (rest []byte, ok bool) {
 	if l.ends == nil || len(key) < len(l.common()) || string(key[:l.ends[0]]) != l.common() {
 		return nil, false
@@ -70,10 +78,11 @@ func (l keyList) cutCommon(key []byte) (rest []byte, ok bool) {
 	return key[l.ends[0]:], true
 }
 
-// find returns the position of a key, or the position where it would be inserted.
+// find returns the position of key, or the position at which it would be inserted, and whether it was found.
 func (l keyList) find(key []byte) (at int, ok bool) {
 	rest, ok := l.cutCommon(key)
 	if !ok {
+		// Without the common prefix, key sorts either before or after all the keys.
 		if l.ends == nil || string(key) < l.common() {
 			return 0, false
 		}
@@ -90,12 +99,13 @@ func (l keyList) find(key []byte) (at int, ok bool) {
 	return at, at < l.len() && l.rest(at) == string(rest)
 }
 
-// with returns the list with a further key at a position.
+// with returns a copy of the list with key inserted at the given position.
 func (l keyList) with(at int, key []byte) keyList {
 	rest, ok := l.cutCommon(key)
 	if !ok {
 		return newKeyList(slices.Insert(l.all(), at, string(key)))
 	}
+
 	ends := make([]uint32, len(l.ends)+1)
 	copy(ends, l.ends[:at+1])
 	for i, end := range l.ends[at:] {
@@ -104,7 +114,7 @@ func (l keyList) with(at int, key []byte) keyList {
 	return keyList{l.text[:l.ends[at]] + string(rest) + l.text[l.ends[at]:], ends}
 }
 
-// without returns the list without the key at a position.
+// without returns a copy of the list without the key at the given position.
 func (l keyList) without(at int) keyList {
 	if l.len() == 1 {
 		return keyList{}

@@ -10,42 +10,45 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Rows that are rarely read, such as those of ended jobs, are "cold" (Table.IsCold). The newest cold rows stay as they are.
-// Older ones are packed: encoded as in a snapshot, and compressed. A packed row takes about a tenth of the memory, and
-// a read decodes a new copy of it in about 15 µs. Packing changes no version of the tables.
+// Rows that are rarely read, such as those of finished jobs, are called cold (see Table.IsCold). The newest cold rows
+// are left as they are. Older ones are packed: encoded as in a snapshot, and then compressed. A packed row takes about
+// a tenth of the memory, and reading it decodes a fresh copy in about 15µs. Packing doesn't change the contents of any
+// version of the tables.
 
-// UnpackedRows is the number of cold rows in a database that aren't packed yet. Only tests change it. With 0, each read
-// returns a new copy, so that tests find code that compares rows by their addresses.
+// UnpackedRows is how many of a database's newest cold rows are left unpacked. Only tests change it. When it's 0, every
+// read returns a fresh copy, which exposes code that compares rows by pointer.
 var UnpackedRows = 4096
 
-// coldRow stands for a cold row in all indexes of its table.
+// coldRow stands in for a cold row in all of its table's indexes.
 type coldRow[T any] struct {
-	whole  atomic.Pointer[T] // nil: the row is packed; packed is set before
+	// whole is the row itself, or nil once it's packed. packed is set before whole is cleared.
+	whole  atomic.Pointer[T]
 	packed packedRow
 }
 
-// packedRow is a part of a block.
+// packedRow locates a compressed row within a block.
 type packedRow struct {
 	block      *block
 	first, end uint32
 }
 
-// block has packed rows of one table. Those resemble each other, so the first row is the dictionary for compressing all. A
-// block stays in memory as long as one of its rows.
+// block holds packed rows from one table. They resemble each other, so the first row serves as the compression
+// dictionary for all of them. A block stays in memory as long as any of its rows does.
 type block struct {
 	dict *s2.Dict
-	data []byte // the compressor fills it from the front, while others read the earlier rows
+	data []byte // the compressor fills this from the front, while readers use the earlier rows
 }
 
 const blockSize = 32 << 10
 
-// decodedRow is a copy of a packed row.
+// decodedRow is a decoded copy of a packed row.
 type decodedRow[T any] struct {
 	of  *coldRow[T]
 	row T
 }
 
-// loadCold returns a cold row. It keeps the latest copy, because the functions that describe a job each look up its rows.
+// loadCold returns a cold row, decoding it if necessary. The last decoded row is cached, because describing a job
+// involves several functions that each look up the same rows.
 func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	if row := c.whole.Load(); row != nil {
 		return row
@@ -63,7 +66,7 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	return &decoded.row
 }
 
-// encoded returns a packed row as a snapshot file has it.
+// encoded returns the row as it's encoded in a snapshot.
 func (p packedRow) encoded() []byte {
 	data, err := p.decompress()
 	if err != nil {
@@ -76,12 +79,13 @@ func (p packedRow) decompress() ([]byte, error) {
 	return p.block.dict.Decode(nil, p.block.data[p.first:p.end])
 }
 
+// holds reports whether p decompresses to row.
 func (p packedRow) holds(row []byte) bool {
 	data, err := p.decompress()
 	return err == nil && bytes.Equal(data, row)
 }
 
-// toStored returns a row in the form in which the indexes have it.
+// toStored returns row in the form that the indexes store: wrapped in a coldRow if it's cold, and otherwise unchanged.
 func (t *Table[T]) toStored(row any) (stored any, isCold bool) {
 	if t.IsCold == nil || !t.IsCold(row.(*T)) {
 		return row, false
@@ -91,7 +95,7 @@ func (t *Table[T]) toStored(row any) (stored any, isCold bool) {
 	return cold, true
 }
 
-// load is the reverse of toStored. stored may be nil.
+// load is the inverse of toStored. It returns nil if stored is nil.
 func (t *Table[T]) load(stored any) *T {
 	if cold, ok := stored.(*coldRow[T]); ok {
 		return t.loadCold(cold)
@@ -100,6 +104,7 @@ func (t *Table[T]) load(stored any) *T {
 	return row
 }
 
+// loadAny is like load, but returns an untyped nil for a missing row.
 func (t *Table[T]) loadAny(stored any) any {
 	if stored == nil {
 		return nil
@@ -107,7 +112,7 @@ func (t *Table[T]) loadAny(stored any) any {
 	return t.load(stored)
 }
 
-// encode returns a stored row as a snapshot file has it.
+// encode returns a stored row as it's encoded in a snapshot.
 func (t *Table[T]) encode(stored any) ([]byte, error) {
 	if cold, ok := stored.(*coldRow[T]); ok && cold.whole.Load() == nil {
 		return cold.packed.encoded(), nil
@@ -115,8 +120,9 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 	return Marshal(t.load(stored))
 }
 
-// ScanMentioning is Scan without the cold rows whose encoding contains none of some texts. It only decompresses those rows,
-// and doesn't decode them. The caller must still check each row. The result doesn't depend on which rows are packed already.
+// ScanMentioning is like Scan, but skips cold rows whose encoding contains none of the given strings. That's faster,
+// because the skipped rows are only decompressed, not decoded. The caller must still check each row that it gets. The
+// result doesn't depend on which rows have been packed so far.
 func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		for stored := range from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil) {
@@ -127,15 +133,17 @@ func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index strin
 	})
 }
 
+// mayMention returns false only if stored is a cold row that's known to contain none of texts.
 func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 	if _, cold := stored.(*coldRow[T]); !cold {
 		return true
 	}
+
 	data, err := t.encode(stored)
 	return err != nil || slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(data, []byte(text)) })
 }
 
-// pack packs a cold row, unless the latest version of the tables has another row with its id.
+// pack packs a cold row, unless it has been replaced or deleted in the latest version of the tables.
 func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 	cold := stored.(*coldRow[T])
 	row := cold.whole.Load()
@@ -148,7 +156,8 @@ func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 		return
 	}
 
-	// Snapshots are written from the packed row, so a fault of the compression would be for ever.
+	// Snapshots are written from the packed form, so a compression bug would corrupt the row permanently. Drop the
+	// original only after checking that it decompresses correctly.
 	if cold.packed = with.compress(data); cold.packed.holds(data) {
 		cold.whole.Store(nil)
 	}
@@ -156,10 +165,15 @@ func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 
 // compressor fills the blocks of one table.
 type compressor struct {
+	// latest is the row that was compressed last. The next one goes right after it.
 	latest packedRow
-	dict   *s2.Dict // a copy of that of the latest block, since compressing adds a table of 32 KiB to a dictionary
+
+	// dict is a private copy of the current block's dictionary. Compressing adds a 32 KiB table to a dictionary, which
+	// the block shouldn't have to keep.
+	dict *s2.Dict
 }
 
+// compress adds an encoded row to the current block, or to a new one if it doesn't fit.
 func (c *compressor) compress(row []byte) packedRow {
 	var data []byte
 	if c.dict != nil {
@@ -177,19 +191,20 @@ func (c *compressor) compress(row []byte) packedRow {
 	return c.latest
 }
 
-// packer has the cold rows that aren't packed yet, oldest first. All versions of a database share one packer, and only
-// the goroutine that commits uses it.
+// packer tracks the cold rows that haven't been packed yet. All versions of a database share one packer, and only the
+// goroutine that commits uses it.
 type packer struct {
-	waiting     []writtenRow
+	waiting     []writtenRow // oldest first
 	compressors map[AnyTable]*compressor
 }
 
+// writtenRow is a cold row that's waiting to be packed.
 type writtenRow struct {
 	table  AnyTable
 	stored any
 }
 
-// packOldRows packs all cold rows but the newest. Rows that readers don't see yet can be packed too.
+// packOldRows packs all but the newest UnpackedRows cold rows. It can also be called before the transaction commits.
 func (t *Txn) packOldRows() {
 	p := t.packer
 	p.waiting = append(p.waiting, t.coldRows...)

@@ -5,10 +5,11 @@ import (
 	"iter"
 )
 
-// The methods in this file answer questions about many rows without reading them all.
+// The functions in this file answer questions about many rows without reading all of them.
 
-// withPrefix returns the range of the keys that begin with a prefix.
+// withPrefix returns the range of keys that start with prefix.
 func withPrefix(prefix []byte) keyRange {
+	// The range ends at the prefix with its last byte incremented, after dropping any trailing 0xff bytes.
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] < 0xff {
 			until := bytes.Clone(prefix[:i+1])
@@ -34,16 +35,17 @@ func ScanBelow[T any](t *Table[T], from Reader, index string, key ...any) iter.S
 // Search is ScanBackward for the rows whose next part of the key contains a text. It reads only the keys of the other rows.
 func Search[T any](t *Table[T], from Reader, index, text string, prefix ...any) iter.Seq[*T] {
 	r := withPrefix(Key(prefix...)).backward()
+
 	var key []byte
 	return t.loadAll(from.Tables().scan(t.tree(index), r, func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
-		part, _, _ := bytes.Cut(key[len(r.from):], []byte{0}) // a zero byte ends each text
+		part, _, _ := bytes.Cut(key[len(r.from):], []byte{0}) // strings end with a zero byte
 		return bytes.Contains(part, []byte(text))
 	}))
 }
 
-// ScanByID returns the rows of an index for whose id isWanted returns true. It reads only the keys of the other rows, which
-// must end with another text and the id.
+// ScanByID returns the rows in an index whose ID satisfies wanted. For all other rows, it reads just the key. The
+// index's keys must end with two strings, the second of which is the ID.
 func ScanByID[T any](t *Table[T], from Reader, index string, isWanted func(id string) bool) iter.Seq[*T] {
 	var key []byte
 	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{}, func(keys keyList, at int) bool {
@@ -53,7 +55,7 @@ func ScanByID[T any](t *Table[T], from Reader, index string, isWanted func(id st
 	}))
 }
 
-// Count returns the number of rows whose key begins with these parts. It takes one step for about 32 rows.
+// Count returns the number of rows whose key starts with prefix. It counts a whole leaf, or about 32 rows, at a time.
 func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 	from.Tables().trees[t.tree(index)].root.visitLeaves(withPrefix(Key(prefix...)), func(_ *treeNode, first, end int) bool {
 		rows += end - first
@@ -62,9 +64,9 @@ func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 	return rows
 }
 
-// ScanHeads returns the first n rows of each group among the rows whose key begins with these parts. group returns the
-// beginning of a row's key (see Key), which is equal for the rows of a group. The second value is true for the last
-// returned row of a group with more rows.
+// ScanHeads divides the rows whose key starts with prefix into groups, and returns the first n rows of each. group
+// returns the key prefix (see Key) that a row shares with the rest of its group. If a group has more than n rows, the
+// last one that's returned comes with true.
 func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
 	return func(yield func(*T, bool) bool) {
 		txn := from.Tables()
@@ -75,6 +77,7 @@ func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(
 				return
 			}
 
+			// Collect the start of first's group, and find out whether there's more.
 			members := withPrefix(group(first))
 			heads := []any(nil)
 			for stored := range txn.scan(at, members, nil) {
@@ -88,20 +91,21 @@ func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(
 					return
 				}
 			}
-			rest.from = members.until
+			rest.from = members.until // skip to the next group
 		}
 	}
 }
 
-// WrittenSince returns the rows that an earlier committed version doesn't have, by id. It skips the parts of the table
-// that both versions share. Deleted rows aren't among the results.
+// WrittenSince returns the rows that were added or replaced since an earlier committed version, in order of ID. It
+// skips the parts of the table that both versions share. Deleted rows aren't reported.
 func WrittenSince[T any](t *Table[T], from, earlier Reader) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		from.Tables().trees[t.first].root.visitMissing(&earlier.Tables().trees[t.first], yield)
 	})
 }
 
-// visitMissing passes the rows that another tree lacks to visit, until visit returns false. It returns false then.
+// visitMissing calls visit for each row under n that isn't in other. If visit returns false, visitMissing stops and
+// returns false.
 func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 	if n == nil || other.hasNode(n) {
 		return true
@@ -121,7 +125,7 @@ func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 	return true
 }
 
-// hasNode reports whether the tree shares a node with another version.
+// hasNode reports whether target, a node from another version of the tree, is also part of t.
 func (t *tree) hasNode(shared *treeNode) bool {
 	leaf := shared
 	for !leaf.leaf {

@@ -16,8 +16,8 @@ import (
 	"berth/internal/gate"
 )
 
-// snapshotMagic is the beginning of a snapshot file. The cluster version (the version of the data format) follows as a
-// varint.
+// snapshotMagic starts every snapshot. It's followed by the cluster version, which is the version of the data format,
+// as a varint.
 const snapshotMagic = "berth-snapshot"
 
 // section is the header of the rows of one table.
@@ -28,9 +28,9 @@ type section struct {
 
 var errDamaged = errors.New("snapshot is corrupt (checksum mismatch). Use a different snapshot")
 
-// WriteSnapshot writes all tables, as txn sees them, to a file: the magic text, the cluster version, for each table a
-// section and its rows, an empty section, and the SHA-256 of all these bytes. Empty tables are left out, so that an older
-// binary can read the snapshot of a binary with more tables.
+// WriteSnapshot writes all tables, as txn sees them, to w. A snapshot consists of snapshotMagic, the cluster version, a
+// section and the rows for each table, an empty section, and the SHA-256 of everything before it. Empty tables are left
+// out, so that an older binary can read a snapshot from a binary that has more tables.
 func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn, version uint64) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16)
@@ -71,8 +71,7 @@ func writeTable(out io.Writer, t AnyTable, txn *Txn) error {
 	return nil
 }
 
-// ReadSnapshot writes the rows of a snapshot file to the tables of a transaction. After an
-// error the transaction has some of them and must not be committed.
+// ReadSnapshot loads a snapshot's rows into txn. If it fails, txn may contain some of them and must not be committed.
 func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 	in := &checksumReader{r: bufio.NewReaderSize(r, 1<<16), sum: sha256.New()}
 	dec, err := s.readTables(in, txn, "")
@@ -87,14 +86,15 @@ func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 
 var errNoSnapshot = errors.New("invalid snapshot header")
 
-// ReadSnapshotUntil is ReadSnapshot for the tables up to last. It reads only the beginning of the file, so it doesn't
-// verify the checksum.
+// ReadSnapshotUntil is like ReadSnapshot, but stops after the table last. Since it reads only the start of the
+// snapshot, it doesn't verify the checksum.
 func (s *Schema) ReadSnapshotUntil(last AnyTable, r io.Reader, txn *Txn) error {
 	_, err := s.readTables(r, txn, last.TableName())
 	return err
 }
 
-// readTables reads all tables, or the tables up to last.
+// readTables reads the header and the tables up to and including last, or all of them if last is empty. It returns the
+// decoder, which may have read ahead.
 func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.Decoder, error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
@@ -127,7 +127,7 @@ func (r byteReader) ReadByte() (byte, error) {
 	return b[0], err
 }
 
-// readTable reads the next table and returns its name; empty: the snapshot has no further table.
+// readTable reads the next table and returns its name, or "" if there are no more tables.
 func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 	var header section
 	if err := dec.Decode(&header); err != nil {
@@ -150,21 +150,23 @@ func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 		if err := t.DecodeRow(txn, row); err != nil {
 			return "", fmt.Errorf("table %s: %w", header.Table, err)
 		}
+
+		// Limit memory use while loading a large snapshot.
 		txn.Tables().DiscardUndo()
 		txn.Tables().packOldRows()
 	}
 	return header.Table, nil
 }
 
-// checksumReader returns the bytes of a stream except the last sha256.Size, which are the
-// checksum of the others.
+// checksumReader reads a stream except for its last sha256.Size bytes, which are the checksum of the rest.
 type checksumReader struct {
 	r       *bufio.Reader
-	sum     hash.Hash // of the returned bytes
-	readErr error     // of r, except io.EOF
+	sum     hash.Hash // covers the bytes returned so far
+	readErr error     // the last error from r, other than io.EOF
 }
 
 func (c *checksumReader) Read(p []byte) (int, error) {
+	// Look ahead far enough to be sure that the bytes we return aren't part of the checksum.
 	next, err := c.r.Peek(min(len(p)+sha256.Size, c.r.Size()))
 	n := copy(p, next[:max(0, len(next)-sha256.Size)])
 	if err != nil && (n == 0 || !errors.Is(err, io.EOF)) {
@@ -177,8 +179,8 @@ func (c *checksumReader) Read(p []byte) (int, error) {
 	return c.r.Discard(n)
 }
 
-// explain reads the rest of a snapshot that couldn't be decoded. If the checksum is wrong, the snapshot is damaged. If it
-// is right, a newer berthd has written the snapshot.
+// explain finds out why a snapshot couldn't be decoded, by reading the rest of it. If the checksum is wrong, the
+// snapshot is corrupt. If it's right, the snapshot must have been written by a newer berthd.
 func (c *checksumReader) explain(cause error) error {
 	if c.readErr != nil {
 		return c.readErr
@@ -189,14 +191,15 @@ func (c *checksumReader) explain(cause error) error {
 	if err := c.verify(bytes.NewReader(nil)); err != nil {
 		return err
 	}
+
 	if _, ok := errors.AsType[*gate.NewerDataError](cause); ok {
 		return cause
 	}
 	return &gate.NewerDataError{Data: "the snapshot", Cause: cause}
 }
 
-// verify checks that the checksum holds and that no bytes follow the last section, neither
-// in the stream nor in what the decoder has read ahead.
+// verify checks that nothing but the checksum follows the last section, and that the checksum matches. ahead holds the
+// bytes that the decoder has read but not used.
 func (c *checksumReader) verify(ahead io.Reader) error {
 	n, err := io.Copy(io.Discard, io.MultiReader(ahead, c))
 	switch stored, _ := c.r.Peek(sha256.Size); {

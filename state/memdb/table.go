@@ -5,21 +5,23 @@ import (
 	"sync/atomic"
 )
 
-// Table describes a table with rows of type *T. A row is never changed after it was
-// written, since readers use it without a lock: write a changed copy instead.
+// Table describes a table with rows of type *T. A row must not be modified once it has been written, because readers
+// use it without locking. Write a modified copy instead.
 //
-// Go compiles every method for every row type, so queries that only a few tables need are functions.
+// Go compiles every method for every row type, so queries that only a few tables need are functions, not methods.
 type Table[T any] struct {
 	Name    string
 	Indexes []Index[T] // the first is the primary key, named "id"
-	// IsCold reports whether a row is rarely read, so that it may be packed; see packing.go. nil: no row is.
+
+	// IsCold reports whether a row is rarely read, so that it can be compressed in memory (see packing.go). If IsCold
+	// is nil, no row is.
 	IsCold func(*T) bool
 	first  int // number of the first index among the trees of the schema
 
 	latestDecoded atomic.Pointer[decodedRow[T]]
 }
 
-// Index sorts the rows of a table by a unique key. Rows whose key is nil aren't in it.
+// Index sorts a table's rows by a unique key. Rows for which Key returns nil are left out.
 type Index[T any] struct {
 	Name string
 	Key  func(*T) []byte
@@ -30,24 +32,24 @@ func NewTable[T any](name string, id func(*T) []byte) *Table[T] {
 	return &Table[T]{Name: name, Indexes: []Index[T]{{"id", id}}}
 }
 
-// Reader is a version of all tables, or a wrapper of such a version.
+// Reader provides a version of all tables. It's implemented by Txn and by types that wrap one.
 type Reader interface{ Tables() *Txn }
 
-// Writer writes rows to tables: a Txn, or a wrapper of a Txn that does more with each write. Both methods return the
-// row that was there before.
+// Writer writes rows to tables. It's implemented by Txn, and by wrappers that do extra work on each write. Both methods
+// return the row that was there before, if any.
 type Writer interface {
 	PutRow(to AnyTable, row any) (previous any)
 	DeleteRow(from AnyTable, row any) (previous any)
 }
 
-// ReadWriter is a Txn, or a wrapper of a Txn.
+// ReadWriter is both a Reader and a Writer.
 type ReadWriter interface {
 	Reader
 	Writer
 }
 
-// AnyTable is a Table of any row type. A type that embeds a *Table may replace the exported
-// methods, to store rows in another form than snapshot files have.
+// AnyTable is a Table of any row type. A type that embeds a *Table can override the exported methods, in order to store
+// rows differently in memory than in snapshots.
 type AnyTable interface {
 	TableName() string
 	Rows(*Txn) iter.Seq[any]
@@ -63,32 +65,32 @@ type AnyTable interface {
 	pack(latest *Txn, stored any, with *compressor)
 }
 
-// Get returns the row with exactly this key, nil when there is none.
+// Get returns the row with exactly this key, or nil if there is none.
 func (t *Table[T]) Get(from Reader, index string, key ...any) *T {
 	return t.load(from.Tables().get(t.tree(index), key))
 }
 
-// Scan returns the rows whose key begins with these parts, in the order of the index. The caller may
-// write to the table during a scan, which doesn't see these writes.
+// Scan returns the rows whose key starts with prefix, in index order. The caller can write to the table during a scan,
+// but the scan won't see those writes.
 func (t *Table[T]) Scan(from Reader, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil))
 }
 
-// ScanFrom returns the rows from a key on, in the order of the index.
+// ScanFrom returns the rows whose key is greater than or equal to key, in index order.
 func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] {
 	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{from: Key(key...)}, nil))
 }
 
-// Last returns the row with the highest id, nil when the table is empty.
+// Last returns the row with the highest ID, or nil if the table is empty.
 func (t *Table[T]) Last(from Reader) *T { return First(t.ScanBackward(from, "id")) }
 
-// Put writes a row in the place of the one with the same id.
+// Put writes a row, replacing any row with the same ID.
 func (t *Table[T]) Put(to Writer, row *T) { to.PutRow(t, row) }
 
-// Delete removes the row with the same id, if there is one.
+// Delete removes the row with the same ID as row, if there is one.
 func (t *Table[T]) Delete(from Writer, row *T) { from.DeleteRow(t, row) }
 
-// DeleteAll removes the rows whose key begins with these parts.
+// DeleteAll removes the rows whose key starts with prefix.
 func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 	for row := range t.Scan(from, index, prefix...) {
 		t.Delete(from, row)
@@ -97,7 +99,7 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 
 func (t *Table[T]) TableName() string { return t.Name }
 
-// RowCount counts the rows that EncodeRows returns.
+// RowCount returns the number of rows that EncodeRows yields.
 func (t *Table[T]) RowCount(txn *Txn) uint64 { return uint64(t.Count(txn, "id")) } // #nosec G115 -- not negative
 
 // Rows returns all rows.
@@ -111,7 +113,7 @@ func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] {
 	}
 }
 
-// EncodeRows returns the rows as a snapshot file has them.
+// EncodeRows returns the rows as they're encoded in a snapshot.
 func (t *Table[T]) EncodeRows(txn *Txn) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for stored := range txn.scan(t.first, keyRange{}, nil) {
@@ -122,7 +124,7 @@ func (t *Table[T]) EncodeRows(txn *Txn) iter.Seq2[[]byte, error] {
 	}
 }
 
-// DecodeRow writes a row from a snapshot file to the table.
+// DecodeRow decodes a row from a snapshot and writes it to the table.
 func (t *Table[T]) DecodeRow(to ReadWriter, row []byte) error {
 	v := new(T)
 	if err := Unmarshal(row, v); err != nil {
@@ -132,6 +134,7 @@ func (t *Table[T]) DecodeRow(to ReadWriter, row []byte) error {
 	return nil
 }
 
+// assignTrees gives the table's indexes consecutive positions in Txn.trees, and returns how many it needs.
 func (t *Table[T]) assignTrees(first int) (trees int) {
 	t.first = first
 	return len(t.Indexes)
@@ -141,6 +144,7 @@ func (t *Table[T]) treeRange() (first, trees int) { return t.first, len(t.Indexe
 
 func (t *Table[T]) indexKey(index int, row any) []byte { return t.Indexes[index].Key(row.(*T)) }
 
+// tree returns the position of the named index in Txn.trees.
 func (t *Table[T]) tree(index string) int {
 	for i := range t.Indexes {
 		if t.Indexes[i].Name == index {
@@ -161,7 +165,7 @@ func EncodeAll[T any](rows iter.Seq[*T]) iter.Seq2[[]byte, error] {
 	}
 }
 
-// First returns the first row, nil when there is none.
+// First returns the first row, or nil if there is none.
 func First[T any](rows iter.Seq[*T]) *T {
 	for row := range rows {
 		return row
@@ -169,7 +173,7 @@ func First[T any](rows iter.Seq[*T]) *T {
 	return nil
 }
 
-// Filter returns the rows for which a condition is true.
+// Filter returns the rows that satisfy match.
 func Filter[T any](rows iter.Seq[*T], is func(*T) bool) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for row := range rows {
@@ -180,7 +184,7 @@ func Filter[T any](rows iter.Seq[*T], is func(*T) bool) iter.Seq[*T] {
 	}
 }
 
-// Count returns for how many rows a condition is true.
+// Count returns the number of rows that satisfy match.
 func Count[T any](rows iter.Seq[*T], is func(*T) bool) (n int) {
 	for row := range rows {
 		if is(row) {
@@ -190,6 +194,7 @@ func Count[T any](rows iter.Seq[*T], is func(*T) bool) (n int) {
 	return n
 }
 
+// loadAll applies load to a sequence of stored rows.
 func (t *Table[T]) loadAll(rows iter.Seq[any]) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for stored := range rows {

@@ -2,29 +2,30 @@ package memdb
 
 import "slices"
 
-// tree is an index: a copy-on-write B+ tree with rows in the order of their keys. A write
-// copies the nodes from the root to the row, so that copies of the tree stay unchanged. A
-// node that was already copied for the same owner is changed in place.
+// tree is an index, implemented as a copy-on-write B+ tree. A write copies the nodes on the path from the root to the
+// row, so that other copies of the tree are unaffected. A node that has already been copied for the same owner is
+// modified in place.
 type tree struct {
-	root  *treeNode
-	owner *owner // of the nodes that may be changed in place; nil: none may
+	root *treeNode
+
+	// owner marks the nodes that can be modified in place. If it's nil, none can.
+	owner *owner
 }
 
-// owner identifies a sequence of writes by its address. It has a field because values of
-// size 0 may share one address.
+// owner identifies a series of writes by its address. It needs a field because zero-size values can share an address.
 type owner struct{ _ byte }
 
-// treeNode is a leaf with a key for each row, or an inner node with a key between each two children. Such a key is above
-// all keys of the child before it, and at most the lowest key of the child after it.
+// treeNode is either a leaf, with one key per row, or an inner node, with a separator key between each pair of
+// children. A separator is greater than all keys in the child to its left, and no greater than any to its right.
 type treeNode struct {
 	owner *owner
 	leaf  bool
 	keys  keyList
-	items []any // rows, or children of the type *treeNode
+	items []any // rows in a leaf, and *treeNode children otherwise
 }
 
-// A node with more than maxNodeItems is split. A node with fewer than minNodeItems is merged
-// with its neighbour if both fit into one node.
+// A node with more than maxNodeItems items is split. A node with fewer than minNodeItems is merged with a neighbor, if
+// the two fit in one node.
 const (
 	maxNodeItems = 32
 	minNodeItems = maxNodeItems / 4
@@ -32,7 +33,7 @@ const (
 
 func (n *treeNode) child(at int) *treeNode { return n.items[at].(*treeNode) }
 
-// childIndex returns the position of the child that a key belongs to.
+// childIndex returns the position of the child that key belongs in.
 func (n *treeNode) childIndex(key []byte) int {
 	at, ok := n.keys.find(key)
 	if ok {
@@ -41,12 +42,13 @@ func (n *treeNode) childIndex(key []byte) int {
 	return at
 }
 
-// get returns the row with a key, nil when there is none.
+// get returns the row with the given key, or nil if there is none.
 func (t *tree) get(key []byte) any {
 	n := t.root
 	if n == nil {
 		return nil
 	}
+
 	for !n.leaf {
 		n = n.child(n.childIndex(key))
 	}
@@ -56,7 +58,7 @@ func (t *tree) get(key []byte) any {
 	return nil
 }
 
-// set writes the row with a key, or removes the row if it is nil. It returns the previous row.
+// set stores row under key, or deletes the key if row is nil. It returns the previous row.
 func (t *tree) set(key []byte, row any) (previous any) {
 	if row == nil && t.get(key) == nil {
 		return nil
@@ -65,7 +67,6 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	if t.owner == nil {
 		t.owner = new(owner)
 	}
-
 	var root *treeNode
 	if t.root == nil {
 		root = &treeNode{owner: t.owner, leaf: true}
@@ -74,11 +75,12 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	}
 
 	previous = root.set(key, row)
+
+	// Add a level if the root has overflowed, and remove levels that have only one child left.
 	if len(root.items) > maxNodeItems {
 		root = &treeNode{owner: t.owner, items: []any{root}}
 		root.split(0, key)
 	}
-
 	for !root.leaf && len(root.items) == 1 {
 		root = root.child(0)
 	}
@@ -90,7 +92,7 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	return previous
 }
 
-// mutableFor returns the node if the owner may change it in place, else a copy.
+// mutableFor returns n if o owns it, and otherwise a copy that o owns.
 func (n *treeNode) mutableFor(o *owner) *treeNode {
 	if n.owner == o {
 		return n
@@ -98,7 +100,7 @@ func (n *treeNode) mutableFor(o *owner) *treeNode {
 	return &treeNode{owner: o, leaf: n.leaf, keys: n.keys, items: append(make([]any, 0, len(n.items)), n.items...)}
 }
 
-// set does the work of tree.set in a node that may be changed in place.
+// set implements tree.set for the subtree under n, which must be mutable.
 func (n *treeNode) set(key []byte, row any) (previous any) {
 	if n.leaf {
 		at, ok := n.keys.find(key)
@@ -118,6 +120,8 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	child := n.child(at).mutableFor(n.owner)
 	n.items[at] = child
 	previous = child.set(key, row)
+
+	// Rebalance if the child has become too large or too small.
 	switch {
 	case len(child.items) > maxNodeItems:
 		n.split(at, key)
@@ -129,18 +133,20 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	return previous
 }
 
+// removeChild removes a child and the separator to its left, or to its right if it's the first child.
 func (n *treeNode) removeChild(at int) {
 	if n.items = slices.Delete(n.items, at, at+1); len(n.items) > 0 {
 		n.keys = n.keys.without(max(0, at-1))
 	}
 }
 
-// split divides a child that has become too large by the insertion of a key. If the key is the last in the child, the
-// left half keeps all other items: ids come in rising order, so a split in the middle would leave the left node half
-// empty for ever.
+// split divides a child that has become too large because key was inserted.
 func (n *treeNode) split(at int, key []byte) {
 	left := n.child(at)
 	keys := left.keys.all()
+
+	// If key went at the end, move only the last item. IDs arrive in ascending order, so splitting in the middle would
+	// leave the left node half empty forever.
 	cut := len(left.items) / 2
 	if keys[len(keys)-1] <= string(key) {
 		cut = len(left.items) - 1
@@ -163,7 +169,7 @@ func (n *treeNode) split(at int, key []byte) {
 	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
 }
 
-// merge replaces two neighbouring children by one, unless that would be nearly full.
+// merge combines the children at positions at and at+1, unless the result would be nearly full.
 func (n *treeNode) merge(at int) {
 	left := n.child(at)
 	right := n.child(at + 1)
@@ -185,14 +191,14 @@ func (n *treeNode) merge(at int) {
 	n.removeChild(at + 1)
 }
 
-// keyRange has the keys from one key on, and below another key. nil is no limit.
+// keyRange is the range of keys from from (inclusive) to until (exclusive). A nil bound means no limit.
 type keyRange struct {
 	from, until []byte
-	isBackward  bool // the last key comes first
+	isBackward  bool // whether to visit the keys in descending order
 }
 
-// visitLeaves passes each leaf with keys in a range to visit, with the positions of these keys, until visit returns false.
-// It returns false then.
+// visitLeaves calls visit for each leaf that has keys in r, which are the keys at positions [first, end). If visit
+// returns false, visitLeaves stops and returns false.
 func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end int) bool) bool {
 	if n == nil {
 		return true
@@ -215,6 +221,7 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 		first = n.childIndex(r.from)
 	}
 
+	// Only the outermost children need the bounds. The others lie entirely within r.
 	for i := first; i < end; i++ {
 		at := r.position(i, first, end)
 		within := keyRange{isBackward: r.isBackward}
@@ -231,7 +238,7 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 	return true
 }
 
-// position returns i, or in a backward range the position that is as far from the end.
+// position maps the loop index i in [first, end) to the item to visit, reversing the order for a backward range.
 func (r keyRange) position(i, first, end int) int {
 	if r.isBackward {
 		return end - 1 - (i - first)

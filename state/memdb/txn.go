@@ -6,31 +6,30 @@ import (
 	"slices"
 )
 
-// Txn is a version of all tables. After its commit, a version is read-only, and any number of
-// goroutines may read the tables. Before, only one goroutine may use them.
+// Txn is one version of all tables. Until it's committed, only one goroutine can use it. After that it's read-only, and
+// safe for concurrent use.
 type Txn struct {
-	trees []tree
-	undo  []undoRecord // how to roll back the writes since the last DiscardUndo
+	trees []tree       // every index of every table
+	undo  []undoRecord // the writes since the last DiscardUndo, for RollbackTo
 
-	coldRows []writtenRow // that the packer doesn't have yet
+	coldRows []writtenRow // cold rows that haven't been handed to the packer yet
 	packer   *packer
 }
 
-// undoRecord is the row that a write to an index replaced.
+// undoRecord remembers the row that a write to an index replaced.
 type undoRecord struct {
 	tree     int
 	key      []byte
-	previous any // nil: there was no row
+	previous any // nil if there was no row
 }
 
-// Fork returns a copy of a committed version that can be written, and that need not be
-// committed.
+// Fork returns a writable copy of a committed version. The copy doesn't have to be committed.
 func (t *Txn) Fork() *Txn { return &Txn{trees: slices.Clone(t.trees), packer: t.packer} }
 
-// Tables makes a Txn a Reader.
+// Tables implements Reader.
 func (t *Txn) Tables() *Txn { return t }
 
-// PutRow writes a row in the place of the one with the same id, which it returns.
+// PutRow writes a row, and returns the row with the same ID that it replaced, or nil if there was none.
 func (t *Txn) PutRow(to AnyTable, row any) (previous any) {
 	first, _ := to.treeRange()
 	stored, cold := to.toStored(row)
@@ -42,7 +41,7 @@ func (t *Txn) PutRow(to AnyTable, row any) (previous any) {
 	return previous
 }
 
-// DeleteRow removes the row with the same id and returns it; nil: there was none.
+// DeleteRow removes the row with the same ID as row and returns it, or returns nil if there was none.
 func (t *Txn) DeleteRow(from AnyTable, row any) (previous any) {
 	first, _ := from.treeRange()
 	if previous = from.loadAny(t.set(first, from.indexKey(0, row), nil)); previous != nil {
@@ -51,11 +50,11 @@ func (t *Txn) DeleteRow(from AnyTable, row any) (previous any) {
 	return previous
 }
 
-// Savepoint is a position in the undo log, for RollbackTo.
+// Savepoint returns the current position in the undo log, for use with RollbackTo.
 func (t *Txn) Savepoint() int { return len(t.undo) }
 
-// RollbackTo undoes all writes since a savepoint. The savepoint 0 is the start of the
-// transaction, or the latest DiscardUndo.
+// RollbackTo undoes all writes since a savepoint. Savepoint 0 is the start of the transaction, or the last call to
+// DiscardUndo.
 func (t *Txn) RollbackTo(savepoint int) {
 	for _, u := range slices.Backward(t.undo[savepoint:]) {
 		t.trees[u.tree].set(u.key, u.previous)
@@ -64,13 +63,14 @@ func (t *Txn) RollbackTo(savepoint int) {
 	t.undo = t.undo[:savepoint]
 }
 
-// DiscardUndo makes all writes so far final: they can't be rolled back any more.
+// DiscardUndo makes all writes so far final, so that they can no longer be rolled back.
 func (t *Txn) DiscardUndo() {
-	clear(t.undo) // the log would keep deleted rows in memory
+	clear(t.undo) // otherwise the log would keep deleted rows in memory
 	t.undo = t.undo[:0]
 }
 
-// updateIndexes changes the indexes of a table, except the first (the index by id), after a row was replaced.
+// updateIndexes updates a table's secondary indexes after previous was replaced by row. Either one can be nil. stored
+// is row in its stored form.
 func (t *Txn) updateIndexes(of AnyTable, previous, row, stored any) {
 	first, trees := of.treeRange()
 	for i := 1; i < trees; i++ {
@@ -81,16 +81,17 @@ func (t *Txn) updateIndexes(of AnyTable, previous, row, stored any) {
 		if row != nil {
 			newKey = of.indexKey(i, row)
 		}
+
 		if oldKey != nil && !bytes.Equal(oldKey, newKey) {
 			t.set(first+i, oldKey, nil)
 		}
-
 		if newKey != nil {
 			t.set(first+i, newKey, stored)
 		}
 	}
 }
 
+// set writes to one index, and records the write in the undo log.
 func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 	previous = t.trees[tree].set(key, row)
 	t.undo = append(t.undo, undoRecord{tree, key, previous})
@@ -103,15 +104,15 @@ func (t *Txn) get(at int, key []any) any {
 	return t.trees[at].get(appendKey(onStack[:0], key))
 }
 
-// scan returns the rows of a tree in a range. isWanted selects among them by their keys, and may be nil. The scan doesn't
-// see rows that are written during the scan.
+// scan returns the stored rows of one index that are in r. If wanted isn't nil, it filters the rows by their keys. The
+// scan doesn't see rows that are written while it's running.
 func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
 
 		counter := readRows.Load()
-		counter.add() // the search for the first row
+		counter.add() // seeking to the first row counts as a read
 		root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {
 			for i := first; i < end; i++ {
 				if at := r.position(i, first, end); isWanted == nil || isWanted(leaf.keys, at) {
@@ -125,14 +126,17 @@ func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool)
 	}
 }
 
-// pinTree makes writes copy the nodes of a tree until release, so that a scan sees one version. A write changes a node in
-// place only if the node has the same owner as the tree, so pinTree clears the owner of the tree.
+// pinTree returns a tree's root, and forces writes to copy the tree's nodes until release is called, so that a scan
+// sees a single version.
 func (t *Txn) pinTree(at int) (root *treeNode, release func()) {
 	pinned := &t.trees[at]
 	owner := pinned.owner
 	if owner == nil {
 		return pinned.root, func() {}
 	}
+
+	// A write modifies a node in place only if it has the same owner as the tree, so clear the tree's owner. If there
+	// is a write in the meantime, it gives the tree a new owner, which release leaves alone.
 	pinned.owner = nil
 	return pinned.root, func() {
 		if pinned.owner == nil {
@@ -141,8 +145,8 @@ func (t *Txn) pinTree(at int) (root *treeNode, release func()) {
 	}
 }
 
-// SameRows reports whether all indexes of a table have the same rows in two versions. Parts
-// that the versions share aren't compared.
+// SameRows reports whether all of a table's indexes contain the same rows in versions a and b. Indexes that the two
+// versions share aren't compared.
 func (s *Schema) SameRows(a, b *Txn, table string) bool {
 	first, trees := s.byName[table].treeRange()
 	for at := first; at < first+trees; at++ {
@@ -153,6 +157,7 @@ func (s *Schema) SameRows(a, b *Txn, table string) bool {
 	return true
 }
 
+// all returns all stored rows under n.
 func (n *treeNode) all() (rows []any) {
 	n.visitLeaves(keyRange{}, func(leaf *treeNode, _, _ int) bool { rows = append(rows, leaf.items...); return true })
 	return rows
