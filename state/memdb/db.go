@@ -45,15 +45,16 @@ func (db *DB) Commit(t *Txn) {
 	for i := range t.trees {
 		t.trees[i].owner = nil
 	}
+	t.packOldRows()
 
 	// Keep the undo log's memory for the next transaction.
 	t.DiscardUndo()
-	t.packOldRows()
 	if cap(t.undo) <= maxSpareUndo {
 		db.spareUndo = t.undo
 	}
-
 	t.undo = nil
+
+	// Publish the new version, and then wake the waiters.
 	before := db.current.Swap(t)
 	for i := range db.changed {
 		if t.trees[i].root == before.trees[i].root {
@@ -72,16 +73,20 @@ func (db *DB) Close() { close(db.closed) }
 // Wait blocks until one of the tables has changed since the given version, the database is closed, or ctx is done. It
 // returns an error only in the last case.
 func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
+	const ctxCase = 0
 	cases := []reflect.SelectCase{receiveFrom(ctx.Done()), receiveFrom(db.closed)}
 	for _, table := range tables {
-		cases = append(cases, receiveFrom(db.changed[db.firstTree(table)].channel()))
+		changed := db.changed[db.firstTree(table)].channel()
+		cases = append(cases, receiveFrom(changed))
 	}
 
 	// A commit that happened before we got the channels won't close them, so check for one now.
 	if db.Changed(since, tables...) {
 		return nil
 	}
-	if ended, _, _ := reflect.Select(cases); ended == 0 {
+
+	chosen, _, _ := reflect.Select(cases)
+	if chosen == ctxCase {
 		return ctx.Err()
 	}
 	return nil
@@ -109,7 +114,8 @@ func (s *signal) channel() <-chan struct{} {
 		if waiting := s.Load(); waiting != nil {
 			return *waiting
 		}
-		s.CompareAndSwap(nil, new(make(chan struct{})))
+		c := make(chan struct{})
+		s.CompareAndSwap(nil, &c)
 	}
 }
 

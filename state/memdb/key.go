@@ -24,7 +24,8 @@ func appendKey(b []byte, parts []any) []byte {
 	for _, p := range parts {
 		switch p := p.(type) {
 		case string:
-			b = append(appendText(b, p), 0)
+			b = appendText(b, p)
+			b = append(b, 0)
 		case []byte:
 			b = append(b, p...)
 		case uint64:
@@ -46,10 +47,10 @@ func appendText(b []byte, text string) []byte {
 
 	for _, c := range []byte(text) {
 		if c <= 1 {
-			b = append(b, 1)
-			c++
+			b = append(b, 1, c+1)
+		} else {
+			b = append(b, c)
 		}
-		b = append(b, c)
 	}
 	return b
 }

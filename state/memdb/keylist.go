@@ -22,16 +22,16 @@ func newKeyList(keys []string) keyList {
 	first := keys[0]
 	last := keys[len(keys)-1]
 	common := 0
-	size := 0
 	for common < len(first) && first[common] == last[common] {
 		common++
 	}
 
+	size := common
 	for _, key := range keys {
 		size += len(key) - common
 	}
 
-	text := append(make([]byte, 0, common+size), first[:common]...)
+	text := append(make([]byte, 0, size), first[:common]...)
 	ends := make([]uint32, 1, len(keys)+1)
 	ends[0] = lengthOf(text)
 	for _, key := range keys {
@@ -51,31 +51,41 @@ func (l keyList) common() string { return l.text[:l.ends[0]] }
 // rest returns key i without the common prefix.
 func (l keyList) rest(i int) string { return l.text[l.ends[i]:l.ends[i+1]] }
 
-func (l keyList) appendKey(to []byte, i int) []byte {
-	return append(append(to, l.common()...), l.rest(i)...)
+// appendKey appends the whole of key i to dst.
+func (l keyList) appendKey(dst []byte, i int) []byte {
+	dst = append(dst, l.common()...)
+	return append(dst, l.rest(i)...)
 }
 
 // all returns the whole keys, in a slice with spare capacity for one more.
 func (l keyList) all() []string {
-	var text []byte
+	// Slice the keys out of a single string, which saves an allocation for each.
+	var buf []byte
 	for i := range l.len() {
-		text = l.appendKey(text, i)
+		buf = l.appendKey(buf, i)
 	}
-	keys, whole := make([]string, l.len(), l.len()+1), string(text) // one allocation for all keys
+	joined := string(buf)
+
+	keys := make([]string, l.len(), l.len()+1)
 	for i := range keys {
 		size := len(l.common()) + len(l.rest(i))
-		keys[i] = whole[:size]
-		whole = whole[size:]
+		keys[i] = joined[:size]
+		joined = joined[size:]
 	}
 	return keys
 }
 
 // cutCommon returns key without the common prefix. ok is false if key doesn't start with it, or if the list is empty.
 func (l keyList) cutCommon(key []byte) (rest []byte, ok bool) {
-	if l.ends == nil || len(key) < len(l.common()) || string(key[:l.ends[0]]) != l.common() {
+	if l.ends == nil {
 		return nil, false
 	}
-	return key[l.ends[0]:], true
+
+	common := l.common()
+	if len(key) < len(common) || string(key[:len(common)]) != common {
+		return nil, false
+	}
+	return key[len(common):], true
 }
 
 // find returns the position of key, or the position at which it would be inserted, and whether it was found.
@@ -89,8 +99,11 @@ func (l keyList) find(key []byte) (at int, ok bool) {
 		return l.len(), false
 	}
 
-	for end := l.len(); at < end; {
-		if middle := (at + end) / 2; l.rest(middle) < string(rest) {
+	// Do a binary search on the rest.
+	end := l.len()
+	for at < end {
+		middle := (at + end) / 2
+		if l.rest(middle) < string(rest) {
 			at = middle + 1
 		} else {
 			end = middle
@@ -103,7 +116,9 @@ func (l keyList) find(key []byte) (at int, ok bool) {
 func (l keyList) with(at int, key []byte) keyList {
 	rest, ok := l.cutCommon(key)
 	if !ok {
-		return newKeyList(slices.Insert(l.all(), at, string(key)))
+		// The common prefix changes, so rebuild the list.
+		keys := slices.Insert(l.all(), at, string(key))
+		return newKeyList(keys)
 	}
 
 	ends := make([]uint32, len(l.ends)+1)
@@ -111,7 +126,9 @@ func (l keyList) with(at int, key []byte) keyList {
 	for i, end := range l.ends[at:] {
 		ends[at+1+i] = end + lengthOf(rest)
 	}
-	return keyList{l.text[:l.ends[at]] + string(rest) + l.text[l.ends[at]:], ends}
+
+	start := l.ends[at]
+	return keyList{l.text[:start] + string(rest) + l.text[start:], ends}
 }
 
 // without returns a copy of the list without the key at the given position.
@@ -119,10 +136,13 @@ func (l keyList) without(at int) keyList {
 	if l.len() == 1 {
 		return keyList{}
 	}
-	ends, size := make([]uint32, len(l.ends)-1), l.ends[at+1]-l.ends[at]
+
+	start := l.ends[at]
+	size := l.ends[at+1] - start
+	ends := make([]uint32, len(l.ends)-1)
 	copy(ends, l.ends[:at])
 	for i, end := range l.ends[at+1:] {
 		ends[at+i] = end - size
 	}
-	return keyList{l.text[:l.ends[at]] + l.text[l.ends[at+1]:], ends}
+	return keyList{l.text[:start] + l.text[start+size:], ends}
 }

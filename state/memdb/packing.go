@@ -125,7 +125,8 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 // result doesn't depend on which rows have been packed so far.
 func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
-		for stored := range from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil) {
+		r := withPrefix(Key(prefix...))
+		for stored := range from.Tables().scan(t.tree(index), r, nil) {
 			if mayMention(t, stored, texts) && !yield(stored) {
 				return
 			}
@@ -140,25 +141,33 @@ func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 	}
 
 	data, err := t.encode(stored)
-	return err != nil || slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(data, []byte(text)) })
+	if err != nil {
+		return true // let the caller check the row
+	}
+	return slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(data, []byte(text)) })
 }
 
 // pack packs a cold row, unless it has been replaced or deleted in the latest version of the tables.
 func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 	cold := stored.(*coldRow[T])
 	row := cold.whole.Load()
-	if latest.trees[t.first].get(t.Indexes[0].Key(row)) != stored {
+	id := t.Indexes[0].Key(row)
+	if latest.trees[t.first].get(id) != stored {
 		return
 	}
 
 	data, err := Marshal(row)
-	if err != nil || len(data) < s2.MinDictSize { // the next snapshot reports an error
-		return
+	if err != nil {
+		return // leave the row unpacked; the next snapshot will report the error
+	}
+	if len(data) < s2.MinDictSize {
+		return // too short to serve as a block's dictionary
 	}
 
 	// Snapshots are written from the packed form, so a compression bug would corrupt the row permanently. Drop the
 	// original only after checking that it decompresses correctly.
-	if cold.packed = with.compress(data); cold.packed.holds(data) {
+	cold.packed = with.compress(data)
+	if cold.packed.holds(data) {
 		cold.whole.Store(nil)
 	}
 }
@@ -176,17 +185,22 @@ type compressor struct {
 // compress adds an encoded row to the current block, or to a new one if it doesn't fit.
 func (c *compressor) compress(row []byte) packedRow {
 	var data []byte
+	fits := false
 	if c.dict != nil {
 		data = c.dict.Encode(nil, row)
+		fits = int(c.latest.end)+len(data) <= len(c.latest.block.data)
 	}
 
-	if c.dict == nil || int(c.latest.end)+len(data) > len(c.latest.block.data) {
+	if !fits {
+		// Start a new block, with this row as its dictionary.
 		c.dict = s2.MakeDict(row, nil)
 		data = c.dict.Encode(nil, row)
-		c.latest = packedRow{block: &block{s2.MakeDict(row, nil), make([]byte, max(blockSize, len(data)))}}
+		size := max(blockSize, len(data))
+		c.latest = packedRow{block: &block{dict: s2.MakeDict(row, nil), data: make([]byte, size)}}
 	}
 
-	c.latest.first, c.latest.end = c.latest.end, c.latest.end+lengthOf(data)
+	c.latest.first = c.latest.end
+	c.latest.end += lengthOf(data)
 	copy(c.latest.block.data[c.latest.first:], data)
 	return c.latest
 }
@@ -209,12 +223,15 @@ func (t *Txn) packOldRows() {
 	p := t.packer
 	p.waiting = append(p.waiting, t.coldRows...)
 	t.coldRows = nil
-	for ; len(p.waiting) > UnpackedRows; p.waiting = p.waiting[1:] {
-		old := p.waiting[0]
-		if p.compressors[old.table] == nil {
-			p.compressors[old.table] = &compressor{}
+
+	for len(p.waiting) > UnpackedRows {
+		oldest := p.waiting[0]
+		if p.compressors[oldest.table] == nil {
+			p.compressors[oldest.table] = &compressor{}
 		}
-		old.table.pack(t, old.stored, p.compressors[old.table])
-		p.waiting[0] = writtenRow{}
+		oldest.table.pack(t, oldest.stored, p.compressors[oldest.table])
+
+		p.waiting[0] = writtenRow{} // don't let the slice's backing array keep the row alive
+		p.waiting = p.waiting[1:]
 	}
 }

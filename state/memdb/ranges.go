@@ -20,44 +20,58 @@ func withPrefix(prefix []byte) keyRange {
 	return keyRange{from: prefix}
 }
 
-func (r keyRange) backward() keyRange { return keyRange{r.from, r.until, true} }
+// backward returns the same range in descending order.
+func (r keyRange) backward() keyRange {
+	r.isBackward = true
+	return r
+}
 
-// ScanBackward returns the rows whose key begins with these parts, the last first.
+// ScanBackward is like Scan, but returns the rows in descending order.
 func (t *Table[T]) ScanBackward(from Reader, index string, prefix ...any) iter.Seq[*T] {
-	return t.loadAll(from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)).backward(), nil))
+	r := withPrefix(Key(prefix...)).backward()
+	return t.loadAll(from.Tables().scan(t.tree(index), r, nil))
 }
 
-// ScanBelow returns the rows below a key, the last first.
+// ScanBelow returns the rows whose key is less than key, in descending order.
 func ScanBelow[T any](t *Table[T], from Reader, index string, key ...any) iter.Seq[*T] {
-	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{until: Key(key...)}.backward(), nil))
+	r := keyRange{until: Key(key...)}.backward()
+	return t.loadAll(from.Tables().scan(t.tree(index), r, nil))
 }
 
-// Search is ScanBackward for the rows whose next part of the key contains a text. It reads only the keys of the other rows.
+// Search is like ScanBackward, but returns only the rows in which the key part after prefix contains text. For all
+// other rows, it reads just the key.
 func Search[T any](t *Table[T], from Reader, index, text string, prefix ...any) iter.Seq[*T] {
 	r := withPrefix(Key(prefix...)).backward()
 
 	var key []byte
-	return t.loadAll(from.Tables().scan(t.tree(index), r, func(keys keyList, at int) bool {
+	matches := func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
 		part, _, _ := bytes.Cut(key[len(r.from):], []byte{0}) // strings end with a zero byte
 		return bytes.Contains(part, []byte(text))
-	}))
+	}
+	return t.loadAll(from.Tables().scan(t.tree(index), r, matches))
 }
 
 // ScanByID returns the rows in an index whose ID satisfies wanted. For all other rows, it reads just the key. The
 // index's keys must end with two strings, the second of which is the ID.
-func ScanByID[T any](t *Table[T], from Reader, index string, isWanted func(id string) bool) iter.Seq[*T] {
+func ScanByID[T any](t *Table[T], from Reader, index string, wanted func(id string) bool) iter.Seq[*T] {
 	var key []byte
-	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{}, func(keys keyList, at int) bool {
+	matches := func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
-		id := key[:len(key)-1] // a zero byte ends each text
-		return isWanted(string(id[bytes.LastIndexByte(id, 0)+1:]))
-	}))
+
+		// Strings end with a zero byte, so the ID lies between the last two.
+		end := len(key) - 1
+		start := bytes.LastIndexByte(key[:end], 0) + 1
+		return wanted(string(key[start:end]))
+	}
+	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{}, matches))
 }
 
 // Count returns the number of rows whose key starts with prefix. It counts a whole leaf, or about 32 rows, at a time.
 func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
-	from.Tables().trees[t.tree(index)].root.visitLeaves(withPrefix(Key(prefix...)), func(_ *treeNode, first, end int) bool {
+	root := from.Tables().trees[t.tree(index)].root
+	r := withPrefix(Key(prefix...))
+	root.visitLeaves(r, func(_ *treeNode, first, end int) bool {
 		rows += end - first
 		return true
 	})
@@ -67,27 +81,38 @@ func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 // ScanHeads divides the rows whose key starts with prefix into groups, and returns the first n rows of each. group
 // returns the key prefix (see Key) that a row shares with the rest of its group. If a group has more than n rows, the
 // last one that's returned comes with true.
-func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
+func ScanHeads[T any](
+	t *Table[T],
+	from Reader,
+	index string,
+	n int,
+	group func(*T) []byte,
+	prefix ...any,
+) iter.Seq2[*T, bool] {
 	return func(yield func(*T, bool) bool) {
 		txn := from.Tables()
-		at := t.tree(index)
-		for rest := withPrefix(Key(prefix...)); rest.from != nil; {
-			first := First(t.loadAll(txn.scan(at, rest, nil)))
+		tree := t.tree(index)
+		rest := withPrefix(Key(prefix...))
+		for rest.from != nil {
+			first := First(t.loadAll(txn.scan(tree, rest, nil)))
 			if first == nil {
 				return
 			}
 
 			// Collect the start of first's group, and find out whether there's more.
 			members := withPrefix(group(first))
-			heads := []any(nil)
-			for stored := range txn.scan(at, members, nil) {
-				if heads = append(heads, stored); len(heads) > n {
+			var heads []any
+			truncated := false
+			for stored := range txn.scan(tree, members, nil) {
+				if len(heads) == n {
+					truncated = true
 					break
 				}
+				heads = append(heads, stored)
 			}
 
-			for i, stored := range heads[:min(n, len(heads))] {
-				if !yield(t.load(stored), i == n-1 && len(heads) > n) {
+			for i, stored := range heads {
+				if !yield(t.load(stored), truncated && i == n-1) {
 					return
 				}
 			}
@@ -100,7 +125,8 @@ func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(
 // skips the parts of the table that both versions share. Deleted rows aren't reported.
 func WrittenSince[T any](t *Table[T], from, earlier Reader) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
-		from.Tables().trees[t.first].root.visitMissing(&earlier.Tables().trees[t.first], yield)
+		root := from.Tables().trees[t.first].root
+		root.visitMissing(&earlier.Tables().trees[t.first], yield)
 	})
 }
 
@@ -111,30 +137,41 @@ func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 		return true
 	}
 
-	for i, item := range n.items {
-		if !n.leaf {
+	if !n.leaf {
+		for i := range n.items {
 			if !n.child(i).visitMissing(other, visit) {
 				return false
 			}
-		} else if other.get(n.keys.appendKey(nil, i)) != item {
-			if readRows.Load().add(); !visit(item) {
-				return false
-			}
+		}
+		return true
+	}
+
+	for i, row := range n.items {
+		key := n.keys.appendKey(nil, i)
+		if other.get(key) == row {
+			continue
+		}
+
+		readRows.Load().add()
+		if !visit(row) {
+			return false
 		}
 	}
 	return true
 }
 
 // hasNode reports whether target, a node from another version of the tree, is also part of t.
-func (t *tree) hasNode(shared *treeNode) bool {
-	leaf := shared
+func (t *tree) hasNode(target *treeNode) bool {
+	// If it is, it's on the path to its own lowest key.
+	leaf := target
 	for !leaf.leaf {
 		leaf = leaf.child(0)
 	}
-	n := t.root
 	key := leaf.keys.appendKey(nil, 0)
-	for n != nil && n != shared && !n.leaf {
+
+	n := t.root
+	for n != nil && n != target && !n.leaf {
 		n = n.child(n.childIndex(key))
 	}
-	return n == shared
+	return n == target
 }

@@ -3,7 +3,6 @@ package memdb
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -20,7 +19,10 @@ import (
 // as a varint.
 const snapshotMagic = "berth-snapshot"
 
-// section is the header of the rows of one table.
+// snapshotBufferSize is the size of the buffer for reading or writing a snapshot.
+const snapshotBufferSize = 64 << 10
+
+// section is the header that precedes a table's rows. An empty section marks the end of the tables.
 type section struct {
 	Table string `cbor:"1,keyasint"`
 	Rows  uint64 `cbor:"2,keyasint"`
@@ -33,19 +35,24 @@ var errDamaged = errors.New("snapshot is corrupt (checksum mismatch). Use a diff
 // out, so that an older binary can read a snapshot from a binary that has more tables.
 func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn, version uint64) error {
 	sum := sha256.New()
-	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16)
-	_, _ = out.Write(binary.AppendUvarint([]byte(snapshotMagic), version)) // Flush returns the error too
+	out := bufio.NewWriterSize(io.MultiWriter(w, sum), snapshotBufferSize)
+
+	header := binary.AppendUvarint([]byte(snapshotMagic), version)
+	_, _ = out.Write(header) // a bufio.Writer remembers its error, so Flush will return it
+
 	for _, t := range s.saved {
 		if err := writeTable(out, t, txn); err != nil {
 			return fmt.Errorf("write snapshot: table %s: %w", t.TableName(), err)
 		}
 	}
 
-	err := cmp.Or(encoder.NewEncoder(out).Encode(section{}), out.Flush())
-	if err == nil {
-		_, err = w.Write(sum.Sum(nil))
+	if err := encoder.NewEncoder(out).Encode(section{}); err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
 	}
-	if err != nil {
+	if err := out.Flush(); err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	if _, err := w.Write(sum.Sum(nil)); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
@@ -73,7 +80,7 @@ func writeTable(out io.Writer, t AnyTable, txn *Txn) error {
 
 // ReadSnapshot loads a snapshot's rows into txn. If it fails, txn may contain some of them and must not be committed.
 func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
-	in := &checksumReader{r: bufio.NewReaderSize(r, 1<<16), sum: sha256.New()}
+	in := &checksumReader{r: bufio.NewReaderSize(r, snapshotBufferSize), sum: sha256.New()}
 	dec, err := s.readTables(in, txn, "")
 	if errors.Is(err, errNoSnapshot) {
 		return err
@@ -168,13 +175,17 @@ type checksumReader struct {
 func (c *checksumReader) Read(p []byte) (int, error) {
 	// Look ahead far enough to be sure that the bytes we return aren't part of the checksum.
 	next, err := c.r.Peek(min(len(p)+sha256.Size, c.r.Size()))
-	n := copy(p, next[:max(0, len(next)-sha256.Size)])
-	if err != nil && (n == 0 || !errors.Is(err, io.EOF)) {
-		if !errors.Is(err, io.EOF) {
-			c.readErr = err
-		}
+	if err != nil && !errors.Is(err, io.EOF) {
+		c.readErr = err
 		return 0, err
 	}
+
+	available := max(0, len(next)-sha256.Size)
+	n := copy(p, next[:available])
+	if n == 0 && err != nil {
+		return 0, err // only the checksum is left
+	}
+
 	c.sum.Write(p[:n])
 	return c.r.Discard(n)
 }
@@ -202,12 +213,15 @@ func (c *checksumReader) explain(cause error) error {
 // bytes that the decoder has read but not used.
 func (c *checksumReader) verify(ahead io.Reader) error {
 	n, err := io.Copy(io.Discard, io.MultiReader(ahead, c))
-	switch stored, _ := c.r.Peek(sha256.Size); {
-	case err != nil:
+	if err != nil {
 		return err
-	case n > 0:
+	}
+	if n > 0 {
 		return fmt.Errorf("trailing data (%d bytes): %w", n, errDamaged)
-	case !bytes.Equal(c.sum.Sum(nil), stored):
+	}
+
+	stored, _ := c.r.Peek(sha256.Size) // a short read fails the comparison
+	if !bytes.Equal(c.sum.Sum(nil), stored) {
 		return errDamaged
 	}
 	return nil

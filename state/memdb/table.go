@@ -16,9 +16,9 @@ type Table[T any] struct {
 	// IsCold reports whether a row is rarely read, so that it can be compressed in memory (see packing.go). If IsCold
 	// is nil, no row is.
 	IsCold func(*T) bool
-	first  int // number of the first index among the trees of the schema
 
-	latestDecoded atomic.Pointer[decodedRow[T]]
+	first         int                           // position of the primary index in Txn.trees
+	latestDecoded atomic.Pointer[decodedRow[T]] // cache for loadCold
 }
 
 // Index sorts a table's rows by a unique key. Rows for which Key returns nil are left out.
@@ -73,12 +73,14 @@ func (t *Table[T]) Get(from Reader, index string, key ...any) *T {
 // Scan returns the rows whose key starts with prefix, in index order. The caller can write to the table during a scan,
 // but the scan won't see those writes.
 func (t *Table[T]) Scan(from Reader, index string, prefix ...any) iter.Seq[*T] {
-	return t.loadAll(from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil))
+	r := withPrefix(Key(prefix...))
+	return t.loadAll(from.Tables().scan(t.tree(index), r, nil))
 }
 
 // ScanFrom returns the rows whose key is greater than or equal to key, in index order.
 func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] {
-	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{from: Key(key...)}, nil))
+	r := keyRange{from: Key(key...)}
+	return t.loadAll(from.Tables().scan(t.tree(index), r, nil))
 }
 
 // Last returns the row with the highest ID, or nil if the table is empty.
@@ -100,7 +102,9 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 func (t *Table[T]) TableName() string { return t.Name }
 
 // RowCount returns the number of rows that EncodeRows yields.
-func (t *Table[T]) RowCount(txn *Txn) uint64 { return uint64(t.Count(txn, "id")) } // #nosec G115 -- not negative
+func (t *Table[T]) RowCount(txn *Txn) uint64 {
+	return uint64(t.Count(txn, "id")) // #nosec G115 -- not negative
+}
 
 // Rows returns all rows.
 func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] {
@@ -174,10 +178,10 @@ func First[T any](rows iter.Seq[*T]) *T {
 }
 
 // Filter returns the rows that satisfy match.
-func Filter[T any](rows iter.Seq[*T], is func(*T) bool) iter.Seq[*T] {
+func Filter[T any](rows iter.Seq[*T], match func(*T) bool) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for row := range rows {
-			if is(row) && !yield(row) {
+			if match(row) && !yield(row) {
 				return
 			}
 		}
@@ -185,9 +189,9 @@ func Filter[T any](rows iter.Seq[*T], is func(*T) bool) iter.Seq[*T] {
 }
 
 // Count returns the number of rows that satisfy match.
-func Count[T any](rows iter.Seq[*T], is func(*T) bool) (n int) {
+func Count[T any](rows iter.Seq[*T], match func(*T) bool) (n int) {
 	for row := range rows {
-		if is(row) {
+		if match(row) {
 			n++
 		}
 	}

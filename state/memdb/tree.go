@@ -97,7 +97,8 @@ func (n *treeNode) mutableFor(o *owner) *treeNode {
 	if n.owner == o {
 		return n
 	}
-	return &treeNode{owner: o, leaf: n.leaf, keys: n.keys, items: append(make([]any, 0, len(n.items)), n.items...)}
+	items := append(make([]any, 0, len(n.items)), n.items...)
+	return &treeNode{owner: o, leaf: n.leaf, keys: n.keys, items: items}
 }
 
 // set implements tree.set for the subtree under n, which must be mutable.
@@ -105,13 +106,17 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	if n.leaf {
 		at, ok := n.keys.find(key)
 		if !ok {
-			n.keys, n.items = n.keys.with(at, key), slices.Concat(n.items[:at], []any{row}, n.items[at:])
+			n.keys = n.keys.with(at, key)
+			n.items = slices.Concat(n.items[:at], []any{row}, n.items[at:])
 			return nil
 		}
 
 		previous = n.items[at]
-		if n.items[at] = row; row == nil {
-			n.keys, n.items = n.keys.without(at), slices.Delete(n.items, at, at+1)
+		if row == nil {
+			n.keys = n.keys.without(at)
+			n.items = slices.Delete(n.items, at, at+1)
+		} else {
+			n.items[at] = row
 		}
 		return previous
 	}
@@ -128,16 +133,26 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	case len(child.items) == 0:
 		n.removeChild(at)
 	case row == nil && len(child.items) < minNodeItems && len(n.items) > 1:
-		n.merge(min(at, len(n.items)-2))
+		if at == len(n.items)-1 {
+			at-- // the last child merges with its left neighbor
+		}
+		n.merge(at)
 	}
 	return previous
 }
 
 // removeChild removes a child and the separator to its left, or to its right if it's the first child.
 func (n *treeNode) removeChild(at int) {
-	if n.items = slices.Delete(n.items, at, at+1); len(n.items) > 0 {
-		n.keys = n.keys.without(max(0, at-1))
+	n.items = slices.Delete(n.items, at, at+1)
+	if len(n.items) == 0 {
+		return
 	}
+
+	separator := at - 1
+	if at == 0 {
+		separator = 0
+	}
+	n.keys = n.keys.without(separator)
 }
 
 // split divides a child that has become too large because key was inserted.
@@ -152,9 +167,11 @@ func (n *treeNode) split(at int, key []byte) {
 		cut = len(left.items) - 1
 	}
 
-	between := cut // the position of the key that goes between the halves
+	// A leaf's new separator is a copy of the right half's first key. An inner node already has a separator between
+	// the halves, which moves up.
+	separator := cut
 	if !left.leaf {
-		between--
+		separator--
 	}
 
 	right := &treeNode{
@@ -163,10 +180,11 @@ func (n *treeNode) split(at int, key []byte) {
 		keys:  newKeyList(keys[cut:]),
 		items: slices.Clone(left.items[cut:]),
 	}
-
-	left.keys = newKeyList(keys[:between])
+	left.keys = newKeyList(keys[:separator])
 	left.items = slices.Clone(left.items[:cut])
-	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
+
+	n.keys = n.keys.with(at, []byte(keys[separator]))
+	n.items = slices.Insert(n.items, at+1, any(right))
 }
 
 // merge combines the children at positions at and at+1, unless the result would be nearly full.
@@ -179,13 +197,16 @@ func (n *treeNode) merge(at int) {
 
 	keys := left.keys.all()
 	if !left.leaf {
-		keys = append(keys, string(n.keys.appendKey(nil, at)))
+		// The separator between two inner nodes moves down into the merged one.
+		separator := n.keys.appendKey(nil, at)
+		keys = append(keys, string(separator))
 	}
+	keys = append(keys, right.keys.all()...)
 
 	n.items[at] = &treeNode{
 		owner: n.owner,
 		leaf:  left.leaf,
-		keys:  newKeyList(append(keys, right.keys.all()...)),
+		keys:  newKeyList(keys),
 		items: slices.Concat(left.items, right.items),
 	}
 	n.removeChild(at + 1)
@@ -204,19 +225,23 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 		return true
 	}
 
-	first := 0
 	end := len(n.items)
 	if r.until != nil {
-		if end, _ = n.keys.find(r.until); !n.leaf {
-			end++
+		end, _ = n.keys.find(r.until)
+		if !n.leaf {
+			end++ // include the child that r ends in
 		}
 	}
 
 	if n.leaf {
-		first, _ = n.keys.find(r.from)
-		return first >= end || visit(n, first, end)
+		first, _ := n.keys.find(r.from)
+		if first >= end {
+			return true
+		}
+		return visit(n, first, end)
 	}
 
+	first := 0
 	if r.from != nil {
 		first = n.childIndex(r.from)
 	}

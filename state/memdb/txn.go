@@ -31,20 +31,24 @@ func (t *Txn) Tables() *Txn { return t }
 
 // PutRow writes a row, and returns the row with the same ID that it replaced, or nil if there was none.
 func (t *Txn) PutRow(to AnyTable, row any) (previous any) {
-	first, _ := to.treeRange()
 	stored, cold := to.toStored(row)
 	if cold {
 		t.coldRows = append(t.coldRows, writtenRow{to, stored})
 	}
-	previous = to.loadAny(t.set(first, to.indexKey(0, row), stored))
+
+	primary, _ := to.treeRange()
+	replaced := t.set(primary, to.indexKey(0, row), stored)
+	previous = to.loadAny(replaced)
 	t.updateIndexes(to, previous, row, stored)
 	return previous
 }
 
 // DeleteRow removes the row with the same ID as row and returns it, or returns nil if there was none.
 func (t *Txn) DeleteRow(from AnyTable, row any) (previous any) {
-	first, _ := from.treeRange()
-	if previous = from.loadAny(t.set(first, from.indexKey(0, row), nil)); previous != nil {
+	primary, _ := from.treeRange()
+	removed := t.set(primary, from.indexKey(0, row), nil)
+	previous = from.loadAny(removed)
+	if previous != nil {
 		t.updateIndexes(from, previous, nil, nil)
 	}
 	return previous
@@ -71,15 +75,15 @@ func (t *Txn) DiscardUndo() {
 
 // updateIndexes updates a table's secondary indexes after previous was replaced by row. Either one can be nil. stored
 // is row in its stored form.
-func (t *Txn) updateIndexes(of AnyTable, previous, row, stored any) {
-	first, trees := of.treeRange()
+func (t *Txn) updateIndexes(table AnyTable, previous, row, stored any) {
+	first, trees := table.treeRange()
 	for i := 1; i < trees; i++ {
 		var oldKey, newKey []byte
 		if previous != nil {
-			oldKey = of.indexKey(i, previous)
+			oldKey = table.indexKey(i, previous)
 		}
 		if row != nil {
-			newKey = of.indexKey(i, row)
+			newKey = table.indexKey(i, row)
 		}
 
 		if oldKey != nil && !bytes.Equal(oldKey, newKey) {
@@ -98,27 +102,31 @@ func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 	return previous
 }
 
-func (t *Txn) get(at int, key []any) any {
+func (t *Txn) get(tree int, key []any) any {
 	var onStack [keySize]byte
 	readRows.Load().add()
-	return t.trees[at].get(appendKey(onStack[:0], key))
+	return t.trees[tree].get(appendKey(onStack[:0], key))
 }
 
 // scan returns the stored rows of one index that are in r. If wanted isn't nil, it filters the rows by their keys. The
 // scan doesn't see rows that are written while it's running.
-func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool) iter.Seq[any] {
+func (t *Txn) scan(tree int, r keyRange, wanted func(keys keyList, at int) bool) iter.Seq[any] {
 	return func(yield func(any) bool) {
-		root, release := t.pinTree(at)
+		root, release := t.pinTree(tree)
 		defer release()
 
 		counter := readRows.Load()
 		counter.add() // seeking to the first row counts as a read
 		root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {
 			for i := first; i < end; i++ {
-				if at := r.position(i, first, end); isWanted == nil || isWanted(leaf.keys, at) {
-					if counter.add(); !yield(leaf.items[at]) {
-						return false
-					}
+				at := r.position(i, first, end)
+				if wanted != nil && !wanted(leaf.keys, at) {
+					continue
+				}
+
+				counter.add()
+				if !yield(leaf.items[at]) {
+					return false
 				}
 			}
 			return true
@@ -128,8 +136,8 @@ func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool)
 
 // pinTree returns a tree's root, and forces writes to copy the tree's nodes until release is called, so that a scan
 // sees a single version.
-func (t *Txn) pinTree(at int) (root *treeNode, release func()) {
-	pinned := &t.trees[at]
+func (t *Txn) pinTree(tree int) (root *treeNode, release func()) {
+	pinned := &t.trees[tree]
 	owner := pinned.owner
 	if owner == nil {
 		return pinned.root, func() {}
@@ -150,7 +158,9 @@ func (t *Txn) pinTree(at int) (root *treeNode, release func()) {
 func (s *Schema) SameRows(a, b *Txn, table string) bool {
 	first, trees := s.byName[table].treeRange()
 	for at := first; at < first+trees; at++ {
-		if a.trees[at].root != b.trees[at].root && !slices.Equal(a.trees[at].root.all(), b.trees[at].root.all()) {
+		rootA := a.trees[at].root
+		rootB := b.trees[at].root
+		if rootA != rootB && !slices.Equal(rootA.all(), rootB.all()) {
 			return false
 		}
 	}
@@ -159,6 +169,9 @@ func (s *Schema) SameRows(a, b *Txn, table string) bool {
 
 // all returns all stored rows under n.
 func (n *treeNode) all() (rows []any) {
-	n.visitLeaves(keyRange{}, func(leaf *treeNode, _, _ int) bool { rows = append(rows, leaf.items...); return true })
+	n.visitLeaves(keyRange{}, func(leaf *treeNode, _, _ int) bool {
+		rows = append(rows, leaf.items...)
+		return true
+	})
 	return rows
 }
