@@ -10,17 +10,18 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// PlaceProblem says why the files in dir would be lost together with the data directory. It returns "" if they wouldn't,
-// or if the disks are unknown. what is a plural name for the files, such as "snapshots".
+// PlaceProblem explains why the files in dir aren't safe there: they're in memory, or would be lost along with the data
+// directory's disk. It returns "" if they're safe, or if it can't tell. what names the files in the plural, such as
+// "snapshots".
 func PlaceProblem(what, dir, dataDir string) string {
 	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
-		return ""
+		return "" // without the mount table, there's no way to tell
 	}
 	return disks{mounts: mounts, sys: "/sys"}.placeProblem(what, dir, dataDir)
 }
 
-// disks finds the physical disks below directories.
+// disks finds the physical disks that directories are stored on.
 type disks struct {
 	mounts []*mountinfo.Info
 	sys    string // mount point of sysfs
@@ -43,10 +44,11 @@ func (d disks) placeProblem(what, dir, dataDir string) string {
 	return ""
 }
 
-// mountOf returns the mount that has a path, or that would have the path if it was created.
+// mountOf returns the mount that contains path, or that would contain it if it were created.
 func (d disks) mountOf(path string) (found *mountinfo.Info) {
+	// Walk up to the first directory that exists.
 	resolved, err := filepath.EvalSymlinks(path)
-	for err != nil && path != filepath.Dir(path) { // go up to the first directory that exists
+	for err != nil && path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 		resolved, err = filepath.EvalSymlinks(path)
 	}
@@ -58,10 +60,10 @@ func (d disks) mountOf(path string) (found *mountinfo.Info) {
 	return found
 }
 
-// maxDepth limits the devices that are stacked on each other, such as LUKS on LVM on RAID on partitions.
+// maxDepth limits how many layers of stacked devices are followed, such as LUKS on LVM on RAID on partitions.
 const maxDepth = 10
 
-// disksOfMount returns a name for each disk of a file system.
+// disksOfMount returns a name for each disk that a filesystem is stored on.
 func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
 	number := fmt.Sprintf("%d:%d", m.Major, m.Minor)
 	switch {
@@ -78,24 +80,27 @@ func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
 	return append(d.disksOfDevice(filepath.Join(d.sys, "dev/block", number), depth), number)
 }
 
-// disksOfDevice returns the disks below a block device, which is given as a link in sysfs.
+// disksOfDevice returns a block device and all the disks underneath it. link is the device's symlink in sysfs.
 func (d disks) disksOfDevice(link string, depth int) (all []string) {
 	device, err := filepath.EvalSymlinks(link)
 	if err != nil || depth > maxDepth {
 		return nil
 	}
 
+	// A partition's directory is inside its disk's.
 	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
 		device = filepath.Dir(device)
 	}
 
+	// A loop device is stored wherever its backing file is.
 	if file, err := os.ReadFile(filepath.Join(device, "loop/backing_file")); err == nil { // #nosec G304 -- in sysfs
 		if m := d.mountOf(strings.TrimSpace(string(file))); m != nil {
 			all = d.disksOfMount(m, depth+1)
 		}
 	}
 
-	lower, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // error ignored: the pattern is valid
+	// A stacked device, such as LVM or RAID, links to the devices below it.
+	lower, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // fails only if the pattern is invalid
 	for _, link := range lower {
 		all = append(all, d.disksOfDevice(link, depth+1)...)
 	}

@@ -14,16 +14,15 @@ import (
 	"berth/state"
 )
 
-// File is a snapshot that can be written several times.
+// File is a snapshot file that's ready to be written, any number of times.
 type File struct {
 	Header      model.SnapshotHeader
 	state       *state.Snapshot
 	headerLines []byte
 }
 
-// New prepares the snapshot file of a state in a Raft term. New encodes the whole state
-// once for the size and checksum in the header; Write encodes the state again, so that
-// memory never holds a copy.
+// New prepares a snapshot file for view, taken in the given Raft term. It encodes the whole state once, to compute the
+// size and checksum for the header. Write encodes it again, so that there's never a copy in memory.
 func New(view state.View, term uint64, now time.Time) (*File, error) {
 	c := view.Cluster()
 	if c == nil {
@@ -59,7 +58,8 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 	return f, nil
 }
 
-// releaseOf returns the release of a server's berthd. During an upgrade, the server with the oldest formats counts.
+// releaseOf returns the berthd release that the servers run. During an upgrade, it's the release of the server that
+// supports the lowest cluster version.
 func releaseOf(view state.View) string {
 	var oldest model.NodeFacts
 	for n := range view.Nodes() {
@@ -71,6 +71,7 @@ func releaseOf(view state.View) string {
 	return oldest.Version
 }
 
+// byteCounter is an io.Writer that only counts the bytes written to it.
 type byteCounter struct{ n int64 }
 
 func (c *byteCounter) Write(p []byte) (int, error) { c.n += int64(len(p)); return len(p), nil }

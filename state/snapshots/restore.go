@@ -16,26 +16,27 @@ import (
 	"berth/state"
 )
 
-// Target is the cluster whose state is replaced.
+// Target is the cluster that's being restored.
 type Target interface {
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 	Consistent(ctx context.Context) (state.View, error)
-	// Missing returns which of these sealing keys (keys that encrypt secrets) this server lacks, and the path of the
-	// file for sealing keys.
+
+	// Missing returns those of the given sealing keys, which encrypt secrets, that this server doesn't have. file is
+	// the path where it keeps its sealing keys.
 	Missing(keys []string) (missing []string, file string)
 }
 
-// partSize is how many bytes of a snapshot one log entry carries. Raft sends hundreds of
-// entries at once to a follower that lags, so entries must stay small.
+// partSize is how many bytes of a snapshot go into one log entry. Raft sends a lagging follower hundreds of entries at
+// once, so they have to stay small.
 const partSize = 128 << 10
 
-// PlanRestore returns the effects of a restore without changing the cluster.
+// PlanRestore returns what a restore would do, without changing the cluster.
 func PlanRestore(ctx context.Context, c Target, file io.Reader) (*model.RestoreResult, error) {
 	return checkFile(ctx, c, file, io.Discard)
 }
 
-// Restore replaces the cluster's state with the state in a snapshot file. The last log
-// entry makes the whole change; earlier entries only carry the file's bytes.
+// Restore replaces the cluster's state with the state in a snapshot file. The file is first uploaded in a series of log
+// entries, and a final entry then makes the whole change at once.
 func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*model.RestoreResult, error) {
 	parts := &partSender{ctx: ctx, cluster: c, id: by.RequestID, sum: sha256.New()}
 	plan, err := checkFile(ctx, c, file, parts)
@@ -59,8 +60,8 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 	return plan, nil
 }
 
-// checkFile checks whether the cluster can be restored from a snapshot file, and copies
-// the state in the file to a writer.
+// checkFile checks that the cluster can be restored from a snapshot file, and returns what that would do. Along the
+// way, it copies the file's encoded state to w.
 func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*model.RestoreResult, error) {
 	r, err := snapshotfile.Open(file)
 	if err != nil {
@@ -75,6 +76,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 	}
 
+	// Check the header before copying anything.
 	h := &r.Header
 	if h.Version > gate.Version {
 		return nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
@@ -83,7 +85,6 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err
 	}
-
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
 		return nil, model.Errorf(model.CodeConflict, "nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
 			strings.Join(missing, ", "), path).
@@ -91,6 +92,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 				h.Name, h.Cluster)
 	}
 
+	// Load the snapshot into a scratch state, which verifies it.
 	saved := state.New()
 	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
 		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
@@ -104,14 +106,14 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	return plan, nil
 }
 
-// partSender writes a snapshot's state to the log as a sequence of LoadSnapshot entries.
+// partSender is an io.Writer that uploads a snapshot's state to the log as a series of LoadSnapshot entries.
 type partSender struct {
 	ctx     context.Context
 	cluster Target
-	id      string
-	part    []byte // not sent yet
-	sent    uint64 // number of parts
-	sum     hash.Hash
+	id      string    // identifies the restore
+	part    []byte    // buffered data that hasn't been sent yet
+	sent    uint64    // number of parts proposed so far
+	sum     hash.Hash // covers all parts proposed so far
 }
 
 func (s *partSender) Write(p []byte) (int, error) {
@@ -125,6 +127,7 @@ func (s *partSender) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// flush sends the last, partial part.
 func (s *partSender) flush() error {
 	if len(s.part) == 0 {
 		return nil
@@ -145,14 +148,16 @@ func (s *partSender) propose(ctx context.Context, cmd *state.LoadSnapshot) error
 
 const discardTimeout = 5 * time.Second
 
-// discard deletes the parts of a failed restore from the state. If discard fails as well,
-// the next leader deletes the parts.
+// discard deletes the parts of a failed restore from the state. If that fails too, the next leader deletes them.
 func (s *partSender) discard() error {
 	if s.sent == 0 {
 		return nil
 	}
+
+	// The restore may have failed because its context was canceled, so don't depend on that.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), discardTimeout)
 	defer cancel()
+
 	if err := s.propose(ctx, &state.LoadSnapshot{Restore: s.id}); err != nil {
 		return fmt.Errorf("can't discard the uploaded snapshot (the next leader will clean it up): %w", err)
 	}

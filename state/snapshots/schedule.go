@@ -19,39 +19,38 @@ import (
 )
 
 const (
-	// fileLayout is the name of a scheduled snapshot, as a layout of package time.
+	// fileLayout is the time layout for the file names of scheduled snapshots.
 	fileLayout = "berth-20060102T150405Z.snapshot"
 
 	retryInterval = 10 * time.Minute // after a failed attempt
 )
 
-// ScheduleConfig says where scheduled snapshots are written and how many are kept.
+// ScheduleConfig says where and how often scheduled snapshots are written, and how many are kept.
 type ScheduleConfig struct {
 	Dir      string
-	Interval time.Duration // 0: no scheduled snapshots
+	Interval time.Duration // 0 disables scheduled snapshots
 	MaxFiles int
 }
 
-// Schedule writes the cluster's state to a file at a fixed interval. Every server has
-// its own schedule and its own files.
+// Schedule writes the cluster's state to a file at a fixed interval. Every server has its own schedule and files.
 type Schedule struct {
-	config     ScheduleConfig      // only for the goroutine of Run
-	changed    chan ScheduleConfig // has the latest configuration that Run hasn't read yet
+	config     ScheduleConfig      // used only by Run's goroutine
+	changed    chan ScheduleConfig // holds the latest configuration until Run picks it up
 	log        *slog.Logger
 	view       func() state.View
 	term       func() uint64
-	latestUnix atomic.Int64          // time of the latest snapshot in seconds since 1970; 0: no snapshot yet
-	lastErr    atomic.Pointer[error] // of the last attempt; nil: success
+	latestUnix atomic.Int64          // Unix time of the latest snapshot, or 0 if there is none yet
+	lastErr    atomic.Pointer[error] // why the last attempt failed, or nil if it didn't
 }
 
-// NewSchedule continues the schedule of the snapshots that are already in the directory.
+// NewSchedule returns a schedule that picks up from the snapshots that are already in c.Dir.
 func NewSchedule(c ScheduleConfig, log *slog.Logger, view func() state.View, term func() uint64) *Schedule {
 	s := &Schedule{changed: make(chan ScheduleConfig, 1), log: log, view: view, term: term}
 	s.useConfig(c)
 	return s
 }
 
-// useConfig sets the configuration, and finds the latest snapshot in its directory.
+// useConfig switches to c, and finds the latest snapshot in its directory.
 func (s *Schedule) useConfig(c ScheduleConfig) {
 	s.config = c
 	s.lastErr.Store(nil)
@@ -62,9 +61,10 @@ func (s *Schedule) useConfig(c ScheduleConfig) {
 	s.latestUnix.Store(latest)
 }
 
-// SetConfig replaces the configuration. A directory without a recent snapshot gets a snapshot at once. Only one
-// goroutine may call SetConfig.
+// SetConfig replaces the configuration. If the directory has no recent snapshot, one is written right away. SetConfig
+// must not be called concurrently.
 func (s *Schedule) SetConfig(c ScheduleConfig) {
+	// Drop any configuration that Run hasn't picked up, so that the send can't block.
 	select {
 	case <-s.changed:
 	default:
@@ -72,7 +72,7 @@ func (s *Schedule) SetConfig(c ScheduleConfig) {
 	s.changed <- c
 }
 
-// Run writes snapshots until ctx ends.
+// Run writes snapshots until ctx is done.
 func (s *Schedule) Run(ctx context.Context) error {
 	for {
 		var next <-chan time.Time
@@ -90,8 +90,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 	}
 }
 
-// RunOnce writes a snapshot if the interval since the latest is over, and returns the
-// time until the next call is useful.
+// RunOnce writes a snapshot if one is due, and returns how long to wait before calling it again.
 func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 	if latest := s.latestUnix.Load(); latest != 0 {
 		// A snapshot dated in the future, by a wrong clock, must not delay the next.
@@ -110,6 +109,8 @@ func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 	s.lastErr.Store(nil)
 	s.latestUnix.Store(now.Unix())
 	s.log.Info("snapshot written", "path", path)
+
+	// Old snapshots are removed only now that there's a newer one.
 	if err := s.prune(now); err != nil {
 		s.log.Warn("failed to remove old snapshots", "dir", s.config.Dir, "error", err)
 	}
@@ -144,16 +145,14 @@ func (s *Schedule) listNames() ([]string, error) {
 	return names, err
 }
 
-// timeOfFile returns the time in the name of a scheduled snapshot, and the zero time for
-// any other file.
+// timeOfFile returns the time in a scheduled snapshot's file name, or the zero time for any other file.
 func timeOfFile(name string) time.Time {
-	at, _ := time.Parse(fileLayout, name)
+	at, _ := time.Parse(fileLayout, name) // returns the zero time on error
 	return at
 }
 
-// prune removes the oldest snapshots beyond MaxFiles, and incomplete files that a crash
-// has left. Snapshots dated in the future, by a wrong clock, count as the oldest. Other
-// files in the directory stay.
+// prune removes all but the newest MaxFiles snapshots, along with incomplete files that a crash left behind. It doesn't
+// touch any other files, because the schedule didn't write them.
 func (s *Schedule) prune(now time.Time) error {
 	names, err := s.listNames()
 	if err != nil {
@@ -177,8 +176,7 @@ func (s *Schedule) prune(now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// Status returns the time of the latest snapshot (zero: none yet) and the error of the
-// last attempt.
+// Status returns the time of the latest snapshot, which is zero if there is none yet, and the last attempt's error.
 func (s *Schedule) Status() (latest time.Time, err error) {
 	if unix := s.latestUnix.Load(); unix != 0 {
 		latest = time.Unix(unix, 0)
@@ -189,12 +187,13 @@ func (s *Schedule) Status() (latest time.Time, err error) {
 	return latest, err
 }
 
-// Warnings returns what an operator must know about the schedule of this server.
+// Warnings returns a warning for operators if this server's last scheduled snapshot failed.
 func (s *Schedule) Warnings() []string {
 	latest, err := s.Status()
 	if err == nil {
 		return nil
 	}
+
 	since := "no snapshots yet"
 	if !latest.IsZero() {
 		since = "last snapshot at " + words.Time(latest)
