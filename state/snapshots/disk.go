@@ -28,18 +28,20 @@ type disks struct {
 }
 
 func (d disks) placeProblem(what, dir, dataDir string) string {
-	own := d.mountOf(dir)
-	data := d.mountOf(dataDir)
-	switch {
-	case own == nil || data == nil:
+	mount := d.mountOf(dir)
+	dataMount := d.mountOf(dataDir)
+	if mount == nil || dataMount == nil {
 		return ""
-	case own.FSType == "tmpfs" || own.FSType == "ramfs":
-		return fmt.Sprintf("%s in %s are stored in memory (%s) and won't survive a reboot", what, dir, own.FSType)
+	}
+	if mount.FSType == "tmpfs" || mount.FSType == "ramfs" {
+		return fmt.Sprintf("%s in %s are stored in memory (%s) and won't survive a reboot", what, dir, mount.FSType)
 	}
 
-	dataDisks := d.disksOfMount(data, 0)
-	if slices.ContainsFunc(d.disksOfMount(own, 0), func(disk string) bool { return slices.Contains(dataDisks, disk) }) {
-		return fmt.Sprintf("%s in %s are on the same disk as the data directory", what, dir)
+	dataDisks := d.disksOfMount(dataMount, 0)
+	for _, disk := range d.disksOfMount(mount, 0) {
+		if slices.Contains(dataDisks, disk) {
+			return fmt.Sprintf("%s in %s are on the same disk as the data directory", what, dir)
+		}
 	}
 	return ""
 }
@@ -52,8 +54,14 @@ func (d disks) mountOf(path string) (found *mountinfo.Info) {
 		path = filepath.Dir(path)
 		resolved, err = filepath.EvalSymlinks(path)
 	}
-	for _, m := range d.mounts { // a later mount hides an earlier mount
-		if strings.HasPrefix(resolved+"/", strings.TrimSuffix(m.Mountpoint, "/")+"/") && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {
+
+	// The longest matching mount point wins. In a tie, the later mount hides the earlier one.
+	for _, m := range d.mounts {
+		prefix := strings.TrimSuffix(m.Mountpoint, "/") + "/"
+		if !strings.HasPrefix(resolved+"/", prefix) {
+			continue
+		}
+		if found == nil || len(m.Mountpoint) >= len(found.Mountpoint) {
 			found = m
 		}
 	}
@@ -65,19 +73,24 @@ const maxDepth = 10
 
 // disksOfMount returns a name for each disk that a filesystem is stored on.
 func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
-	number := fmt.Sprintf("%d:%d", m.Major, m.Minor)
-	switch {
-	case m.FSType == "zfs": // each dataset of a pool has its own number
+	// Each ZFS dataset has its own device number, so go by the pool's name instead.
+	if m.FSType == "zfs" {
 		pool, _, _ := strings.Cut(m.Source, "/")
 		return []string{"zfs " + pool}
-	case m.Major == 0 && strings.HasPrefix(m.Source, "/dev/"): // btrfs doesn't show the number of its device
+	}
+
+	number := fmt.Sprintf("%d:%d", m.Major, m.Minor)
+	link := filepath.Join(d.sys, "dev/block", number)
+
+	// Btrfs doesn't report its device's number, so look the device up by name.
+	if m.Major == 0 && strings.HasPrefix(m.Source, "/dev/") {
 		source, err := filepath.EvalSymlinks(m.Source)
 		if err != nil {
 			source = m.Source
 		}
-		return append(d.disksOfDevice(filepath.Join(d.sys, "class/block", filepath.Base(source)), depth), number)
+		link = filepath.Join(d.sys, "class/block", filepath.Base(source))
 	}
-	return append(d.disksOfDevice(filepath.Join(d.sys, "dev/block", number), depth), number)
+	return append(d.disksOfDevice(link, depth), number)
 }
 
 // disksOfDevice returns a block device and all the disks underneath it. link is the device's symlink in sysfs.

@@ -51,10 +51,11 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 		SHA256:      hex.EncodeToString(sum.Sum(nil)),
 	}
 
-	var err error
-	if f.headerLines, err = snapshotfile.EncodeHeader(f.Header); err != nil {
+	headerLines, err := snapshotfile.EncodeHeader(f.Header)
+	if err != nil {
 		return nil, err
 	}
+	f.headerLines = headerLines
 	return f, nil
 }
 
@@ -63,8 +64,10 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 func releaseOf(view state.View) string {
 	var oldest model.NodeFacts
 	for n := range view.Nodes() {
-		known := n.Role == model.NodeServer && n.Facts.ClusterVersion >= view.Cluster().Version
-		if known && (oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion) {
+		if n.Role != model.NodeServer || n.Facts.ClusterVersion < view.Cluster().Version {
+			continue
+		}
+		if oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion {
 			oldest = n.Facts
 		}
 	}
@@ -74,7 +77,10 @@ func releaseOf(view state.View) string {
 // byteCounter is an io.Writer that only counts the bytes written to it.
 type byteCounter struct{ n int64 }
 
-func (c *byteCounter) Write(p []byte) (int, error) { c.n += int64(len(p)); return len(p), nil }
+func (c *byteCounter) Write(p []byte) (int, error) {
+	c.n += int64(len(p))
+	return len(p), nil
+}
 
 // Write writes the header and the state.
 func (f *File) Write(w io.Writer) error {

@@ -39,21 +39,21 @@ func PlanRestore(ctx context.Context, c Target, file io.Reader) (*model.RestoreR
 // entries, and a final entry then makes the whole change at once.
 func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*model.RestoreResult, error) {
 	parts := &partSender{ctx: ctx, cluster: c, id: by.RequestID, sum: sha256.New()}
+
+	// If the restore fails, the uploaded parts are of no use and would only take up space in the state.
+	abort := func(err error) error { return errors.Join(err, parts.discard()) }
+
 	plan, err := checkFile(ctx, c, file, parts)
-	if err == nil {
-		err = parts.flush()
-	}
-
-	if err == nil {
-		_, err = c.Propose(ctx, &state.RestoreSnapshot{
-			Restore: parts.id,
-			Parts:   parts.sent,
-			SHA256:  parts.sum.Sum(nil),
-		}, by)
-	}
-
 	if err != nil {
-		return nil, errors.Join(err, parts.discard())
+		return nil, abort(err)
+	}
+	if err := parts.flush(); err != nil {
+		return nil, abort(err)
+	}
+
+	cmd := &state.RestoreSnapshot{Restore: parts.id, Parts: parts.sent, SHA256: parts.sum.Sum(nil)}
+	if _, err := c.Propose(ctx, cmd, by); err != nil {
+		return nil, abort(err)
 	}
 
 	plan.Applied = true
@@ -62,18 +62,19 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 
 // checkFile checks that the cluster can be restored from a snapshot file, and returns what that would do. Along the
 // way, it copies the file's encoded state to w.
-func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*model.RestoreResult, error) {
+func checkFile(ctx context.Context, c Target, file io.Reader, w io.Writer) (*model.RestoreResult, error) {
 	r, err := snapshotfile.Open(file)
 	if err != nil {
 		return nil, err
 	}
 
-	present, err := c.Consistent(ctx)
+	current, err := c.Consistent(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if present.Cluster() == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
+	if current.Cluster() == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").
+			Advise("Try again in a moment")
 	}
 
 	// Check the header before copying anything.
@@ -82,26 +83,29 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 		return nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
 			&gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
 	}
-	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
+	if err := current.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err
 	}
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
-		return nil, model.Errorf(model.CodeConflict, "nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
-			strings.Join(missing, ", "), path).
-			Advise("Stop berthd, copy secret.key from a server in cluster %s (%s) or from a backup of its data directory, then start berthd",
-				h.Name, h.Cluster)
+		err := model.Errorf(model.CodeConflict,
+			"nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
+			strings.Join(missing, ", "), path)
+		return nil, err.Advise(
+			"Stop berthd, copy secret.key from a server in cluster %s (%s) or from a backup of its data directory, then start berthd",
+			h.Name, h.Cluster)
 	}
 
 	// Load the snapshot into a scratch state, which verifies it.
 	saved := state.New()
-	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
-		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
-			return nil, fileErr
+	if err := saved.Restore(io.TeeReader(r, w)); err != nil {
+		// Errors from the file's reader or from the cluster are already worded for the user.
+		if userErr, ok := errors.AsType[*model.Error](err); ok {
+			return nil, userErr
 		}
 		return nil, snapshotfile.Errorf("%v", err)
 	}
 
-	plan := state.PreviewRestore(present, saved.View())
+	plan := state.PreviewRestore(current, saved.View())
 	plan.Snapshot = h
 	return plan, nil
 }
@@ -136,9 +140,12 @@ func (s *partSender) flush() error {
 }
 
 func (s *partSender) send(data []byte) error {
+	cmd := &state.LoadSnapshot{Restore: s.id, Number: s.sent, Data: data}
+
+	// Count the part even if proposing it fails. It may have been applied anyway, and then it has to be discarded.
 	s.sum.Write(data)
 	s.sent++
-	return s.propose(s.ctx, &state.LoadSnapshot{Restore: s.id, Number: s.sent - 1, Data: data})
+	return s.propose(s.ctx, cmd)
 }
 
 func (s *partSender) propose(ctx context.Context, cmd *state.LoadSnapshot) error {

@@ -22,7 +22,10 @@ const (
 	// fileLayout is the time layout for the file names of scheduled snapshots.
 	fileLayout = "berth-20060102T150405Z.snapshot"
 
-	retryInterval = 10 * time.Minute // after a failed attempt
+	// retryInterval is how long to wait after a failed attempt.
+	retryInterval = 10 * time.Minute
+
+	writeBufferSize = 64 << 10
 )
 
 // ScheduleConfig says where and how often scheduled snapshots are written, and how many are kept.
@@ -54,9 +57,12 @@ func NewSchedule(c ScheduleConfig, log *slog.Logger, view func() state.View, ter
 func (s *Schedule) useConfig(c ScheduleConfig) {
 	s.config = c
 	s.lastErr.Store(nil)
-	latest := int64(0)
-	if all, err := s.listNames(); err == nil && len(all) > 0 {
-		latest = timeOfFile(all[len(all)-1]).Unix()
+
+	// A missing or unreadable directory counts as empty, which makes a snapshot due right away.
+	var latest int64
+	names, err := s.listNames()
+	if err == nil && len(names) > 0 {
+		latest = timeOfFile(names[len(names)-1]).Unix()
 	}
 	s.latestUnix.Store(latest)
 }
@@ -77,7 +83,8 @@ func (s *Schedule) Run(ctx context.Context) error {
 	for {
 		var next <-chan time.Time
 		if s.config.Interval > 0 {
-			next = time.After(s.RunOnce(time.Now()))
+			wait := s.RunOnce(time.Now())
+			next = time.After(wait)
 		}
 
 		select {
@@ -93,8 +100,11 @@ func (s *Schedule) Run(ctx context.Context) error {
 // RunOnce writes a snapshot if one is due, and returns how long to wait before calling it again.
 func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 	if latest := s.latestUnix.Load(); latest != 0 {
-		// A snapshot dated in the future, by a wrong clock, must not delay the next.
-		if wait = time.Unix(latest, 0).Add(s.config.Interval).Sub(now); wait > 0 && wait <= s.config.Interval {
+		due := time.Unix(latest, 0).Add(s.config.Interval)
+		wait = due.Sub(now)
+
+		// A longer wait means that a wrong clock dated the latest snapshot in the future. That mustn't delay the next.
+		if wait > 0 && wait <= s.config.Interval {
 			return wait
 		}
 	}
@@ -102,7 +112,8 @@ func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 	path, err := s.writeFile(now)
 	if err != nil {
 		s.lastErr.Store(&err)
-		s.log.Error("failed to write scheduled snapshot; will retry", "dir", s.config.Dir, "after", retryInterval, "error", err)
+		s.log.Error("failed to write scheduled snapshot; will retry",
+			"dir", s.config.Dir, "after", retryInterval, "error", err)
 		return min(retryInterval, s.config.Interval)
 	}
 
@@ -127,22 +138,27 @@ func (s *Schedule) writeFile(now time.Time) (path string, err error) {
 	}
 
 	path = filepath.Join(s.config.Dir, now.UTC().Format(fileLayout))
-	return path, durablefile.WriteFrom(path, func(w io.Writer) error {
-		out := bufio.NewWriterSize(w, 1<<16)
+	err = durablefile.WriteFrom(path, func(w io.Writer) error {
+		out := bufio.NewWriterSize(w, writeBufferSize)
 		return errors.Join(file.Write(out), out.Flush())
 	})
+	return path, err
 }
 
 // listNames returns the names of the scheduled snapshots in the directory, oldest first.
 func (s *Schedule) listNames() ([]string, error) {
 	entries, err := os.ReadDir(s.config.Dir)
+	if err != nil {
+		return nil, err
+	}
+
 	var names []string
 	for _, e := range entries {
 		if !timeOfFile(e.Name()).IsZero() {
 			names = append(names, e.Name())
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 // timeOfFile returns the time in a scheduled snapshot's file name, or the zero time for any other file.
@@ -159,19 +175,24 @@ func (s *Schedule) prune(now time.Time) error {
 		return err
 	}
 
-	if i := slices.IndexFunc(names, func(name string) bool { return timeOfFile(name).After(now) }); i >= 0 {
-		names = slices.Concat(names[i:], names[:i])
+	// Snapshots that a wrong clock dated in the future count as the oldest. Otherwise they would be kept at the expense
+	// of snapshots that really are newer.
+	firstInFuture := slices.IndexFunc(names, func(name string) bool { return timeOfFile(name).After(now) })
+	if firstInFuture >= 0 {
+		names = slices.Concat(names[firstInFuture:], names[:firstInFuture])
 	}
 
-	old := names[:max(0, len(names)-s.config.MaxFiles)]
+	// Remove as much as possible, even after an error.
 	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, "berth-*.snapshot.new-*"))
 	errs := []error{err}
 	for _, draft := range drafts {
 		errs = append(errs, os.Remove(draft))
 	}
 
-	for _, name := range old {
-		errs = append(errs, os.Remove(filepath.Join(s.config.Dir, name)))
+	excess := max(0, len(names)-s.config.MaxFiles)
+	for _, name := range names[:excess] {
+		path := filepath.Join(s.config.Dir, name)
+		errs = append(errs, os.Remove(path))
 	}
 	return errors.Join(errs...)
 }
