@@ -2,5 +2,6 @@ package statetest
 
 import "berth/state/memdb"
 
-// In tests, all cold rows are packed at once, so that code fails which treats them like other rows.
+// In tests, every cold row is packed immediately. That exposes code that wrongly assumes that such rows stay unpacked,
+// for example by comparing them by pointer.
 func init() { memdb.UnpackedRows = 0 }

@@ -12,32 +12,33 @@ import (
 	"berth/state"
 )
 
-// Store is a state and the length of the log that led to it. One goroutine at a time may
-// propose; any goroutine may read.
+// Store is a state, together with the position of the last log entry applied to it. Only one goroutine at a time can
+// propose commands, but any number can read.
 type Store struct {
 	*state.Store
-	Index uint64 // of the last entry
-	Term  uint64 // in which entries are written
+	Index uint64 // index of the last entry
+	Term  uint64 // the Raft term that new entries are written in
 }
 
 // New returns an empty state.
 func New() *Store { return &Store{Store: state.New(), Term: 1} }
 
-// Admin is a cluster admin with this name.
+// Admin returns the caller for a cluster admin with the given name.
 func Admin(name string) state.Caller {
 	return state.Caller{Role: model.RoleClusterAdmin, Principal: name}
 }
 
-// Node is the agent of a node.
+// Node returns the caller for a node's agent.
 func Node(id string) state.Caller { return state.Caller{Role: model.RoleNode, Principal: id} }
 
-// Propose encodes a command as the next log entry and applies the entry. As with cluster.Cluster.Propose, the refusal of
-// a command is the error too.
+// Propose encodes a command as the next log entry and applies it. Like cluster.Cluster.Propose, it returns a rejection
+// both in the result and as the error.
 func (s *Store) Propose(cmd state.Command, by state.Caller, at time.Time) (state.Result, error) {
 	entry, err := state.Encode(cmd, by, at)
 	if err != nil {
 		return state.Result{}, err
 	}
+
 	s.Index++
 	res, err := s.ApplyInTerm(s.Index, s.Term, entry)
 	if res.Err != nil {
@@ -46,7 +47,7 @@ func (s *Store) Propose(cmd state.Command, by state.Caller, at time.Time) (state
 	return res, err
 }
 
-// MustPropose is Propose for a command that has to succeed.
+// MustPropose is like Propose, but fails the test if the command doesn't succeed.
 func (s *Store) MustPropose(t testing.TB, cmd state.Command, by state.Caller, at time.Time) state.Result {
 	t.Helper()
 	res, err := s.Propose(cmd, by, at)
@@ -56,18 +57,18 @@ func (s *Store) MustPropose(t testing.TB, cmd state.Command, by state.Caller, at
 	return res
 }
 
-// PlaceRun returns the command that places a run, as the scheduler does.
+// PlaceRun returns the command that the scheduler would propose to place a run.
 func PlaceRun(run string, at state.Suggestion) *state.PlaceRuns {
 	return &state.PlaceRuns{Placements: []state.Placement{{Run: run, Suggestion: at}}}
 }
 
-// NewID returns an id for an object that the next entry creates. Like a UUIDv7 it is greater
-// than earlier ids, but it is the same in each test run. The kind is a hexadecimal digit.
+// NewID returns an ID for an object that the next entry creates. Like a UUIDv7, it sorts after earlier IDs of its kind,
+// but it's the same every time the test runs. kind must be a hexadecimal digit.
 func (s *Store) NewID(kind rune) string {
 	return fmt.Sprintf("01980000-0000-7000-800%c-%012d", kind, s.Index+1)
 }
 
-// AssignIDs sets the ids of the objects that a command creates, as the leader does.
+// AssignIDs fills in the IDs of the objects that cmd creates, as the leader would.
 func (s *Store) AssignIDs(cmd state.Command) {
 	id := s.NewID
 	switch cmd := cmd.(type) {
