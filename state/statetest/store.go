@@ -83,7 +83,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 	case *state.AddTarget:
 		cmd.ID = id('f')
 	case *state.CreateInstance:
-		cmd.ID, cmd.Run = id('c'), id('d')
+		cmd.ID = id('c')
+		cmd.Run = id('d')
 		for rank, run := range cmd.Ranks {
 			cmd.Ranks[rank] = cmp.Or(run, model.RankRef(cmd.Run, rank))
 		}
