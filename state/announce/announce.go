@@ -69,7 +69,7 @@ func Annotate(s State, events []model.Event) {
 		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
 			if sentEarlier == nil {
-				sentEarlier = findGivenSince(s, e.At.Add(-repeatInterval))
+				sentEarlier = findSentSince(s, e.At.Add(-repeatInterval))
 			}
 			if sentEarlier[key] {
 				continue
@@ -108,12 +108,12 @@ var rules = map[string]rule{
 	"run.stopped":   ofInstance(runEnded),
 	"run.running":   ofInstance(runStarted),
 	"run.ends_soon": ofInstance(runEndsSoon),
-	"run.idle":      ofInstance(runIsIdle),
+	"run.idle":      ofInstance(runIdle),
 	"run.waiting":   runWaitsForBudget,
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
-	"run.stop_requested":    ofInstance(runIsStopped),
+	"run.stop_requested":    ofInstance(runStopping),
 	"run.pressure":          ofInstance(withMessage("is under resource pressure", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
@@ -192,8 +192,8 @@ func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
 	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
 }
 
-// findGivenSince returns the keys of the notifications that earlier entries sent at or after the given time.
-func findGivenSince(s State, at time.Time) map[dedupKey]bool {
+// findSentSince returns the keys of the notifications that earlier entries sent at or after the given time.
+func findSentSince(s State, at time.Time) map[dedupKey]bool {
 	sent := map[dedupKey]bool{}
 	for e := range s.EventsSince(at) {
 		if e.Notification != nil {

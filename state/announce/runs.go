@@ -39,7 +39,7 @@ func causeKinds(reason string) []model.NotificationKind {
 	switch {
 	case reason == model.ReasonIdle:
 		return []model.NotificationKind{model.NotifyIdle}
-	case isOfBudget(reason):
+	case isBudgetReason(reason):
 		return []model.NotificationKind{model.NotifyBudget}
 	}
 	return nil
@@ -55,7 +55,7 @@ func endKinds(reason string, failed bool) []model.NotificationKind {
 	return kinds
 }
 
-func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
+func isBudgetReason(reason string) bool { return model.Code(reason).IsOfBudget() }
 
 // runWaitsForBudget tells the owner that a run is waiting for budget. The title is the same for all runs, so a user
 // with many waiting runs gets one notification. A job's own budget is ignored: when that runs out, the job ends, which
@@ -65,7 +65,7 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	if inst == nil || inst.Owner == "" {
 		return nil
 	}
-	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget {
+	if !isBudgetReason(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget {
 		return nil
 	}
 
@@ -79,7 +79,7 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 
 // describeTask is the instanceRule for array tasks. It announces only what the owner must act on before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
-	stopping := e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil
+	stopping := e.Type == "run.stop_requested" && runStopping(in, e, job) != nil
 
 	switch {
 	case e.Type == "run.idle":
@@ -88,7 +88,7 @@ func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notifica
 			Title: "has tasks with idle GPUs",
 			Text:  "task " + job.Name + ": " + e.Message,
 		}
-	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
+	case e.Type == "run.ends_soon" && isBudgetReason(e.Reason):
 		return &model.Notification{
 			Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon},
 			Title: "is running out of budget",
@@ -104,7 +104,7 @@ func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notifica
 	return nil
 }
 
-func runIsIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification {
+func runIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	if in.Run(e.Run).Rank > 0 { // a gang is announced once
 		return nil
 	}
@@ -122,7 +122,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	}
 
 	// Stay quiet if an earlier entry has already warned about any rank of the gang.
-	budgetForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
+	budgetForecast := isBudgetReason(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
 	for _, rank := range in.gangRuns(inst, in.Run(e.Run)) {
 		hasWarning := slices.ContainsFunc(rank.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
 		warned := hasWarning || (budgetForecast && rank.IsBudgetEndAnnounced)
@@ -138,9 +138,9 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	}
 }
 
-// runIsStopped tells the owner that a run is being stopped, unless a warning has already said that it would stop by
+// runStopping tells the owner that a run is being stopped, unless a warning has already said that it would stop by
 // this time.
-func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+func runStopping(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	warning := run.Warnings.Of(e.Reason)
 	killAt := e.At.Add(time.Duration(run.Spec.StopGrace) * time.Second)
@@ -148,7 +148,7 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 	followsOtherEnd := e.Reason == model.ReasonGangRankEnded ||
 		e.Reason == model.ReasonLauncherEnded ||
 		e.Reason == "deleted"
-	if followsOtherEnd || isEndWanted(inst, run) || alreadyWarned {
+	if followsOtherEnd || isStopIntended(inst, run) || alreadyWarned {
 		return nil
 	}
 
@@ -186,9 +186,9 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	startsAgain := next != nil && next.ID != e.Run
 	inRestartLoop := startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
 	rankStoppedOnRequest := slices.ContainsFunc(ranks, func(r *model.Run) bool {
-		return isEndWanted(in.Instance(r.Instance), r)
+		return isStopIntended(in.Instance(r.Instance), r)
 	})
-	if inRestartLoop || rankStoppedOnRequest || isEndWanted(inst, run) {
+	if inRestartLoop || rankStoppedOnRequest || isStopIntended(inst, run) {
 		return nil
 	}
 
@@ -237,9 +237,9 @@ func wasShort(run *model.Run) bool {
 	return run.Times.Running.IsZero() || run.Times.Ended.Sub(run.Times.Running) < model.RestartCountResetAfter
 }
 
-// isEndWanted reports whether the owner asked for run to stop, so that there's nothing to announce. That includes a
+// isStopIntended reports whether the owner asked for run to stop, so that there's nothing to announce. That includes a
 // service going to sleep, and a deleted instance, which has its own event.
-func isEndWanted(inst *model.Instance, run *model.Run) bool {
+func isStopIntended(inst *model.Instance, run *model.Run) bool {
 	if run.Spec.IsService() && run.StopReason == model.ReasonIdle {
 		return true
 	}
