@@ -224,11 +224,11 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 
 // left returns how much the budget can still reserve on day without touching its commitments, in micro-USD.
 func (l *budget) left(b *Books, day model.Day) int64 {
-	return l.leftBeside(b, day, l.committedSum(b, day).Amount)
+	return l.leftWithCommitted(b, day, l.committedSum(b, day).Amount)
 }
 
-// leftBeside is like left, but sets aside the given amount instead of the actual commitments.
-func (l *budget) leftBeside(b *Books, day model.Day, committed int64) int64 {
+// leftWithCommitted is like left, but sets aside the given amount instead of the actual commitments.
+func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int64 {
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
 
@@ -258,7 +258,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 		if from < s.committedMS {
 			// The money for this time is already committed. All the commitments fit in the budget together when they
 			// were made, so none of them is subtracted here.
-			left = l.leftBeside(b, day, 0)
+			left = l.leftWithCommitted(b, day, 0)
 			end = min(end, s.committedMS)
 		}
 

@@ -30,7 +30,7 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		// Count committed money as available if the caller asks for that. Do the same for a free run, which takes
 		// nothing away from the jobs.
 		if q.IgnoresCommitments || q.Rate == 0 {
-			left = l.leftBeside(b, today, 0)
+			left = l.leftWithCommitted(b, today, 0)
 			first.committedMS = first.to
 		}
 
@@ -103,7 +103,7 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 		needs = fmt.Sprintf("needs at least %s (%s/hour)", words.Money(cost), words.Money(rate))
 	}
 
-	err := l.denialOf(b, w, needs, l.committedNow(b) > 0)
+	err := l.insufficientError(b, w, needs, l.committedNow(b) > 0)
 	return l.adviseRaise(err, w)
 }
 
@@ -115,7 +115,7 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 		needs = "this step needs about " + words.Money(estimate)
 	}
 
-	err := l.denialOf(b, w, needs, l.committedNow(b) > 0)
+	err := l.insufficientError(b, w, needs, l.committedNow(b) > 0)
 	return l.adviseRaise(err, w)
 }
 
@@ -124,9 +124,9 @@ func (l *budget) committedNow(b *Books) int64 {
 	return l.committedSum(b, model.DayOf(b.at)).Amount
 }
 
-// denialOf returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty if that's
-// unknown. The message gets stored, so it gives the time of the reset rather than a countdown.
-func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
+// insufficientError returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty
+// if that's unknown. The message gets stored, so it gives the time of the reset rather than a countdown.
+func (l *budget) insufficientError(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
 	cause := l.describeBalance(b, w, day)
 	if needs != "" {

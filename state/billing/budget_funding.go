@@ -97,7 +97,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	length := cmp.Or(f.askedMS(f.run), expected)
 
 	// If even waiting wouldn't free up enough for the max duration, an array task asks only for its expected length.
-	waitIsUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
+	waitIsUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.canPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, waitIsUseless) != nil {
 		length = expected
 	}
@@ -132,7 +132,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 func (f *funding) checkOtherJobs(length int64) *model.Error {
 	for _, l := range f.budgets {
 		// If this budget could never pay for the whole length, ask for at most a day.
-		if !f.mayPayLater(&l, length) {
+		if !f.canPayLater(&l, length) {
 			length = min(length, msPerDay)
 		}
 
@@ -234,8 +234,8 @@ func (f *funding) hasOtherJobs(l *budget) bool {
 	return rate > f.rate/negligibleRatio
 }
 
-// mayPayLater reports whether l could pay for length once all other runs have finished, or on the next day.
-func (f *funding) mayPayLater(l *budget, length int64) bool {
+// canPayLater reports whether l could pay for length once all other runs have finished, or on the next day.
+func (f *funding) canPayLater(l *budget, length int64) bool {
 	var spent int64
 	if l.period != daily {
 		spent, _ = l.used(f.Books, model.DayOf(f.at))
@@ -260,14 +260,14 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 
 	w := f.state.Workspace(f.run.Workspace)
 	if f.run.Kind != model.KindJob {
-		err := l.denialOf(f.Books, w, "", true /* waitsForJobs */)
+		err := l.insufficientError(f.Books, w, "", true /* waitsForJobs */)
 		err = err.Advise("The remaining budget is set aside for a job that's restarting")
 		return l.adviseRaise(err, w)
 	}
 
 	cost := model.Cost(f.rate, length)
 	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(cost), words.Duration(millis(length)))
-	err := l.denialOf(f.Books, w, needs, f.hasOtherJobs(l))
+	err := l.insufficientError(f.Books, w, needs, f.hasOtherJobs(l))
 	if rate := l.activeRates(f.Books).OpenRate; rate > 0 {
 		err = err.Advise("Other runs are spending %s/hour", words.Money(rate))
 	}

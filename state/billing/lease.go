@@ -32,7 +32,7 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 		GrantNumber: 1,
 		GrantedMS:   granted,
 		PaidUntil:   b.at.Add(millis(granted)),
-		IsDeadline:  r.isDeadline,
+		IsDeadline:  r.deadline,
 	}
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
@@ -40,7 +40,7 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 
 	m.AssignedAt = b.at
 	m.LeaseIndex = b.index
-	m.DeadlineConfirmed = r.isDeadline // a node doesn't start a run until the guard has its deadline
+	m.DeadlineConfirmed = r.deadline // a node doesn't start a run until the guard has its deadline
 	Meters.Put(b.out, m)
 }
 
@@ -59,7 +59,7 @@ func (m *Meter) leaseSlackMS() int64 {
 type renewal struct {
 	span       span  // the time to reserve
 	extendedMS int64 // the new value for Meter.ExtendedMS
-	isDeadline bool
+	deadline   bool
 	deniedBy   *budget // the first budget that can't pay for the shortest grant, if any
 }
 
@@ -70,7 +70,7 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
 	canFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
 	limited := m.Rate > 0 && len(budgets) > 0
-	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: canFailOver || limited}
+	r := renewal{span: m.spanUntil(end, lifetime, b.at), deadline: canFailOver || limited}
 
 	wholeGang := r.span
 	if m.Gang != "" && m.Rate != 0 {
@@ -86,7 +86,7 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	affordable, deniedBy := b.affordableUntil(budgets, wholeGang, minEnd)
 	r.span.to = max(affordable, m.GrantedMS)
 	r.deniedBy = deniedBy
-	if r.isDeadline && r.span.to == end {
+	if r.deadline && r.span.to == end {
 		r.extendedMS = b.planExtension(m, lifetime, r.span)
 	}
 	return r
@@ -120,7 +120,7 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	if elapsed <= 0 {
 		return false
 	}
-	if r.isDeadline != lease.IsDeadline {
+	if r.deadline != lease.IsDeadline {
 		return true
 	}
 
@@ -270,8 +270,8 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	// time that it still has reserved is counted from this heartbeat.
 	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
 	if keepsEnd {
-		if lease.IsDeadline != plan.isDeadline {
-			lease.IsDeadline = plan.isDeadline
+		if lease.IsDeadline != plan.deadline {
+			lease.IsDeadline = plan.deadline
 			m.LeaseIndex = b.index
 		}
 		return
@@ -290,7 +290,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 
 	// Nodes are only told about leases that are deadlines.
-	if lease.IsDeadline || plan.isDeadline {
+	if lease.IsDeadline || plan.deadline {
 		m.LeaseIndex = b.index
 	}
 
@@ -299,7 +299,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		GrantNumber: lease.GrantNumber + 1,
 		GrantedMS:   granted,
 		PaidUntil:   b.at.Add(millis(granted)),
-		IsDeadline:  plan.isDeadline,
+		IsDeadline:  plan.deadline,
 		End:         end,
 		IsShortened: shortened || (lease.IsShortened && !m.DeadlineConfirmed),
 	}
@@ -341,7 +341,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 
 		plan := b.planRenewal(m, lifetime)
 		denied := plan.deniedBy != nil
-		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline)
+		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.deadline != m.Lease.IsDeadline)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
 		all = append(all, LeaseState{
 			RunLifetime:  r,
