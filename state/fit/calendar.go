@@ -149,17 +149,17 @@ func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation 
 	for b := range c.conflicts(o, now) {
 		at := latest(b.From, now)
 		others := slices.DeleteFunc(slices.Clone(c.Runs), func(r Occupant) bool {
-			return !r.livesAt(at, now) || r.isStoppedBy(at)
+			return !r.runningAt(at, now) || r.isStoppedBy(at)
 		})
-		if !c.hasRoom(c.activeAt(at), others, o) {
+		if !c.hasCapacity(c.activeAt(at), others, o) {
 			return b.Reservation
 		}
 	}
 	return nil
 }
 
-// livesAt reports whether o may still be running at the given time. A run that's past its end still counts right now.
-func (o *Occupant) livesAt(at, now time.Time) bool {
+// runningAt reports whether o may still be running at the given time. A run that's past its end still counts right now.
+func (o *Occupant) runningAt(at, now time.Time) bool {
 	return o.End.IsZero() || o.End.After(at) || !at.After(now)
 }
 
@@ -177,8 +177,8 @@ func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 	return active
 }
 
-// hasRoom reports whether o fits next to the other runs without taking CPU or memory from the active reservations.
-func (c *Calendar) hasRoom(active []Booking, others []Occupant, o *Occupant) bool {
+// hasCapacity reports whether o fits next to the other runs without taking CPU or memory from the active reservations.
+func (c *Calendar) hasCapacity(active []Booking, others []Occupant, o *Occupant) bool {
 	all := append(slices.Clip(others), *o)
 	fits := func(amountOf func(Capacity) int64) bool {
 		// Even on an overcommitted node, o fits if it doesn't make things worse.
@@ -231,7 +231,7 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 	for _, next := range c.Bookings {
 		at := latest(next.From, now)
 		active := slices.DeleteFunc(c.activeAt(at), allUnusable)
-		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.livesAt(at, now) })
+		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.runningAt(at, now) })
 		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at, now) })
 
 		var staying []Occupant
@@ -283,7 +283,7 @@ func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupan
 		newest = b.Reservation
 	}
 
-	if newest == nil || c.hasRoom(active, others, o) {
+	if newest == nil || c.hasCapacity(active, others, o) {
 		return nil
 	}
 	return newest

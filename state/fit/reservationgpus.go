@@ -202,7 +202,7 @@ func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 		switch {
 		case run.isStoppedBy(start):
 			busyUntil = latest(busyUntil, run.StopsAt)
-		case !run.livesAt(start, now):
+		case !run.runningAt(start, now):
 			busyUntil = latest(busyUntil, run.End)
 		case r.IsHeldBy(run.Workspace, run.User):
 			o.cost.taken = 1
