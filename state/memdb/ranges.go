@@ -22,7 +22,7 @@ func withPrefix(prefix []byte) keyRange {
 
 // backward returns the same range in descending order.
 func (r keyRange) backward() keyRange {
-	r.isBackward = true
+	r.descending = true
 	return r
 }
 

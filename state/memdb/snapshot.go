@@ -28,7 +28,7 @@ type section struct {
 	Rows  uint64 `cbor:"2,keyasint"`
 }
 
-var errDamaged = errors.New("snapshot is corrupt (checksum mismatch). Use a different snapshot")
+var errCorrupt = errors.New("snapshot is corrupt (checksum mismatch). Use a different snapshot")
 
 // WriteSnapshot writes all tables, as txn sees them, to w. A snapshot consists of snapshotMagic, the cluster version, a
 // section and the rows for each table, an empty section, and the SHA-256 of everything before it. Empty tables are left
@@ -217,12 +217,12 @@ func (c *checksumReader) verify(ahead io.Reader) error {
 		return err
 	}
 	if n > 0 {
-		return fmt.Errorf("trailing data (%d bytes): %w", n, errDamaged)
+		return fmt.Errorf("trailing data (%d bytes): %w", n, errCorrupt)
 	}
 
 	stored, _ := c.r.Peek(sha256.Size) // a short read fails the comparison
 	if !bytes.Equal(c.sum.Sum(nil), stored) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }

@@ -215,7 +215,7 @@ func (n *treeNode) merge(at int) {
 // keyRange is the range of keys from from (inclusive) to until (exclusive). A nil bound means no limit.
 type keyRange struct {
 	from, until []byte
-	isBackward  bool // whether to visit the keys in descending order
+	descending  bool // whether to visit the keys in descending order
 }
 
 // visitLeaves calls visit for each leaf that has keys in r, which are the keys at positions [first, end). If visit
@@ -249,7 +249,7 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 	// Only the outermost children need the bounds. The others lie entirely within r.
 	for i := first; i < end; i++ {
 		at := r.position(i, first, end)
-		within := keyRange{isBackward: r.isBackward}
+		within := keyRange{descending: r.descending}
 		if at == first {
 			within.from = r.from
 		}
@@ -265,7 +265,7 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 
 // position maps the loop index i in [first, end) to the item to visit, reversing the order for a backward range.
 func (r keyRange) position(i, first, end int) int {
-	if r.isBackward {
+	if r.descending {
 		return end - 1 - (i - first)
 	}
 	return i
