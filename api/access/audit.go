@@ -12,18 +12,18 @@ import (
 	"berth/state"
 )
 
-// visitDuration is how long one audit record stands for further requests of the same visit. A web application or a
-// forwarded port causes many requests.
+// visitDuration is how long one audit record covers further requests from the same visit. Without it, a web app or a
+// forwarded port would produce a record for each of its many requests.
 const visitDuration = 10 * time.Minute
 
-// visit is the access of a caller to the inside of an instance or volume. The entrance is the kind of access, such as a
+// visit identifies a caller's access to the inside of an instance or volume. entrance is the kind of access, such as a
 // terminal, a port or the logs.
 type visit struct {
 	user, key, object string
 	entrance          state.Entrance
 }
 
-// recentVisits has the times of the latest audit records that this server has proposed.
+// recentVisits remembers when this server last wrote an audit record for each visit.
 type recentVisits struct {
 	mu sync.Mutex
 	at map[visit]time.Time
@@ -42,8 +42,9 @@ func (r *recentVisits) add(v visit, now time.Time) {
 	r.at[v] = now
 }
 
-// RecordEntering writes an audit record if the instance or volume with an id belongs to another user than the caller.
-// After an error, the caller must not enter. Owners need no record, so they can also enter without a leader.
+// RecordEntering writes an audit record if the instance or volume with the given ID belongs to someone other than the
+// caller. If it returns an error, the caller must not be let in. Owners don't need a record, so they can get in even
+// when the cluster has no leader.
 func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID string, entrance state.Entrance) error {
 	id, o := g.api.Cluster.View().EnteredObject(objectID)
 	v := visit{caller.User, caller.Key, id, entrance}
@@ -61,7 +62,8 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 	switch entrance {
 	case state.EnterByWebApp, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:
 		g.visits.add(v, g.api.Now())
-	default: // each request has its own record
+	default:
+		// Other kinds of access get a record for every request.
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 	"berth/state"
 )
 
-// Authenticate adds the caller to the request's context. The order of precedence is: a credential in the request's
-// headers, the identity of the connection, a session cookie.
+// Authenticate returns the request's context with the caller, or the authentication error, added to it. A credential in
+// the headers takes precedence over the connection's identity, which takes precedence over a session cookie.
 func (g *Gate) Authenticate(r *http.Request) context.Context {
 	ctx := r.Context()
 	if g.api.Cluster == nil && HasCredential(r) { // a worker can't check keys
@@ -59,6 +59,7 @@ func hasIdentity(ctx context.Context) bool {
 // HasCredential reports whether a request has an API key, a token or a session.
 func HasCredential(r *http.Request) bool { return credential(r.Header) != "" || usesSession(r) }
 
+// credential returns the API key or token in a request's headers, or "" if there is none.
 func credential(h http.Header) string {
 	if key := h.Get("X-Api-Key"); isAPIKey(key) && !strings.Contains(h.Get("Authorization"), "berth_") { // Authorization may be for a container
 		return key
@@ -71,8 +72,8 @@ func credential(h http.Header) string {
 
 func isAPIKey(text string) bool { return strings.HasPrefix(text, "berth_") }
 
-// authenticateCredential returns the owner of an API key or token, and the session that a browser
-// can get for this credential.
+// authenticateCredential returns the owner of an API key or token, and the session that a browser can get in exchange
+// for it.
 func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, session, error) {
 	if model.IsRunToken(text) || RunOf(r.Context()) != "" {
 		return g.authenticateRun(r, text)
@@ -108,7 +109,7 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	return p, session{Key: text, ExpiresAt: k.ExpiresAt}, nil
 }
 
-// validKey returns the stored API key for the credential text, if the client may use the key now.
+// validKey returns the stored API key that matches text, if the client is allowed to use it now.
 func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	id, secret, ok := model.ParseKey(text)
 	if !ok {
@@ -135,7 +136,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	return k, nil
 }
 
-// checkReadOnly refuses changes and terminals with a read-only key.
+// checkReadOnly keeps a read-only key from making changes or opening a terminal.
 func checkReadOnly(r *http.Request, caller Principal) error {
 	isReading := (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.Header.Get("Upgrade") == ""
 	if caller.ReadOnly && !isReading {
@@ -144,12 +145,12 @@ func checkReadOnly(r *http.Request, caller Principal) error {
 	return nil
 }
 
-// drainerRequest matches the method and the escaped path of the requests that an API key of the kind drain permits.
+// drainerRequest matches the method and escaped path of each request that a drain key is allowed to make.
 var drainerRequest = regexp.MustCompile(`^(GET /berth/v1/devices(/[^/]+)?|POST /berth/v1/devices/[^/]+/(drain|enable))$`)
 
 var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs")
 
-// checkDrainer limits an API key of the kind drain, with which a monitoring tool takes GPUs out of use.
+// checkDrainer restricts drain keys, which monitoring tools use to take GPUs out of service.
 func checkDrainer(r *http.Request, caller Principal) error {
 	if caller.Role == model.RoleDrainer && !drainerRequest.MatchString(r.Method+" "+r.URL.EscapedPath()) {
 		return errDrainOnly
@@ -167,9 +168,8 @@ func checkServicesOnly(r *http.Request, caller Principal) error {
 	return nil
 }
 
-// findKey returns nil when no key has this id and hash. Another server may have created the key
-// a moment ago, so findKey asks the leader for an unknown key. The rate limit of the client's
-// address applies to such questions.
+// findKey returns the key with the given ID and hash, or nil if there is none. Another server may have just created the
+// key, so findKey syncs with the leader before giving up. That counts against the rate limit for the client's address.
 func (g *Gate) findKey(r *http.Request, id, hash string) (*model.Key, error) {
 	if k := matchKey(g.api.Cluster.View(), id, hash); k != nil {
 		return k, nil

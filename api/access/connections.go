@@ -7,16 +7,17 @@ import (
 	"berth/model"
 )
 
-// Connections to services are counted apart from those to the API. Otherwise a slow service, or a leaked services-only
-// key, could keep a user from stopping the service or revoking the key.
+// Connections to services are counted separately from API connections. Otherwise a slow service, or a leaked
+// services-only key, could keep a user from stopping the service or revoking the key.
 const (
 	toAPI      = ""
 	toServices = "services of "
 )
 
-// limitConnections tells the connection limiter who has sent a request. It returns CodeTooManyRequests if the caller
-// already has too many open requests. Until this call, the connection counts as anonymous, and an anonymous connection
-// can't evict the connection of an authenticated caller. The connections of cluster admins aren't limited.
+// limitConnections tells the connection limiter who sent a request, and returns CodeTooManyRequests if that caller
+// already has too many open. to is either toAPI or toServices. Cluster admins have no limit.
+//
+// Until this call, the connection counts as anonymous, and an anonymous connection can't evict an authenticated one.
 func (g *Gate) limitConnections(r *http.Request, to string) error {
 	caller, ok := r.Context().Value(principalKey{}).(Principal)
 	conn := connlimit.FromContext(r.Context())
@@ -38,10 +39,10 @@ func (g *Gate) limitConnections(r *http.Request, to string) error {
 		"too many connections from user %s, or to this server overall", caller.User).Advise("Close some connections, or use another server")
 }
 
-// limitNames returns the names under which the limiters count a caller. Usually the only name is the user. A caller who
-// is restricted to one workspace has two names: the workspace (see LimitOwner), and the user within that
-// workspace. The reason: a workspace admin can create such API keys in the name of any user, and these keys must not
-// use up the user's limits in other workspaces.
+// limitNames returns the names that the limiters count a caller under. Usually that's just the user. A caller who is
+// restricted to one workspace has two names: the workspace's LimitOwner, and the user within it. That's because a
+// workspace admin can create such API keys on behalf of any user, and they must not use up that user's limits in other
+// workspaces.
 func (g *Gate) limitNames(caller Principal) []string {
 	user := "user " + caller.User
 	if caller.Workspace == "" {

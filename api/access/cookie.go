@@ -5,17 +5,19 @@ import (
 	"time"
 )
 
-// The kinds of berth's cookies.
+// The kinds of cookie that berth sets.
 const (
-	sessionCookie = "session" // a session at berth itself
-	loginCookie   = "login"   // a sign-in at the identity provider that hasn't ended yet
-	webAppCookie  = "webapp"  // a session at the page (web application) of an instance
+	sessionCookie = "session" // a session with berth itself
+	loginCookie   = "login"   // a sign-in in progress at the identity provider
+	webAppCookie  = "webapp"  // a session with an instance's web app
 )
 
-// cookieName returns the name of a cookie. For session cookies, the encryption binds the content to this name (its
-// "purpose"), so the content is invalid under another name. The name differs with TLS: browsers send a cookie to all
-// ports of a host, so a program at another port can read the cookie without TLS, and the TLS port must not accept that
-// cookie. The prefix __Host- keeps other host names from setting the cookie.
+// cookieName returns the name for a kind of cookie. Session cookies are encrypted with this name as their purpose, so
+// their value is invalid under any other name.
+//
+// The name is different over TLS. Browsers send a cookie to every port on a host, so a process listening on another
+// port can read the non-TLS cookie, and the TLS port must not accept it. The __Host- prefix keeps other hostnames from
+// setting the cookie.
 func cookieName(r *http.Request, kind string) string {
 	if r.TLS != nil {
 		return "__Host-berth_" + kind
@@ -23,7 +25,8 @@ func cookieName(r *http.Request, kind string) string {
 	return "berth_" + kind
 }
 
-// openCookie reports whether a request has a cookie that was encrypted for a purpose, and reads the content into v.
+// openCookie decrypts the request's cookie of the given kind into v. It reports whether the cookie exists and was
+// encrypted for purpose.
 func (g *Gate) openCookie(r *http.Request, kind, purpose string, v any) bool {
 	cookie, err := r.Cookie(cookieName(r, kind))
 	return err == nil && g.sealer.open(purpose, cookie.Value, v)
@@ -31,7 +34,8 @@ func (g *Gate) openCookie(r *http.Request, kind, purpose string, v any) bool {
 
 // setCookie sets a cookie. A lifetime of -time.Second deletes the cookie.
 func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifetime time.Duration) {
-	// Lax, because browsers come from other sites: to the page of an instance, or back from the identity provider.
+	// Most cookies must be Lax, because the browser arrives from another site when it opens a web app or returns from
+	// the identity provider.
 	sameSite := http.SameSiteLaxMode
 	if kind == sessionCookie {
 		sameSite = http.SameSiteStrictMode

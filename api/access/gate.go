@@ -18,44 +18,41 @@ import (
 	"berth/state"
 )
 
-// apiPath is the prefix of the paths of the native API.
+// apiPath is the path prefix of the native API.
 const apiPath = "/berth/v1/"
 
 // Config says how callers identify themselves, and how browsers reach berth.
 type Config struct {
-	// UI serves the files of berth's web UI below /ui/; nil: there is no web UI.
+	// UI serves the web UI's files under /ui/. If it's nil, there is no web UI.
 	UI http.Handler
-	// LocalURL is the address of the API for browsers on this host, such as http://127.0.0.1:7180;
-	// nil: none.
+	// LocalURL is the API's address for browsers on this machine, such as http://127.0.0.1:7180. It may be nil.
 	LocalURL *url.URL
-	// PublicURL is the address of the API at the operator's domain, such as https://gpu.lab:7181. The pages
-	// of instances have host names below the domain; nil: only browsers on this host can open the pages by name.
+	// PublicURL is the API's address on the operator's domain, such as https://gpu.lab:7181. Instances' web apps are
+	// served on its subdomains. If it's nil, only browsers on this machine can open web apps by name.
 	PublicURL *url.URL
-	// Proxy is the operator's reverse proxy; nil: none.
+	// Proxy is the operator's reverse proxy, or nil if there is none.
 	Proxy *Proxy
-	// TokenVerifier accepts tokens of an identity provider. When TokenVerifier is nil, only API
-	// keys are accepted.
+	// TokenVerifier verifies tokens from an identity provider. If it's nil, only API keys are accepted.
 	TokenVerifier TokenVerifier
-	// LoginProvider signs browsers in; nil: the web UI asks for an API key.
+	// LoginProvider signs browsers in. If it's nil, the web UI asks for an API key.
 	LoginProvider LoginProvider
-	// KeyLifetime limits the credentials that a user of the identity provider creates: they expire at most this long after
-	// the user's token or session.
+	// KeyLifetime limits the credentials created by users who signed in through the identity provider. They expire at
+	// most this long after the user's token or session does.
 	KeyLifetime time.Duration
-	// ProviderHost is the host name of the identity provider; empty: none. No page of an instance gets a similar name.
+	// ProviderHost is the identity provider's hostname, if there is one. No web app can get a name that resembles it.
 	ProviderHost string
-	// RequestsPerSecond limits the average rate of each API key; 0: no limit.
+	// RequestsPerSecond limits the average request rate of each API key. Zero means no limit.
 	RequestsPerSecond int
-	// IsDemo makes the web UI say that all people and hosts are made up.
+	// IsDemo makes the web UI say that all users and nodes are made up.
 	IsDemo bool
 }
 
 // Cluster is the part of the cluster that this package needs. All methods are safe for concurrent use.
 type Cluster interface {
-	// Propose appends a command to the log and returns after this server has applied the
-	// command. Without a leader, Propose waits for some seconds and then returns
-	// CodeUnavailable. A refusal by the state is a *model.Error.
+	// Propose appends a command to the log and returns once this server has applied it. If there's no leader, it waits
+	// a few seconds and then returns CodeUnavailable. If the state rejects the command, the error is a *model.Error.
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
-	// View returns the present state of this server.
+	// View returns this server's current state.
 	View() state.View
 	// Current returns a state at least as new as the leader's state at the time of the call.
 	// When there is no leader, Current returns this server's state.
@@ -65,12 +62,12 @@ type Cluster interface {
 	Node(id string) (model.NodeService, error)
 }
 
-// API has the parts of the API that a Gate needs.
+// API holds the parts of the API server that a Gate needs.
 type API struct {
 	Cluster  Cluster // nil on a worker, which can't check credentials
 	Log      *slog.Logger
 	Now      func() time.Time
-	Shutdown context.Context // ends when the server shuts down
+	Shutdown context.Context // canceled when the server shuts down
 	// WriteError answers a request with an error.
 	WriteError func(w http.ResponseWriter, r *http.Request, err error)
 	// StatusOf returns the HTTP status of an error.
@@ -79,31 +76,32 @@ type API struct {
 	FindWorkspace func(r *http.Request, caller Principal) (*model.Workspace, error)
 	// ExpectedStart returns when a queued run is expected to start, or the zero time if that's unknown.
 	ExpectedStart func(view state.View, run string) (at time.Time, queued bool)
-	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may be nil.
+	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may
+	// be nil.
 	ObserveServiceRequest func(result string, held time.Duration)
-	// StartPath returns the path of a port's page, with the secrets that the caller may see.
+	// StartPath returns the path at which to open a port's web app, including any secrets that the caller can see.
 	StartPath func(view state.View, caller Principal, inst *model.Instance, port *model.Port) (string, error)
 }
 
-// Gate is the first part of berth that handles a request. All methods are safe for concurrent use.
+// Gate authenticates and limits requests before the rest of berth handles them. All methods are safe for concurrent
+// use.
 type Gate struct {
-	config          Config
-	api             API
-	sealer          sealer // for the sessions of browsers; not on workers
-	codes           loginCodes
-	webAppTransport *http.Transport    // to the pages of instances
-	pollTransport   *http.Transport    // the same, for requests that don't count as use
-	flights         singleflight.Group // work that held requests share
-	bodies          heldBodies
-	keyUsage        keyUsage
-	visits          recentVisits
-	rateLimiter     rateLimiter // of API keys, and of addresses without a valid key
-	userLimiter     rateLimiter // of all API keys of a user
-	// workspaceLimiter limits the sum of all API keys that are restricted to the same workspace.
-	workspaceLimiter rateLimiter
+	config           Config
+	api              API
+	sealer           sealer // encrypts browser sessions, and isn't set on workers
+	codes            loginCodes
+	webAppTransport  *http.Transport    // connects to instances' web apps
+	pollTransport    *http.Transport    // like webAppTransport, for requests that don't count as activity
+	flights          singleflight.Group // deduplicates work for requests that are waiting for a service
+	bodies           heldBodies
+	keyUsage         keyUsage
+	visits           recentVisits
+	rateLimiter      rateLimiter // limits each API key, and each address without a valid key
+	userLimiter      rateLimiter // limits all of a user's API keys combined
+	workspaceLimiter rateLimiter // limits all API keys restricted to the same workspace, combined
 }
 
-// New returns a gate. The caller runs Gate.Run.
+// New returns a new Gate. The caller must call its Run method.
 func New(c Config, api API) *Gate {
 	c.LocalURL = cmp.Or(c.LocalURL, &url.URL{})
 	c.PublicURL = cmp.Or(c.PublicURL, &url.URL{})

@@ -12,16 +12,17 @@ import (
 // keyUsagePrecision limits how often the last use of a key is written to the Raft log.
 const keyUsagePrecision = 10 * time.Minute
 
-// keyUsage collects the times of use until Run writes them to the log.
+// keyUsage remembers when each API key was last used, until Run writes that to the log.
 type keyUsage struct {
 	mu   sync.Mutex
-	last map[string]int64 // key id → µs since 1970
+	last map[string]int64 // Unix microseconds, keyed by key ID
 }
 
 func (u *keyUsage) record(k *model.Key, now time.Time) {
 	if now.Sub(k.LastUsedAt) < keyUsagePrecision {
 		return
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.last == nil {
@@ -38,7 +39,7 @@ func (u *keyUsage) takeAll() map[string]int64 {
 	return last
 }
 
-// Run writes the last use of API keys to the Raft log from time to time, until ctx ends.
+// Run periodically records in the Raft log when API keys were last used, until ctx is canceled.
 func (g *Gate) Run(ctx context.Context) error {
 	tick := time.NewTicker(keyUsagePrecision / 2)
 	defer tick.Stop()

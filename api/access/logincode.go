@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// codeLifetime is how long a one-time code is valid, unless the credential of its creator ends earlier.
+	// codeLifetime is how long a one-time code is valid, unless its creator's credential expires first.
 	codeLifetime = time.Minute
 	codePurpose  = "login code"
 )
 
-// loginCode is the content of a one-time code, with which a browser gets a session.
+// loginCode is the payload of a one-time code that a browser can exchange for a session.
 type loginCode struct {
 	Session   session   `json:"session"`
 	ID        string    `json:"id"`
@@ -24,19 +24,21 @@ type loginCode struct {
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// loginCodes has the ids of the codes that browsers have used at this server. Servers that share a host name
-// accept the codes of each other, so a code can work once at each server.
+// loginCodes tracks the codes that have been redeemed on this server. Servers that share a hostname accept each other's
+// codes, so a code can work once on each of them.
 type loginCodes struct {
-	startedAt time.Time // codes that are older are refused, because the server doesn't know whether they were used
+	// startedAt is when this server started. Older codes are rejected, because they may have been used before that.
+	startedAt time.Time
 
 	mu   sync.Mutex
-	used map[string]time.Time // id of a used code → when the code expires
+	used map[string]time.Time // expiration times, keyed by code ID
 }
 
-// use returns false if a code has been used before.
+// use marks a code as used. It returns false if the code had already been used.
 func (l *loginCodes) use(c *loginCode, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	maps.DeleteFunc(l.used, func(_ string, expiresAt time.Time) bool { return !expiresAt.After(now) })
 	if _, used := l.used[c.ID]; used {
 		return false
@@ -45,17 +47,21 @@ func (l *loginCodes) use(c *loginCode, now time.Time) bool {
 	return true
 }
 
-// NewLoginCode returns a one-time code, which signs a browser in with the rights of the caller.
+// NewLoginCode returns a one-time code that signs a browser in with the caller's permissions.
 func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 	_, s, err := sessionOf(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	c := g.newCode(s)
+
+	// The code may be used to open a web app that's behind the proxy.
 	base := g.config.LocalURL
-	if g.config.Proxy != nil && !g.hasLocalWebApps(ctx) { // the code may be for an instance's web page, behind the proxy
+	if g.config.Proxy != nil && !g.hasLocalWebApps(ctx) {
 		base = g.config.Proxy.URL
 	}
+
 	return &model.LoginCode{Code: g.sealer.seal(codePurpose, c), ExpiresAt: c.ExpiresAt, URL: base.String()}, nil
 }
 
@@ -68,7 +74,7 @@ func (g *Gate) newCode(from session) loginCode {
 	return c
 }
 
-// redeemCode returns the session in a one-time code for a purpose.
+// redeemCode uses up a one-time code that was issued for purpose, and returns its session.
 func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	var c loginCode
 	now := g.api.Now()

@@ -5,11 +5,13 @@ import (
 	"net/http"
 )
 
-// message is a small page for people who open the address of an instance.
+// message is the content of a small HTML page that's shown to someone who opens an instance's URL.
 type message struct {
 	Title, Text string
-	Link        string // address of berth's web interface; empty: no link
-	Next        string // path that the browser loads after some seconds, or at once if there is no text; empty: none
+	// Link, if set, is the URL of berth's web UI.
+	Link string
+	// Next, if set, is a path that the browser loads after a few seconds, or immediately if Text is empty.
+	Next string
 }
 
 var messagePage = template.Must(template.New("").Parse(`<!doctype html>

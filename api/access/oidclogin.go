@@ -13,40 +13,41 @@ import (
 	"berth/model"
 )
 
-// LoginProvider signs people in at an identity provider (OpenID Connect, authorization code flow with
-// PKCE).
+// LoginProvider signs users in through an identity provider, using the OpenID Connect authorization code flow with
+// PKCE.
 type LoginProvider interface {
-	// Host names the provider for people.
+	// Host returns the provider's hostname, for display to users.
 	Host() string
-	// LoginURL returns the address of the provider's sign-in page.
+	// LoginURL returns the URL of the provider's sign-in page.
 	LoginURL(ctx context.Context, f LoginFlow) (string, error)
-	// FinishLogin exchanges the provider's code for the identity of the person.
+	// FinishLogin exchanges the provider's code for the user's identity.
 	FinishLogin(ctx context.Context, f LoginFlow, code string) (TokenClaims, error)
 }
 
-// LoginFlow has the values that LoginURL and FinishLogin share in one sign-in.
+// LoginFlow holds the values that LoginURL and FinishLogin share during one sign-in.
 type LoginFlow struct {
-	State    string `json:"state"`    // sent to the provider and back
-	Nonce    string `json:"nonce"`    // part of the identity token
-	Verifier string `json:"verifier"` // secret behind the challenge of PKCE
-	Redirect string `json:"redirect"` // address of the callback
+	State    string `json:"state"`    // echoed back by the provider
+	Nonce    string `json:"nonce"`    // included in the ID token
+	Verifier string `json:"verifier"` // PKCE code verifier
+	Redirect string `json:"redirect"` // callback URL
 }
 
 const (
 	oidcPath     = "/ui/oidc/"
 	callbackPath = oidcPath + "callback"
-	// flowTime is how long a person may take at the provider.
+	// flowTime is how long a user has to sign in at the provider.
 	flowTime    = 10 * time.Minute
 	flowPurpose = "sign-in at the identity provider"
 )
 
-// flowCookie is the content of the cookie that a browser keeps while the person is at the provider.
+// flowCookie is the payload of the cookie that the browser keeps while the user signs in at the provider.
 type flowCookie struct {
 	LoginFlow
-	To        string    `json:"to"` // path of the page to show afterwards
+	To        string    `json:"to"` // path of the page to show afterward
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
+// startProviderLogin redirects the browser to the identity provider's sign-in page.
 func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 	if !isOwnHost(r) {
 		g.api.WriteError(w, r, errCrossOrigin)
@@ -74,18 +75,20 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, address, http.StatusFound)
 }
 
-// finishProviderLogin starts the session when the provider sends the person back.
+// finishProviderLogin starts a session when the provider redirects the browser back.
 func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 	flow, s, err := g.readCallback(r)
 	if err != nil {
 		g.api.WriteError(w, r, err)
 		return
 	}
+
 	setCookie(w, r, loginCookie, "", -time.Second)
 	g.startSession(w, r, s)
 	redirect(w, r, flow.To)
 }
 
+// readCallback verifies the provider's callback, and returns the sign-in that it completes and the session to start.
 func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err error) {
 	query := r.URL.Query()
 	valid := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
@@ -104,8 +107,8 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 		return flow, s, err
 	}
 
-	// The token's expiry limits how long the token itself is accepted, often some minutes. The session
-	// lasts as long as any other.
+	// The ID token often expires within minutes, but that only limits how long the token itself is accepted. The
+	// session lasts as long as any other.
 	s = s.limitTime(g.api.Now())
 	claims.IssuedAt = s.IssuedAt
 	claims.ExpiresAt = s.ExpiresAt
@@ -113,8 +116,8 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 	return flow, s, err
 }
 
-// returnPath returns an address to which a browser may go after the sign-in: a path below /ui/. Any other address
-// becomes the start page, so that a link to the sign-in can't lead to another site.
+// returnPath returns where to send the browser after it signs in: to if that's a path under /ui/, and otherwise the
+// start page. This keeps a sign-in link from redirecting to another site.
 func returnPath(to string) string {
 	file, _, _ := strings.Cut(to, "?")
 	file, _, _ = strings.Cut(file, "#")

@@ -11,26 +11,32 @@ import (
 
 // Principal is the caller of a request.
 type Principal struct {
-	User         string
-	Role         model.Role // RoleClusterAdmin, RoleDrainer, or RoleMember for a user whose rights come from memberships
-	Key          string     // id of the caller's API key; empty: none
-	Workspace    string     // id of the only workspace that the caller may see; empty: all workspaces of the user
-	MetricsOnly  bool       // the caller may only read /metrics
-	ServicesOnly bool       // the caller may only call services
+	User string
+	// Role is RoleClusterAdmin, RoleDrainer, or RoleMember for a user whose permissions come from their memberships.
+	Role model.Role
+	// Key is the ID of the caller's API key, or empty if they didn't use one.
+	Key string
+	// Workspace, if set, is the ID of the only workspace that the caller can see. Otherwise they see all of theirs.
+	Workspace    string
+	MetricsOnly  bool // the caller can only read /metrics
+	ServicesOnly bool // the caller can only call services
 	// ReadOnly callers can't change anything. They also get no secrets, because a notebook's token opens a terminal.
 	ReadOnly bool
-	// ReadContents permits a ReadOnly caller to read contents, such as logs and files.
+	// ReadContents allows a ReadOnly caller to read contents, such as logs and files.
 	ReadContents bool
-	GrantsUntil  time.Time // latest expiry of credentials that a user of the identity provider creates; zero: no limit
+	// GrantsUntil is the latest that credentials created by this caller can expire. It's set for users who signed in
+	// through the identity provider. The zero time means no limit.
+	GrantsUntil time.Time
 
-	// Run and Instance are set for a run token, as in state.Caller. It never gets a session.
+	// Run and Instance are set if the caller uses a run token, as in state.Caller. They aren't serialized, because a
+	// run token never gets a browser session.
 	Run, Instance string `json:"-"`
 	// NameScope is the scope of a run token's job names and idempotency keys. It's empty for other callers.
 	NameScope string `json:"-"`
-	level     string // of the run token
+	level     string // the run token's API access level, such as model.APIJobs
 }
 
-// CheckContents refuses callers who may read only metadata.
+// CheckContents returns an error if the caller can only read metadata.
 func (p Principal) CheckContents() error {
 	if p.ReadOnly && !p.ReadContents {
 		return model.Errorf(model.CodeDenied, "this API key can only read metadata").
@@ -39,7 +45,7 @@ func (p Principal) CheckContents() error {
 	return nil
 }
 
-// StateCaller returns how the state knows the caller.
+// StateCaller converts p to the type that package state uses for callers.
 func (p Principal) StateCaller() state.Caller {
 	return state.Caller{
 		Principal:   p.User,
@@ -60,7 +66,8 @@ func WithPrincipal(ctx context.Context, p Principal) context.Context {
 	return context.WithValue(ctx, principalKey{}, p)
 }
 
-// callerOf returns the caller of a request that has been admitted. The visitor of a public web app has no name.
+// callerOf returns the caller of a request that has already been authorized. For a visitor to a public web app, that's
+// the zero Principal.
 func callerOf(r *http.Request) Principal {
 	caller, _ := r.Context().Value(principalKey{}).(Principal)
 	return caller
@@ -68,14 +75,14 @@ func callerOf(r *http.Request) Principal {
 
 type authErrorKey struct{}
 
-// WithAuthError makes all requests with this context fail with an error.
+// WithAuthError makes all requests with this context fail with err.
 func WithAuthError(ctx context.Context, why error) context.Context {
 	return context.WithValue(ctx, authErrorKey{}, why)
 }
 
 var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is only valid for /metrics")
 
-// PrincipalOf returns the caller of a request. The error says why the request has no caller who may use the API.
+// PrincipalOf returns the caller of a request, or an error if they aren't authenticated or can't use the API.
 func PrincipalOf(ctx context.Context) (Principal, error) {
 	if why, ok := ctx.Value(authErrorKey{}).(error); ok {
 		return Principal{}, why
@@ -94,12 +101,12 @@ func PrincipalOf(ctx context.Context) (Principal, error) {
 
 type remoteKey struct{}
 
-// WithRemoteClient says that a request comes from another host.
+// WithRemoteClient marks a request as coming from another machine.
 func WithRemoteClient(ctx context.Context) context.Context {
 	return context.WithValue(ctx, remoteKey{}, true)
 }
 
-// CheckMetrics fails if the caller may not read /metrics. Clients on this host need no credential.
+// CheckMetrics returns an error if the caller isn't allowed to read /metrics. Local clients don't need a credential.
 func CheckMetrics(ctx context.Context) error {
 	if ctx.Value(remoteKey{}) == nil {
 		return nil

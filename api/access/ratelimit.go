@@ -13,15 +13,15 @@ import (
 	"berth/model"
 )
 
-// burstWindow sets the size of the token bucket: a burst may have as many requests as the rate allows in this time.
+// burstWindow sets the size of each token bucket. A burst can be as many requests as the rate allows in this time.
 const burstWindow = 10 * time.Second
 
-// rateLimiter limits the number of requests of each caller.
+// rateLimiter limits each caller's request rate with a token bucket.
 type rateLimiter struct {
 	mu          sync.Mutex
-	perSecond   int // 0: no limit
+	perSecond   int // zero means no limit
 	callers     map[string]*rate.Limiter
-	nextCleanup time.Time // when idle callers are removed
+	nextCleanup time.Time // when to next remove idle callers
 }
 
 // allow counts a request and reports whether the request is within the caller's rate.
@@ -30,8 +30,8 @@ func (r *rateLimiter) allow(caller string, now time.Time) bool {
 	return l == nil || l.AllowN(now, 1)
 }
 
-// charge takes extra tokens from the bucket of a caller, at most one burst. The bucket may go below zero; then allow
-// refuses the caller until the bucket has refilled.
+// charge takes extra tokens, up to one burst, from a caller's bucket. The bucket can go negative, in which case allow
+// rejects the caller until it has refilled.
 func (r *rateLimiter) charge(caller string, requests int, now time.Time) {
 	if l := r.limiterOf(caller, now); l != nil {
 		l.ReserveN(now, min(requests, l.Burst()))
@@ -40,7 +40,7 @@ func (r *rateLimiter) charge(caller string, requests int, now time.Time) {
 
 func (r *rateLimiter) burst() int { return r.perSecond * int(burstWindow.Seconds()) }
 
-// setRate changes the rate. With another rate than before, each caller begins with a full burst.
+// setRate sets the rate. If it differs from the old one, every caller starts over with a full bucket.
 func (r *rateLimiter) setRate(perSecond int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -56,7 +56,7 @@ func (r *rateLimiter) currentRate() int {
 	return r.perSecond
 }
 
-// limiterOf returns nil if there is no limit.
+// limiterOf returns a caller's token bucket, or nil if there is no limit.
 func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,6 +65,7 @@ func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 		return nil
 	}
 
+	// Forget idle callers. A full bucket is the same as a new one.
 	if now.After(r.nextCleanup) {
 		maps.DeleteFunc(r.callers, func(_ string, l *rate.Limiter) bool { return l.TokensAt(now) >= float64(r.burst()) })
 		r.nextCleanup = now.Add(burstWindow)
@@ -80,11 +81,11 @@ func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 }
 
 const (
-	// userRateFactor is the rate of all API keys of a user together, as a multiple of the rate of one key.
+	// userRateFactor is the combined rate for all of a user's API keys, as a multiple of the rate for one key.
 	userRateFactor = 4
-	// workspaceRateFactor is the same for all keys that are limited to one workspace.
+	// workspaceRateFactor is like userRateFactor, for all keys that are restricted to the same workspace.
 	workspaceRateFactor = 4 * userRateFactor
-	// bytesPerRequest is how many bytes of a body count as one further request. Large bodies fill the Raft log.
+	// bytesPerRequest is how many bytes of a body count as one extra request, since large bodies fill up the Raft log.
 	bytesPerRequest = 16 << 10
 )
 
@@ -109,7 +110,7 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 		return nil
 	}
 
-	// names is [user], or [workspace, user in this workspace] for a caller who is limited to one workspace.
+	// names is [user], or [workspace, user in that workspace] for a caller who is restricted to one workspace.
 	names := g.limitNames(caller)
 	user := names[len(names)-1]
 	rates := []namedRate{{&g.rateLimiter, user}}
@@ -136,8 +137,8 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 
 type completionKey struct{}
 
-// WithCompletion marks a request that reports the end of something that an earlier request started. Such requests are
-// counted apart from the caller's others, at the same rate, so there's one available for every start that was allowed.
+// WithCompletion marks a request that reports the end of something that an earlier request started. These requests get
+// their own rate limit, equal to the normal one, so a caller can report the end of everything it was able to start.
 func WithCompletion(ctx context.Context) context.Context {
 	return context.WithValue(ctx, completionKey{}, true)
 }
@@ -147,7 +148,7 @@ func (g *Gate) Limit(r *http.Request) error {
 	return cmp.Or(g.limitConnections(r, toAPI), g.checkRate(r))
 }
 
-// checkRate limits requests with a credential.
+// checkRate counts a request against the rate limits that apply to it, and returns an error if one is exceeded.
 func (g *Gate) checkRate(r *http.Request) error {
 	for _, limit := range g.ratesOf(r) {
 		if !limit.limiter.allow(limit.name, g.api.Now()) {
@@ -157,14 +158,14 @@ func (g *Gate) checkRate(r *http.Request) error {
 	return nil
 }
 
-// ChargeBody counts a large body like several requests.
+// ChargeBody counts a large body as several extra requests.
 func (g *Gate) ChargeBody(r *http.Request, size int) {
 	for _, limit := range g.ratesOf(r) {
 		limit.limiter.charge(limit.name, size/bytesPerRequest, g.api.Now())
 	}
 }
 
-// countRequest returns CodeTooManyRequests when a caller sends too many requests.
+// countRequest counts a request from the named caller, and returns CodeTooManyRequests if that exceeds the rate limit.
 func (g *Gate) countRequest(caller string) error {
 	if g.rateLimiter.allow(caller, g.api.Now()) {
 		return nil

@@ -7,25 +7,26 @@ import (
 	"berth/state"
 )
 
-// signInWords make a host name look like the operator's sign-in page, also as one word of a longer name such as gpu-auth2.
+// signInWords make a hostname look like the operator's sign-in page, even as part of a longer name such as gpu-auth2.
 var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd saml signon signup sso`)
 
 // signInAffixes are like signInWords, but also match at the beginning or end of a longer word, as in gpulogin.
 var signInAffixes = strings.Fields(`login logon password signin`)
 
-// serviceNames are host names that people and programs take for services of the operator. Browsers ask wpad for their
-// proxy, and mail programs ask autoconfig, autodiscover and mta-sts for their servers.
+// serviceNames are hostnames that people and software assume belong to the operator. For example, browsers get their
+// proxy settings from wpad, and mail software gets its servers from autoconfig, autodiscover and mta-sts.
 var serviceNames = strings.Fields(`admin api autoconfig autodiscover console dashboard dns ftp gateway help helpdesk id identity imap
 	isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status support ui vpn webmail wpad www`)
 
-// isReservedLabel reports whether the first label of a host name must not lead to the page of an instance (a web
-// application that a user runs at NAME.DOMAIN), because visitors would trust the page as a service of berth or of the
-// operator. A label with the id of an instance is never reserved, so each page has an address.
+// isReservedLabel reports whether the first label of a hostname is off limits to instances' web apps, because visitors
+// would trust the app as if berth or the operator ran it. A label that uses an instance's ID is never reserved, so
+// every web app has a URL.
 func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 	if n.workspace == "" && v.Instance(n.instance) != nil {
 		return false
 	}
 
+	// Browsers display Punycode labels in other alphabets, whose letters can imitate any name.
 	label := n.label
 	if strings.HasPrefix(label, "xn--") { // browsers show such a label in other alphabets, whose letters may look like any name
 		return true
@@ -42,7 +43,7 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 	return false
 }
 
-// hasSignInWord reports whether a word of a label, or two words together as in sign-in, look like a sign-in.
+// hasSignInWord reports whether any word in label, or any two adjacent words as in sign-in, suggests a sign-in page.
 func hasSignInWord(label string) bool {
 	previous := ""
 	for word := range strings.FieldsFuncSeq(label, func(c rune) bool { return c < 'a' || c > 'z' }) {
@@ -59,10 +60,10 @@ func isSignInWord(word string) bool {
 		slices.ContainsFunc(signInAffixes, func(affix string) bool { return strings.HasPrefix(word, affix) || strings.HasSuffix(word, affix) })
 }
 
-// withoutNumber returns www for www2 and for www-2.
+// withoutNumber strips a trailing number from label, so that www2 and www-2 both become www.
 func withoutNumber(label string) string { return strings.TrimRight(label, "0123456789-") }
 
-// isFirstLabel reports whether a host name, which may have a port, begins with a label.
+// isFirstLabel reports whether label is the first label of host, which may include a port.
 func isFirstLabel(label, host string) bool {
 	if end := strings.IndexAny(host, ".:"); end >= 0 {
 		host = host[:end]

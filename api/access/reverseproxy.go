@@ -14,12 +14,12 @@ import (
 	"berth/model"
 )
 
-// Proxy is the operator's reverse proxy, such as nginx. The proxy ends the TLS connections of clients, and passes their
+// Proxy is the operator's reverse proxy, such as nginx. It terminates clients' TLS connections and forwards their
 // requests to the API socket or the TLS port.
 type Proxy struct {
-	URL *url.URL // address of berth for clients, such as https://gpu.example.com
-	// Secret is the value of the header proxySecretHeader in each request of the proxy. An IP address can't identify the
-	// proxy, because the users and containers on the proxy's host have the same address.
+	URL *url.URL // where clients reach berth, such as https://gpu.example.com
+	// Secret is what the proxy sends in proxySecretHeader with every request. An IP address can't identify the proxy,
+	// because users and containers on the same machine share its address.
 	Secret string
 }
 
@@ -36,9 +36,9 @@ type proxiedKey struct{}
 // IsProxied reports whether a request has come through the operator's proxy.
 func IsProxied(ctx context.Context) bool { return ctx.Value(proxiedKey{}) != nil }
 
-// ResolveProxy rewrites a request of the operator's proxy to the request that the client has sent: with TLS, from
-// another host, with the client's address. Other requests keep the address of their connection. The error says what is
-// wrong in the configuration of the proxy.
+// ResolveProxy turns a request from the operator's proxy back into the request that the client sent: a remote request
+// over TLS from the client's address. Other requests keep their connection's address. An error explains how the proxy
+// is misconfigured.
 func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	if _, hasSecret := r.Header[proxySecretHeader]; !hasSecret {
 		return checkLocalRequest(r)
@@ -66,9 +66,9 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	return r, nil
 }
 
-// checkLocalRequest refuses the requests of an unknown proxy on this host. The clients of such a proxy would have the rights
-// of local clients: metrics without a key, keys that are limited to 127.0.0.1, and the identity of the control socket.
-// A request with the name of another site in its header Host becomes the request of a remote client.
+// checkLocalRequest rejects requests from an unknown proxy on this machine. Its clients would otherwise be treated as
+// local, so they could read metrics without a key, use keys restricted to 127.0.0.1, and take on the control socket's
+// identity. A request whose Host header names another site is marked as remote.
 func checkLocalRequest(r *http.Request) (*http.Request, error) {
 	switch {
 	case r.Context().Value(remoteKey{}) != nil: // the client is known to be remote, and may be behind a proxy of its own
@@ -84,6 +84,7 @@ func checkLocalRequest(r *http.Request) (*http.Request, error) {
 func (g *Gate) checkProxy(r *http.Request) error {
 	p := g.config.Proxy
 	host := hostName(r.Host)
+
 	problem := ""
 	switch {
 	case p == nil:
@@ -92,7 +93,8 @@ func (g *Gate) checkProxy(r *http.Request) error {
 		problem = "the " + proxySecretHeader + " header doesn't match the secret read from proxy.secret_file at startup"
 	case hasIdentity(r.Context()):
 		problem = "the proxy must use api.sock, not the control socket (which grants root access)"
-	case !r.ProtoAtLeast(1, 1): // HTTP/1.0 has no terminals, and can't tell a broken download from a complete download
+	case !r.ProtoAtLeast(1, 1):
+		// HTTP/1.0 can't carry terminals, and can't tell a broken download from a complete one.
 		problem = "the proxy must use HTTP/1.1, not HTTP/1.0"
 	case host != p.URL.Hostname() && !strings.HasSuffix(host, "."+p.URL.Hostname()):
 		problem = "the proxy must pass on the client's Host header, which must be " + p.URL.Hostname() + " or a subdomain"
@@ -102,14 +104,15 @@ func (g *Gate) checkProxy(r *http.Request) error {
 	return model.Errorf(model.CodeDenied, "reverse proxy request rejected: %s", problem).Advise(proxyAdvice)
 }
 
-// forwardedClient returns the last address in X-Forwarded-For. The proxy has added this address; the client may have
-// invented the earlier addresses.
+// forwardedClient returns the last address in X-Forwarded-For, which is the one that the proxy added. The client could
+// have forged the earlier ones.
 func forwardedClient(h http.Header) (netip.Addr, error) {
 	all := strings.Join(h.Values("X-Forwarded-For"), ",")
 	last := strings.TrimSpace(all[strings.LastIndex(all, ",")+1:])
 	if withPort, err := netip.ParseAddrPort(last); err == nil {
 		last = withPort.Addr().String()
 	}
+
 	client, err := netip.ParseAddr(last)
 	if err != nil {
 		return client, model.Errorf(model.CodeDenied,

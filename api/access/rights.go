@@ -8,15 +8,15 @@ import (
 	"berth/state"
 )
 
-// Causes of the end of long requests.
+// Reasons for canceling a long-running request.
 var (
 	ErrShutdown    = model.Errorf(model.CodeUnavailable, "this server is shutting down").Advise("Try again in a moment")
 	errRightsEnded = model.Errorf(model.CodeDenied, "your access has expired or was revoked")
 )
 
-// WithRights returns the context for a long request. The context also ends when the server shuts down, when the
-// caller's credential becomes invalid, and when isAllowed returns false. isAllowed is called after each change of the
-// members, the keys, or a further topic.
+// WithRights returns a context for a long-running request. The context is canceled when the server shuts down, when the
+// caller's credential becomes invalid, or when isAllowed returns false. isAllowed is called whenever members, keys or
+// any of extraTopics change.
 func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool, further ...state.Topic) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unhook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })
@@ -24,20 +24,20 @@ func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Princi
 	return ctx, func() { unhook(); cancel(nil) }
 }
 
-// watchRights cancels a long request, such as a terminal or an event stream, when its API key, its token or its
-// browser session becomes invalid, or when the caller isn't allowed any more. watchRights returns at once.
+// watchRights cancels a long-running request, such as a terminal or an event stream, when its API key, token or browser
+// session becomes invalid, or when isAllowed returns false. It returns immediately and watches in the background.
 func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool, further ...state.Topic) {
 	caller, err := PrincipalOf(ctx)
 	if err != nil || g.api.Cluster == nil { // a worker passes requests on to a server, which checks the rights
 		return
 	}
 
+	// Cancel the request when its key or session expires.
 	v := g.api.Cluster.View()
 	key := v.Key(caller.Key)
 	if key != nil {
 		g.cancelAt(ctx, key.ExpiresAt, cancel)
 	}
-
 	login, hasCredential := ctx.Value(sessionKey{}).(session)
 	if !hasCredential {
 		login = session{Principal: caller, IssuedAt: g.api.Now()}
@@ -56,7 +56,8 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 
 	go func() {
 		defer cancel()
-		// The first check is necessary because the rights may have ended after the authentication.
+
+		// Check before the first wait, because access may have been revoked since the request was authenticated.
 		for hasRights(v) {
 			if v.Wait(ctx, topics...) != nil {
 				return
@@ -66,7 +67,7 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	}()
 }
 
-// cancelAt calls cancel at a time, unless ctx ends earlier. The zero time means never.
+// cancelAt calls cancel at the given time, unless ctx is done first. The zero time means never.
 func (g *Gate) cancelAt(ctx context.Context, at time.Time, cancel context.CancelFunc) {
 	if !at.IsZero() {
 		timer := time.AfterFunc(at.Sub(g.api.Now()), cancel)

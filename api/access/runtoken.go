@@ -12,8 +12,10 @@ import (
 	"berth/state"
 )
 
-// The requests that a run token permits, as method and escaped path. A new route is closed until it's added here.
+// The requests that a run token allows, matched as a method and an escaped path. A new route is closed to run tokens
+// until it's added here.
 var (
+	// servicesLevelRequest matches the requests that every run token can make.
 	servicesLevelRequest = regexp.MustCompile(`^([A-Z]+ /(models|services)/.*|GET /version)$`)
 	jobsLevelRequest     = regexp.MustCompile(`^(` + strings.NewReplacer(" ", " "+apiPath, "ID", "[^/]+").Replace(strings.Join([]string{
 		`GET (me|queue|usage|uploads/chunks|volumes)`,
@@ -39,19 +41,20 @@ func checkRunRoute(level, method, path string) error {
 
 type runKey struct{}
 
-// WithRun says that a request comes from a run's container.
+// WithRun marks a request as coming from the given run's container.
 func WithRun(ctx context.Context, run string) context.Context {
 	return context.WithValue(ctx, runKey{}, run)
 }
 
-// RunOf returns the argument of WithRun, or "".
+// RunOf returns the run ID stored by WithRun, or "" if there is none.
 func RunOf(ctx context.Context) string {
 	run, _ := ctx.Value(runKey{}).(string)
 	return run
 }
 
-// CheckInside is the part of the check of a container's request that also works on a worker. So other credentials
-// never leave the node, and routes that need none stay closed. path is escaped, and has no workspace prefix.
+// CheckInside checks a request from a container as far as possible without the state, so it also works on a worker. It
+// ensures that no credential but a run token leaves the node, and that routes that need no credential stay closed. path
+// must be escaped, with no workspace prefix.
 func CheckInside(r *http.Request, path string) error {
 	if _, password, _ := r.BasicAuth(); !model.IsRunToken(credential(r.Header)) && !model.IsRunToken(password) {
 		return model.Errorf(model.CodeUnauthorized, "this address only accepts the token in $BERTH_TOKEN").
@@ -75,7 +78,8 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 
 	view := g.api.Cluster.View()
 	by, level := view.RunCaller(run)
-	if level == "" { // this server may be behind
+	if level == "" {
+		// This server may be behind, so sync with the leader and try again.
 		if err := g.countRequest("run " + run); err != nil {
 			return Principal{}, session{}, err
 		}
@@ -98,7 +102,7 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }
 
-// hasLostRun reports whether the caller has a run token that no longer allows what it did.
+// hasLostRun reports whether the caller uses a run token that has lost some or all of its access since it was checked.
 func (p Principal) hasLostRun(v state.View) bool {
 	if p.Run == "" {
 		return false

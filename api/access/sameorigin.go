@@ -9,28 +9,29 @@ import (
 	"berth/model"
 )
 
-// A browser adds cookies also to requests that other pages cause. The web pages that instances serve, such as Jupyter,
-// run the code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages from berth's
-// own web UI. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
+// Browsers attach cookies even to requests made by other pages. Instances' web apps, such as Jupyter, run their owners'
+// code, often on a sibling hostname, so SameSite doesn't separate them from berth's own web UI. The Sec-Fetch-Site and
+// Origin headers do, because a page can't change them.
 
 var errCrossOrigin = model.Errorf(model.CodeDenied, "cross-origin requests can't use your session").
 	Advise("Use the web UI directly, or send an API key. Is berth behind a reverse proxy? %s", proxyAdvice)
 
-// isSameOrigin reports whether the request was caused by a page of this origin, or by a person who has typed
-// the address. Without the headers Sec-Fetch-Site and Origin, the result is false.
+// isSameOrigin reports whether a request came from a page on this origin, or from a user who typed in the URL. It
+// returns false if the request has neither a Sec-Fetch-Site nor an Origin header.
 func isSameOrigin(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "same-origin":
 		return true
 	case "none":
 		return r.Method == http.MethodGet && r.Header.Get("Upgrade") == ""
-	case "": // browsers send only Origin with a websocket
+	case "": // browsers send only Origin for WebSockets
 		return r.Header.Get("Origin") == originOf(r)
 	}
 	return false
 }
 
-// CheckOrigin fails if a browser says that another page has caused the request. Other clients send neither header.
+// CheckOrigin returns an error if a browser says that the request came from another origin. Requests from other clients
+// pass, because they send neither Sec-Fetch-Site nor Origin.
 func CheckOrigin(r *http.Request) error {
 	if r.Header.Get("Sec-Fetch-Site")+r.Header.Get("Origin") != "" && !isSameOrigin(r) {
 		return errCrossOrigin
@@ -45,27 +46,27 @@ func originOf(r *http.Request) string {
 	return "http://" + r.Host
 }
 
-// isOwnHost reports whether the Host header names this server. Without TLS, only browsers on this host reach berthd, so
-// the name must be localhost or a loopback address. An attacker's domain can resolve to 127.0.0.1 (DNS rebinding), but
-// the Host header then still has that domain.
+// isOwnHost reports whether the Host header names this server. Only local browsers can reach berthd without TLS, so in
+// that case the name must be localhost or a loopback address. An attacker's domain can resolve to 127.0.0.1 (DNS
+// rebinding), but the Host header still shows that domain.
 func isOwnHost(r *http.Request) bool {
 	if r.TLS != nil {
 		return true
 	}
+
 	host := hostName(r.Host)
 	address, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && address.IsLoopback()
 }
 
-// isForeignHost reports whether a request without TLS has the name of another site in its Host header. Only a name with
-// a dot counts as a site, because programs that use a socket send any word, as in http://berth/.
+// isForeignHost reports whether a non-TLS request names another site in its Host header. Only a name with a dot counts
+// as a site, because clients that connect over a Unix socket send an arbitrary word, as in http://berth/.
 func isForeignHost(r *http.Request) bool {
 	return !isOwnHost(r) && strings.Contains(hostName(r.Host), ".")
 }
 
-// checkSocketRequest refuses requests that other sites cause through a control socket that is forwarded to a
-// port (ssh -L). After DNS rebinding, such a request differs from a request of berth's own page only by the name
-// of the host.
+// checkSocketRequest rejects cross-site requests to a control socket that has been forwarded to a port with ssh -L.
+// After DNS rebinding, only the hostname distinguishes such a request from one made by berth's own web UI.
 func checkSocketRequest(r *http.Request) error {
 	if err := CheckOrigin(r); err != nil {
 		return err
@@ -76,7 +77,7 @@ func checkSocketRequest(r *http.Request) error {
 	return nil
 }
 
-// hostName returns the host of a Host header in lower case, without the port and the brackets of IPv6.
+// hostName returns the host from a Host header in lower case, without the port or IPv6 brackets.
 func hostName(header string) string {
 	host, _, err := net.SplitHostPort(header)
 	if err != nil {

@@ -7,23 +7,23 @@ import (
 	"berth/internal/keyset"
 )
 
-// sealer encrypts values that browsers store for this cluster. All servers have the same keys, so any server can decrypt
-// the values. The purpose is the additional data of the AEAD: a text that was encrypted for one purpose is invalid for
-// any other purpose.
+// sealer encrypts values that browsers store on the cluster's behalf. All servers have the same keys, so any of them
+// can decrypt a value. The purpose is used as the AEAD's additional data, so a value that was encrypted for one purpose
+// is invalid for any other.
 type sealer struct{ keys keyset.Set }
 
 const sealerPurpose = "browser sessions"
 
-// seal returns a text that is valid in cookies and URLs.
+// seal encrypts v and returns a string that's safe to use in cookies and URLs.
 func (s sealer) seal(purpose string, v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // a value that JSON can't express is a bug
+		panic(err) // passing a value that can't be marshaled is a bug
 	}
 	return base64.RawURLEncoding.EncodeToString(s.keys.Seal(text, text, purpose))
 }
 
-// open reports whether seal has made the text for this purpose, and reads the value into v.
+// open decrypts text into v. It reports whether text was produced by seal for the same purpose.
 func (s sealer) open(purpose, text string, v any) bool {
 	sealed, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {

@@ -12,32 +12,35 @@ import (
 	"berth/state"
 )
 
-// maxSessionTime is the longest life of a browser's session.
+// maxSessionTime is the maximum lifetime of a browser session.
 const maxSessionTime = 12 * time.Hour
 
-// session is the content of a session cookie: the caller in whose name a browser sends requests. Servers
-// store only the IDs of sessions that have signed out: the cookie is encrypted, and any server can decrypt the cookie.
+// session is the payload of a session cookie, and identifies the caller that a browser acts as. The cookie is encrypted
+// and any server can decrypt it, so all that servers store is the IDs of sessions that have signed out.
 type session struct {
 	// ID is shared by a browser's session cookie and its web app cookies, so that signing out ends all of them.
 	ID string `json:"id,omitempty"`
-	// Key is the caller's API key. Each request is checked like a request with this key, so
-	// changes of the key count at once.
-	Key       string    `json:"key,omitempty"`
-	Principal Principal `json:"principal,omitzero"` // caller without an API key
-	ExpiresAt time.Time `json:"expires_at"`         // zero: no limit (see limitTime)
-	IssuedAt  time.Time `json:"issued_at,omitzero"` // of the token or the sign-in
+	// Key is the caller's API key. Each request is checked as if it carried this key, so changes to the key take effect
+	// immediately.
+	Key string `json:"key,omitempty"`
+	// Principal is the caller if there's no API key.
+	Principal Principal `json:"principal,omitzero"`
+	// ExpiresAt is zero for a credential that never expires. limitTime caps it before a browser gets the session.
+	ExpiresAt time.Time `json:"expires_at"`
+	// IssuedAt is when the token was issued or the user signed in.
+	IssuedAt time.Time `json:"issued_at,omitzero"`
 }
 
-// sessionKey is the context key of the session that the caller's credential allows. Requests without a
-// credential, whose caller is known by the connection, have none.
+// sessionKey is the context key for the session that goes with the caller's credential. It isn't set if the caller is
+// identified by the connection instead.
 type sessionKey struct{}
 
-// withCredential sets the caller of a request with a credential, and the session that the credential allows.
+// withCredential returns a context that carries a caller who presented a credential, and that credential's session.
 func withCredential(ctx context.Context, caller Principal, s session) context.Context {
 	return context.WithValue(WithPrincipal(ctx, caller), sessionKey{}, s)
 }
 
-// sessionOf returns the caller of a request, and the session that a browser can get from the caller.
+// sessionOf returns the caller of a request, and the session that a browser would get to act as that caller.
 func sessionOf(ctx context.Context) (Principal, session, error) {
 	caller, err := PrincipalOf(ctx)
 	if err != nil {
@@ -49,8 +52,8 @@ func sessionOf(ctx context.Context) (Principal, session, error) {
 	return caller, session{Principal: caller}, nil
 }
 
-// usesSession reports whether a request has a session cookie, and a path for which the cookie is valid. These are the
-// paths that berth's web UI uses: the native API and the sign-in.
+// usesSession reports whether a request has a session cookie and is for a path that accepts one. Only the paths that
+// the web UI needs do: the native API and sign-in.
 func usesSession(r *http.Request) bool {
 	return hasSession(r) && (strings.HasPrefix(r.URL.Path, apiPath) || r.URL.Path == sessionPath || r.URL.Path == openPath)
 }
@@ -78,7 +81,7 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	return caller, s, err
 }
 
-// callerOfSession returns the caller with the present rights of the API key.
+// callerOfSession returns a session's caller. If the session holds an API key, they get the key's current permissions.
 func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	caller := s.Principal
 	if s.Key != "" {
@@ -90,7 +93,7 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	return caller, s.checkEnded(g.api.Cluster.View(), caller)
 }
 
-// checkEnded refuses a session that was ended early, by signing out or by the removal of its user.
+// checkEnded returns an error if the session ended early because its user signed out or was removed.
 func (s session) checkEnded(v state.View, caller Principal) error {
 	if v.HasSignedOut(caller.User, s.ID) {
 		return model.Errorf(model.CodeUnauthorized, "you've signed out").Advise("Sign in again")
@@ -98,8 +101,8 @@ func (s session) checkEnded(v state.View, caller Principal) error {
 	return s.checkRemoval(v)
 }
 
-// checkRemoval refuses a session or a token whose user was removed after it was issued. A session with an API key is
-// skipped, because the key itself is checked at each request.
+// checkRemoval returns an error if the user was removed after the session or token was issued. It skips sessions that
+// hold an API key, because the key itself is checked on every request.
 func (s session) checkRemoval(v state.View) error {
 	if s.Key == "" && state.WasRemovedSince(v, s.Principal.StateCaller(), s.IssuedAt) {
 		return model.Errorf(model.CodeUnauthorized, "user %s was removed after this session started", s.Principal.User).Advise("Sign in again")
@@ -107,7 +110,7 @@ func (s session) checkRemoval(v state.View) error {
 	return nil
 }
 
-// limitTime returns s with a time of issue, and with an expiry time of at most maxSessionTime from now.
+// limitTime returns a copy of s that expires at most maxSessionTime from now. It also sets IssuedAt if that's missing.
 func (s session) limitTime(now time.Time) session {
 	if s.IssuedAt.IsZero() {
 		s.IssuedAt = now
@@ -118,8 +121,8 @@ func (s session) limitTime(now time.Time) session {
 	return s
 }
 
-// startSession sets the session cookie. A session that replaces another one keeps its ID, so that signing out also ends
-// the web app cookies from before.
+// startSession sets the session cookie. If the browser already has a session, the new one takes over its ID, so that
+// signing out also ends the web app cookies that were issued earlier.
 func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) session {
 	s = s.limitTime(g.api.Now())
 	s.ID = rand.Text()
@@ -130,8 +133,8 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 	return s
 }
 
-// SignInAs signs the browser of a request in as a user, and redirects to berth's web UI. The caller of SignInAs has
-// checked that the client may act as this user.
+// SignInAs signs the browser in as user and redirects it to the web UI. The caller must have already checked that the
+// client is allowed to act as that user.
 func (g *Gate) SignInAs(w http.ResponseWriter, r *http.Request, user Principal) {
 	g.startSession(w, r, session{Principal: user})
 	redirect(w, r, uiPath)

@@ -13,37 +13,37 @@ import (
 	"berth/state"
 )
 
-// In this file, "berth's page" is the web UI below /ui/. A browser signs in there with an API key, a one-time code from
-// berth ui, or an identity provider, and gets a session cookie.
+// A browser signs in to the web UI with an API key, a one-time code from `berth ui`, or an identity provider, and gets
+// a session cookie in return.
 
 const (
 	uiPath      = "/ui/"
 	sessionPath = "/ui/session"
-	// MaxSignInBody limits the body of a sign-in, whose caller isn't known yet.
+	// MaxSignInBody limits the size of a sign-in request, whose caller isn't authenticated yet.
 	MaxSignInBody = 16 << 10
 	// signOutTimeout limits the wait for a leader. The browser keeps its cookie until it gets the response.
 	signOutTimeout = 5 * time.Second
 )
 
-// IsSignIn reports whether a path belongs to the sign-in of browsers, which needs no credential.
+// IsSignIn reports whether path is part of the browser sign-in flow, which doesn't need a credential.
 func IsSignIn(path string) bool {
 	return path == sessionPath || path == openPath || strings.HasPrefix(path, oidcPath)
 }
 
-// SessionInfo tells berth's page who is signed in.
+// SessionInfo tells the web UI who is signed in. User and Role are empty if nobody is.
 type SessionInfo struct {
-	User      string     `json:"user"` // empty: nobody
-	Role      model.Role `json:"role"` // cluster_admin or member; empty: nobody
+	User      string     `json:"user"`
+	Role      model.Role `json:"role"` // cluster_admin or member
 	Workspace string     `json:"workspace"`
 	ReadOnly  bool       `json:"read_only"`
 	ExpiresAt *time.Time `json:"expires_at"`
-	Provider  string     `json:"provider"`          // host of the identity provider; empty: none
-	Problem   string     `json:"problem,omitempty"` // why the browser's session isn't valid any more
+	Provider  string     `json:"provider"`          // the identity provider's hostname, if there is one
+	Problem   string     `json:"problem,omitempty"` // why the browser's session is no longer valid
 	IsDemo    bool       `json:"is_demo,omitempty"`
 }
 
-// Register registers berth's page, which needs no credential, and the sign-in of browsers. Workers only have the page. If
-// there is no page, its paths are unknown.
+// Register adds the routes for the web UI, which needs no credential, and for browser sign-in. Workers serve only the
+// web UI. If Config.UI is nil, the web UI's paths don't exist.
 func (g *Gate) Register(mux *http.ServeMux) {
 	if g.config.UI != nil {
 		mux.Handle("GET "+uiPath, withUIHeaders(g.config.UI))
@@ -68,12 +68,12 @@ func (g *Gate) Register(mux *http.ServeMux) {
 	}
 }
 
-// WorkspacePage returns the path of the screen that shows a workspace. WorkspacePage doesn't check that the workspace
-// exists, because only users who have signed in may learn that.
+// WorkspacePage returns the path of the web UI page for a workspace. It doesn't check that the workspace exists,
+// because only signed-in users are allowed to know that.
 func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" + url.QueryEscape(ref) }
 
-// uiPolicy allows berth's page only its own files and requests to its own origin. The terminal and the
-// plots set styles in the document.
+// uiPolicy is the web UI's Content-Security-Policy. It allows only the UI's own files and same-origin requests. Inline
+// styles are allowed because the terminal and the charts use them.
 const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; img-src 'self' data:; " +
 	"font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'"
 
@@ -131,8 +131,10 @@ func (g *Gate) signIn(w http.ResponseWriter, r *http.Request) {
 	writeSession(w, g.describeSession(caller, g.startSession(w, r, s)))
 }
 
+// readSignIn checks a sign-in request, and returns its caller and the session to start.
 func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err error) {
-	if !isSameOrigin(r) || !isOwnHost(r) { // another web site could sign the person in as somebody else
+	// Without this check, another site could sign the user in as someone else.
+	if !isSameOrigin(r) || !isOwnHost(r) {
 		return caller, s, errCrossOrigin
 	}
 
@@ -149,6 +151,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 		caller, err = g.callerOfSession(r, s)
 	}
 
+	// Special-purpose keys can't sign in.
 	switch {
 	case err != nil:
 		if limited := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); limited != nil {
@@ -192,8 +195,10 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 
 // endSession makes all servers refuse a session's cookies.
 func (g *Gate) endSession(r *http.Request, caller Principal, s session) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), signOutTimeout) // people close the tab right away
+	// Keep going if the client disconnects, because people often close the tab right after signing out.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), signOutTimeout)
 	defer cancel()
+
 	signOut := &state.SignOut{User: caller.User, Workspace: caller.Workspace, Session: s.ID}
 	if _, err := g.api.Cluster.Propose(ctx, signOut, state.Caller{Role: model.RoleSystem}); err != nil {
 		return model.Errorf(model.CodeUnavailable, "couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).

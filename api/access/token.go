@@ -11,24 +11,28 @@ import (
 	"berth/state"
 )
 
-// TokenVerifier verifies tokens of an identity provider.
+// TokenVerifier verifies tokens issued by an identity provider.
 type TokenVerifier interface {
-	// Verify returns the user of a token. CodeUnauthorized explains why a token is invalid.
+	// Verify returns a token's claims. If the token is invalid, it returns a CodeUnauthorized error that says why.
 	Verify(ctx context.Context, token string) (TokenClaims, error)
 }
 
 // TokenClaims is the information in a token.
 type TokenClaims struct {
-	User      string
-	Admin     bool       // cluster admin; Workspace and Role don't matter
-	Workspace string     // id or slug of the only workspace that the user may see; empty: all workspaces of the user
-	Role      model.Role // the user's role in Workspace; empty: keep the stored role
-	ExpiresAt time.Time  // of the token
-	IssuedAt  time.Time  // zero: unknown; then any removal of the user makes the token invalid
+	User string
+	// Admin makes the user a cluster admin, in which case Workspace and Role are ignored.
+	Admin bool
+	// Workspace, if set, is the ID or slug of the only workspace that the user can see. Otherwise they see all of
+	// their workspaces.
+	Workspace string
+	// Role is the user's role in Workspace. If it's empty, the user keeps their stored role.
+	Role      model.Role
+	ExpiresAt time.Time
+	// IssuedAt is zero if it's unknown. The token is then invalid if the user has ever been removed.
+	IssuedAt time.Time
 }
 
-// authenticateToken returns the caller behind a token, and the session that a browser can get for
-// the token.
+// authenticateToken returns a token's caller, and the session that a browser can get in exchange for the token.
 func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, session, error) {
 	claims, err := g.config.TokenVerifier.Verify(ctx, token)
 	if err != nil {
@@ -38,8 +42,8 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
 }
 
-// callerOfClaims returns the caller whom an identity provider has identified. When the provider names a
-// role, the provider decides the user's role, and callerOfClaims updates the state.
+// callerOfClaims returns the caller that an identity provider has vouched for. If the claims include a role, it
+// overrides the user's stored role, and callerOfClaims updates the state to match.
 func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principal, error) {
 	p := Principal{User: claims.User, Role: model.RoleMember, GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime)}
 	checkRemoval := func(v state.View) error { return session{Principal: p, IssuedAt: claims.IssuedAt}.checkRemoval(v) }
@@ -56,7 +60,6 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist", claims.Workspace).
 			Advise("Ask a cluster admin to create it")
 	}
-
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
 			"this token is for workspace %s, but a cluster admin hasn't confirmed that this workspace belongs to your team", w.Slug).

@@ -10,29 +10,32 @@ import (
 	"berth/state"
 )
 
-// The page of an instance is a web page that a program in the container serves, under a separate host name. A visitor
-// logs in as follows. The page's host redirects to openPath on berth's host, where the browser has a session. openWebApp
-// redirects with a one-time code to webAppLoginPath on the host name that contains the instance's id (see idLabel).
-// finishWebAppLogin sets a cookie for this page only. The container never gets this cookie, and the API never accepts it.
+// A web app is an HTTP app that runs in an instance's container and is served on its own hostname. A visitor logs in to
+// one as follows:
+//
+//  1. The web app's hostname redirects to openPath on berth's hostname, where the browser has a session.
+//  2. openWebApp redirects to webAppLoginPath with a one-time code, using the hostname that contains the instance's ID
+//     (see idLabel).
+//  3. finishWebAppLogin sets a cookie that's valid only for this web app. The container never sees the cookie, and the
+//     API never accepts it.
 const (
 	openPath = "/ui/open"
-	// reservedPath is berth's own part of each page. Containers never get requests for it, so no service worker
-	// of a page can control the login.
+	// reservedPath is the path that berth keeps for itself on every web app's hostname. Requests for it never reach the
+	// container, so a web app's service worker can't take over the login.
 	reservedPath    = "/.berth/"
 	webAppLoginPath = reservedPath + "login"
 )
 
-// webAppPurpose returns a text with which the cookie of a page is encrypted, so that the cookie is valid only for this
-// page.
+// webAppPurpose returns the purpose to encrypt a web app's cookie with, which makes it valid only for that web app.
 func webAppPurpose(r *http.Request, n webAppName) string {
 	return cookieName(r, webAppCookie) + " " + n.label
 }
 
-// errNoLogin means that a request for a page has no valid login.
+// errNoLogin means that a request for a web app has no valid login.
 var errNoLogin = model.Errorf(model.CodeUnauthorized, "this web app requires a login").
 	Advise("Open the URL in a browser, or send an API key (Authorization: Bearer berth_…)")
 
-// findVisitor returns the caller of a request for an instance's page, with the caller's present rights.
+// findVisitor authenticates a request for a web app, and returns the caller with their current permissions.
 func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) (Principal, session, error) {
 	if text := credential(r.Header); isAPIKey(text) {
 		return g.authenticateCredential(r, text)
@@ -42,7 +45,9 @@ func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) 
 	if inst == nil || !g.openCookie(r, webAppCookie, webAppPurpose(r, n), &s) || !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, errNoLogin
 	}
-	if !isSameOrigin(r) && !isNavigation(r) { // the page of another instance could act in the visitor's name
+
+	// Without this check, another instance's web app could act on the visitor's behalf.
+	if !isSameOrigin(r) && !isNavigation(r) {
 		return Principal{}, session{}, errCrossOrigin
 	}
 
@@ -53,18 +58,18 @@ func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) 
 	return caller, s, nil
 }
 
-// isNavigation reports whether a browser opens a document in a tab or window of its own.
+// isNavigation reports whether a browser is loading a top-level document in a tab or window.
 func isNavigation(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
-// mayVisit reports whether a caller may open the pages of an instance.
+// mayVisit reports whether a caller can open an instance's web apps.
 func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
 	return v.HasPublicWebApps(inst) || mayUseWebApp(v, caller, inst)
 }
 
-// mayUseWebApp reports whether a caller could open the pages of an instance if they weren't public. Only such a caller
-// gets the secrets in the address of a page, such as Jupyter's token.
+// mayUseWebApp reports whether a caller could open an instance's web apps even if they weren't public. Only these
+// callers get the secrets in a web app's URL, such as Jupyter's token.
 func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	switch {
 	case caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "": // most pages can change something, or even open a terminal
@@ -75,8 +80,8 @@ func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	return v.CheckOwner(caller.StateCaller(), inst) == nil
 }
 
-// admitVisitor returns the request with its caller, if the caller may open the page. The error for an unknown
-// instance is the same as for an instance that the caller may not open.
+// admitVisitor checks that the caller can open a web app, and returns the request with the caller in its context. It
+// returns the same error for an instance that doesn't exist as for one that the caller can't open.
 func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance, port *model.Port) (*http.Request, error) {
 	if inst != nil && g.api.Cluster.View().HasPublicWebApps(inst) {
 		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
@@ -107,11 +112,12 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		return r, err
 	}
 
-	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
+	// Each instance has a separate rate limit, so a web app's scripts can't use up the visitor's limit for the API.
 	return r, g.countRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-// mayUsePort is mayVisit for one port. A service's own port follows the rules for calling it.
+// mayUsePort is like mayVisit, for a single port. The port that a service serves on follows the rules for calling the
+// service instead.
 func mayUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
 	if inst.Spec.Serves(*port) {
 		return !caller.ReadOnly && v.MayCall(caller.StateCaller(), inst)
@@ -119,8 +125,8 @@ func mayUsePort(v state.View, caller Principal, inst *model.Instance, port *mode
 	return mayVisit(v, caller, inst)
 }
 
-// recordVisit audits a visit to someone else's instance. Calls to a shared service are its purpose and aren't audited,
-// so they also work while the cluster has no leader.
+// recordVisit audits a visit to someone else's instance. A shared service is meant to be called, so those calls aren't
+// audited, which also lets them work while the cluster has no leader.
 func (g *Gate) recordVisit(r *http.Request, inst *model.Instance, port *model.Port) error {
 	if inst.Spec.Serves(*port) && inst.IsSharedWith(callerOf(r).User) {
 		return nil
@@ -131,8 +137,8 @@ func (g *Gate) recordVisit(r *http.Request, inst *model.Instance, port *model.Po
 var errNoWebApp = model.Errorf(model.CodeNotFound, "web app not found, or you don't have access to it").
 	Advise("To see an instance's URLs: `berth get NAME`")
 
-// openWebApp leads a browser with a session to the page of an instance. A browser without a session gets the
-// sign-in, which loads this address again.
+// openWebApp redirects a signed-in browser to an instance's web app. A browser without a session gets the sign-in page,
+// which reloads this URL afterward.
 func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	n, ok := parseWebAppName(query.Get("app"))
@@ -177,7 +183,7 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, g.webAppOrigin(r, label)+webAppLoginPath+"?"+login.Encode())
 }
 
-// finishWebAppLogin sets the cookie of a page for a one-time code.
+// finishWebAppLogin exchanges a one-time code for a web app cookie, and redirects the browser into the web app.
 func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAppName) error {
 	s, err := g.redeemCode(codePurpose+" "+n.label, r.URL.Query().Get("code"))
 	if err != nil {
@@ -195,7 +201,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 		return errNoWebApp
 	}
 
-	// The redirect below can contain the page's token. So a visit to another user's instance gets its audit record now.
+	// The redirect below can contain the web app's token, so a visit to another user's instance must be audited now.
 	if mayUseWebApp(v, caller, inst) {
 		if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByWebApp); err != nil {
 			return err
@@ -217,7 +223,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 	return nil
 }
 
-// localPath returns "/" for an address that isn't a path on the same host.
+// localPath returns to if it's a path on the same host and outside reservedPath. Otherwise it returns "/".
 func localPath(to string) string {
 	isPlain := !strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
 	if !isPlain || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.HasPrefix(to, reservedPath) {

@@ -14,24 +14,22 @@ import (
 	"berth/state"
 )
 
-// localDomain is the domain of the pages of instances for browsers on this host. A page is a web application in an
-// instance, such as a notebook, which berth serves at a host name of its own. Browsers resolve all names below localhost
-// to the loopback address.
+// localDomain is the domain under which local browsers reach instances' web apps, each of which has its own hostname.
+// Browsers resolve every subdomain of localhost to the loopback address.
 const localDomain = "localhost"
 
-// webAppName is the first label of the host name of an instance's page. The label has one of the forms
+// webAppName is the parsed first label of a web app's hostname. The label has one of these forms:
 //
 //	NAME  NAME--WORKSPACE  PORT--NAME  PORT--NAME--WORKSPACE
 //
-// NAME is the name or the id of an instance. PORT is the name or the number of a port. In PORT--NAME, PORT
-// must be a number. So the label alone decides the meaning, and nobody can take over the address of another
-// instance by the choice of a name.
+// NAME is an instance's name or ID, and PORT is a port's name or number. In PORT--NAME, PORT must be a number. This
+// makes every label unambiguous, so nobody can take over another instance's URL by choosing a clever name.
 type webAppName struct {
 	label                     string
 	port, instance, workspace string // port and workspace may be empty
 }
 
-// parseWebAppName returns false if a label has none of the forms.
+// parseWebAppName parses a hostname label. It returns false if the label isn't in one of webAppName's forms.
 func parseWebAppName(label string) (webAppName, bool) {
 	n := webAppName{label: label}
 	parts := strings.Split(label, "--")
@@ -59,8 +57,7 @@ func isPortNumber(text string) bool {
 	return err == nil
 }
 
-// webAppNameOf returns the page that a request names by its host. The result is false for a request to berth
-// itself.
+// webAppNameOf returns the web app that a request's Host header names. It returns false for a request to berth itself.
 func (g *Gate) webAppNameOf(r *http.Request) (webAppName, bool) {
 	domain := localDomain
 	if r.TLS != nil {
@@ -74,10 +71,10 @@ func (g *Gate) webAppNameOf(r *http.Request) (webAppName, bool) {
 	if n, valid := parseWebAppName(label); valid {
 		return n, true
 	}
-	return webAppName{label: label}, true // leads to no instance
+	return webAppName{label: label}, true // an invalid label matches no instance
 }
 
-// webAppOrigin returns the address of a page for the browser that has sent a request to berth itself.
+// webAppOrigin returns a web app's origin, as seen by the browser that sent r to berth itself.
 func (g *Gate) webAppOrigin(r *http.Request, label string) string {
 	if r.TLS != nil {
 		return "https://" + label + "." + g.publicHost(r)
@@ -85,7 +82,7 @@ func (g *Gate) webAppOrigin(r *http.Request, label string) string {
 	return "http://" + label + "." + localDomain + portSuffix(r)
 }
 
-// berthOrigin returns the address of berth itself for the browser that has sent a request to a page.
+// berthOrigin returns berth's own origin, as seen by the browser that sent r to a web app.
 func (g *Gate) berthOrigin(r *http.Request) string {
 	if r.TLS != nil {
 		return "https://" + g.publicHost(r)
@@ -94,15 +91,16 @@ func (g *Gate) berthOrigin(r *http.Request) string {
 	return "http://" + strings.TrimSuffix(net.JoinHostPort(host, ""), ":") + portSuffix(r)
 }
 
-// publicHost returns the operator's domain, with the port at which the browser finds the pages. The request must use TLS.
+// publicHost returns the operator's domain and the port on which the browser can reach web apps. r must use TLS.
 func (g *Gate) publicHost(r *http.Request) string {
-	if g.config.Proxy != nil { // the request and the pages may use different ports: the proxy's port and the TLS port
+	// With a proxy, the request and the web apps may use different ports: the proxy's port and berth's TLS port.
+	if g.config.Proxy != nil {
 		return g.config.PublicURL.Host
 	}
 	return g.config.PublicURL.Hostname() + portSuffix(r)
 }
 
-// hasLocalWebApps reports whether the caller opens the pages of instances below localhost.
+// hasLocalWebApps reports whether the caller reaches web apps through subdomains of localhost.
 func (g *Gate) hasLocalWebApps(ctx context.Context) bool {
 	return g.config.PublicURL.Host == "" && g.config.LocalURL.Host != "" && ctx.Value(remoteKey{}) == nil
 }
@@ -114,9 +112,8 @@ func portSuffix(r *http.Request) string {
 	return ""
 }
 
-// findWebApp returns the instance and the port of a page. Both are nil if either doesn't exist, or if the name is
-// reserved. A host name leads all visitors to the same instance, because a browser stores cookies and scripts by host
-// name.
+// findWebApp returns a web app's instance and port. Both are nil if either doesn't exist, or if the name is reserved.
+// The result never depends on the visitor, because browsers store cookies and scripts by hostname.
 func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.Port) {
 	if g.isReservedLabel(v, n) {
 		return nil, nil
@@ -134,7 +131,8 @@ func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.P
 		inst = v.InstanceByName(w.ID, n.instance)
 	}
 
-	if inst == nil || inst.Status == model.StatusDeleted || inst.IsGang() { // each member has its own pages
+	// A gang has no web apps of its own. Each of its members does.
+	if inst == nil || inst.Status == model.StatusDeleted || inst.IsGang() {
 		return nil, nil
 	}
 	if port := webAppPort(inst, n.port); port != nil {
@@ -143,8 +141,8 @@ func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.P
 	return nil, nil
 }
 
-// webAppPort returns the HTTP port whose number or name is ref; for an empty ref, the first HTTP port. A matching number
-// has precedence over a matching name.
+// webAppPort returns the HTTP port whose number or name is ref, or the first HTTP port if ref is empty. A matching
+// number takes precedence over a matching name.
 func webAppPort(inst *model.Instance, ref string) *model.Port {
 	var named *model.Port
 	for i := range inst.Spec.Ports {
@@ -160,8 +158,8 @@ func webAppPort(inst *model.Instance, ref string) *model.Port {
 	return named
 }
 
-// WebAppURL returns the address of a port's page by name, or "" if the port has no page or the caller's host has
-// no address for browsers.
+// WebAppURL returns the URL of the web app on the named port. It returns "" if the port has no web app, or if there's
+// no address at which the caller's browser could reach it.
 func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance, port string) string {
 	base, domain := g.config.PublicURL, g.config.PublicURL.Hostname()
 	if g.hasLocalWebApps(ctx) {
@@ -181,14 +179,14 @@ func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance
 	return (&url.URL{Scheme: base.Scheme, Host: host}).String()
 }
 
-// WebAppLabel returns the shortest label that leads to a port. An instance whose name doesn't fit or is reserved has its id
-// in the label.
+// WebAppLabel returns the shortest hostname label that leads to a port. If the instance's name is reserved or doesn't
+// fit in a label, the label uses its ID instead.
 func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port) string {
+	// The first HTTP port and the default workspace can be left out.
 	parts := []string{inst.Name}
 	if port.Name != webAppPort(inst, "").Name {
 		parts = []string{port.Number, inst.Name}
 	}
-
 	if w := v.DefaultWorkspace(); w == nil || w.ID != inst.Workspace {
 		if own := v.Workspace(inst.Workspace); own != nil {
 			parts = append(parts, own.Slug)
@@ -204,9 +202,9 @@ func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port)
 	return idLabel(inst, port)
 }
 
-// idLabel returns the label with the instance's id. Browsers log in only at this label, because the scripts of an open
-// page and service workers can use any login of their host name. A later instance of another owner can have the same
-// name, but never the same id.
+// idLabel returns the hostname label that uses the instance's ID. Browsers only log in at this label, because open
+// pages and service workers can use any login on their hostname. Another user's instance can later reuse the name, but
+// never the ID.
 func idLabel(inst *model.Instance, port *model.Port) string {
 	if port.Name == webAppPort(inst, "").Name {
 		return inst.ID

@@ -19,16 +19,16 @@ import (
 	"berth/state"
 )
 
-// The page of an instance is a web page that a program in the container serves, such as Jupyter. This file is the
-// reverse proxy to it. The program isn't trusted: it never gets berth's credentials, and its headers are filtered.
+// This file is the reverse proxy to instances' web apps, such as Jupyter. A web app isn't trusted: it never gets
+// berth's credentials, and its response headers are filtered.
 
 const (
 	webAppDialTimeout = 10 * time.Second
-	// maxWebAppHeader limits the headers of a container's response.
+	// maxWebAppHeader limits the size of a container's response headers.
 	maxWebAppHeader = 256 << 10
 )
 
-// IsWebApp reports whether a request is for the page of an instance, which has a host name of its own.
+// IsWebApp reports whether a request is addressed to a web app's hostname.
 func (g *Gate) IsWebApp(r *http.Request) bool {
 	_, ok := g.webAppNameOf(r)
 	return ok
@@ -42,7 +42,7 @@ func (g *Gate) ServeWebApp(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveWebApp passes a request on to the container. An error means that nothing was sent.
+// serveWebApp proxies a request to the container. If it returns an error, it hasn't written a response.
 func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName) error {
 	if r.URL.Path == webAppLoginPath {
 		return g.finishWebAppLogin(w, r, n)
@@ -65,6 +65,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		redirect(w, r, g.berthOrigin(r)+uiPath)
 		return nil
 	}
+
 	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
@@ -82,18 +83,19 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return err
 	}
 
+	// Cancel the request if the visitor loses access.
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
 		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
-
 	if inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0 {
 		go g.watchWebAppAccess(ctx, stop, inst)
 	}
 
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
 	_ = http.NewResponseController(w).EnableFullDuplex()
+
 	transport := g.webAppTransport
 	if portUse(r, inst) == model.PortPoll {
 		transport = g.pollTransport
@@ -103,13 +105,13 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	return nil
 }
 
-// checkWebAppRuns fails if an instance has no container: with CodeUnavailable if one is on its way.
+// checkWebAppRuns returns an error if an instance has no container. The code is CodeUnavailable if one is on its way.
 func checkWebAppRuns(r *http.Request, inst *model.Instance, run *model.Run) error {
 	err := model.ErrorOf(inst.CheckContainer(run))
 	if err == nil {
 		return nil
 	}
-	if callerOf(r).User == "" { // the visitor of a public web app gets no details
+	if callerOf(r).User == "" { // visitors to a public web app get no details
 		err = model.Errorf(model.CodeConflict, "this web app isn't running")
 	}
 	if inst.Status == model.StatusPending {
@@ -118,10 +120,10 @@ func checkWebAppRuns(r *http.Request, inst *model.Instance, run *model.Run) erro
 	return err
 }
 
-// watchWebAppAccess cancels the request of a visitor, such as a websocket, when the owner closes the pages of an instance
-// to this visitor. watchWebAppAccess returns when ctx ends.
+// watchWebAppAccess cancels a visitor's request, such as a WebSocket, when the owner stops sharing the instance's web
+// apps with them. It returns when ctx is done.
 func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc, inst *model.Instance) {
-	visitor, _ := ctx.Value(principalKey{}).(Principal) // the visitor of a public page has no name
+	visitor, _ := ctx.Value(principalKey{}).(Principal) // zero for a visitor to a public web app
 	for {
 		v := g.api.Cluster.View()
 		if current := v.Instance(inst.ID); current != nil && !mayVisit(v, visitor, current) {
@@ -133,14 +135,14 @@ func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc,
 	}
 }
 
-// isLogout reports whether the visitor has clicked a web app's own logout link, such as Jupyter's or code-server's. That
+// isLogout reports whether the visitor clicked a web app's own logout link, such as Jupyter's or code-server's. That
 // has to end berth's session, which would otherwise sign the next person at this browser right back in.
 func isLogout(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == "/logout" && isSameOrigin(r)
 }
 
-// isRootServiceWorker reports whether a browser loads a service worker that would control all paths of the page,
-// also the login.
+// isRootServiceWorker reports whether a browser is loading a service worker that would control every path on the web
+// app's hostname, including the login.
 func isRootServiceWorker(r *http.Request) bool {
 	return r.Header.Get("Service-Worker") != "" && strings.LastIndex(r.URL.Path, "/") == 0
 }
@@ -155,8 +157,9 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
 	default:
 		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
-		// The instance may start, so the browser tries again. Not for a budget or a limit, or a forgotten tab would wake a
-		// service at midnight.
+
+		// If the instance might still start, have the browser retry. Don't do that when a budget or a limit is in the
+		// way, or a forgotten tab would wake a service at midnight.
 		if status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict {
 			m.Next = localPath(r.URL.RequestURI())
 		}
@@ -172,7 +175,8 @@ func isWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// refuseProgram sends an error as JSON. Without X-Should-Retry, OpenAI's clients would repeat a 409 or a 502.
+// refuseProgram sends an error as JSON. It sets X-Should-Retry to false if the request shouldn't be retried, because
+// OpenAI's clients would otherwise retry a 409 or a 502.
 func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) {
 	_, final := errors.AsType[*FinalError](err)
 	if code := model.CodeOf(err); final || code != model.CodeUnavailable && code != model.CodeTooManyRequests {
@@ -181,8 +185,8 @@ func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) 
 	g.api.WriteError(w, r, err)
 }
 
-// webAppProxy returns the proxy for a request to a container's port. A shared transport gets the run's ID as host, so
-// different runs never share connections.
+// webAppProxy returns a proxy that forwards r to a container's port. With a shared transport, host must be the run's
+// ID, so that different runs never share connections.
 func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, transport http.RoundTripper) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
@@ -190,15 +194,18 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, trans
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.SetXForwarded()
 			removeCredentials(p.Out.Header)
-			if strings.EqualFold(p.Out.Header.Get("Upgrade"), "h2c") { // later requests would bypass this proxy, with their keys
+
+			// After an upgrade to HTTP/2, later requests would bypass this proxy, along with their API keys.
+			if strings.EqualFold(p.Out.Header.Get("Upgrade"), "h2c") {
 				p.Out.Header.Del("Upgrade")
 				p.Out.Header.Del("Connection")
 			}
 		},
 		Transport:     finalResponses{transport},
-		FlushInterval: -1, // events are sent at once
+		FlushInterval: -1, // flush after every write, so that events aren't delayed
 		ModifyResponse: func(res *http.Response) error {
 			cleanWebAppResponse(res.Header)
+
 			// Clients drop Authorization when they follow a redirect to another host, but not X-Api-Key.
 			for _, to := range res.Header["Location"] {
 				if isAPIKey(r.Header.Get("X-Api-Key")) && localPath(to) != to && !strings.HasPrefix(to, g.webAppOrigin(r, strings.Split(r.Host, ".")[0])+"/") {
@@ -221,14 +228,15 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, trans
 type finalResponses struct{ http.RoundTripper }
 
 func (t finalResponses) RoundTrip(r *http.Request) (*http.Response, error) {
-	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil { // httputil.ReverseProxy creates a trace for each request
+	// httputil.ReverseProxy creates a new trace for each request, so it's safe to modify.
+	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil {
 		trace.Got1xxResponse = nil
 	}
 	return t.RoundTripper.RoundTrip(r)
 }
 
-// newContainerTransport returns a transport to containers. A container's certificate can't be verified; the
-// connection goes through the container's agent, not through a network.
+// newContainerTransport returns a transport for connecting to containers. It skips TLS verification, because a
+// container's certificate can't be verified, and the connection goes through the node's agent rather than a network.
 func newContainerTransport(dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
 		DialContext:            dial,
@@ -270,8 +278,10 @@ func (g *Gate) dialRun(ctx context.Context, run *model.Run, port int, use model.
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, webAppDialTimeout)
 	defer cancel()
+
 	stream, err := agent.Dial(ctx, run.ID, port, use)
 	if err != nil {
 		return nil, err
@@ -279,7 +289,7 @@ func (g *Gate) dialRun(ctx context.Context, run *model.Run, port int, use model.
 	return webAppConn{stream}, nil
 }
 
-// webAppConn makes a stream a net.Conn without addresses and deadlines, which http.Transport doesn't use.
+// webAppConn adapts a stream to net.Conn. It stubs out addresses and deadlines, which http.Transport doesn't use.
 type webAppConn struct{ model.Stream }
 
 func (webAppConn) LocalAddr() net.Addr              { return &net.UnixAddr{} }
@@ -300,31 +310,30 @@ func removeCredentials(h http.Header) {
 	for _, line := range h.Values("Cookie") {
 		others = append(others, slices.DeleteFunc(strings.Split(line, ";"), isBerthCookie)...)
 	}
-
 	h.Del("Cookie")
 	if len(others) > 0 {
 		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
 
+	// A request can carry more than one key, so repeat until none is left.
 	for key := credential(h); isAPIKey(key); key = credential(h) {
 		removeHeadersWith(h, key)
 	}
-
 	if isAPIKey(h.Get("X-Api-Key")) {
 		h.Del("X-Api-Key")
 	}
 }
 
-// removeHeadersWith removes all headers that contain a secret. Some clients send their key in several.
+// removeHeadersWith removes every header that contains secret, since some clients send their key in more than one.
 func removeHeadersWith(h http.Header, secret string) {
 	maps.DeleteFunc(h, func(_ string, values []string) bool {
 		return secret != "" && strings.Contains(strings.Join(values, ","), secret)
 	})
 }
 
-// cleanWebAppResponse removes headers whose effect would go beyond the page of this instance: cookies of berth, the
-// domain of other cookies, instructions to the browser about other host names or later instances, and instructions to a
-// reverse proxy.
+// cleanWebAppResponse removes everything from a response's headers that could have an effect beyond this web app:
+// berth's cookies, the Domain attribute of other cookies, instructions to the browser about other hostnames or future
+// instances, and instructions to a reverse proxy.
 func cleanWebAppResponse(h http.Header) {
 	for _, name := range []string{"Clear-Site-Data", "Service-Worker-Allowed", "Alt-Svc", "Strict-Transport-Security", "Nel", "Report-To", "X-Request-Id"} {
 		h.Del(name)
