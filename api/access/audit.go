@@ -46,9 +46,9 @@ func (r *recentVisits) add(v visit, now time.Time) {
 // caller. If it returns an error, the caller must not be let in. Owners don't need a record, so they can get in even
 // when the cluster has no leader.
 func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID string, entrance state.Entrance) error {
-	id, o := g.api.Cluster.View().EnteredObject(objectID)
-	v := visit{caller.User, caller.Key, id, entrance}
-	if o.Owner == caller.User || g.visits.has(v, g.api.Now()) {
+	id, ownership := g.api.Cluster.View().EnteredObject(objectID)
+	v := visit{user: caller.User, key: caller.Key, object: id, entrance: entrance}
+	if ownership.Owner == caller.User || g.visits.has(v, g.api.Now()) {
 		return nil
 	}
 
@@ -56,7 +56,8 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 	by.RequestID = uuid.Must(uuid.NewV7()).String()
 	if _, err := g.api.Cluster.Propose(ctx, &state.EnterInstance{ID: objectID, Entrance: entrance}, by); err != nil {
 		cause := model.ErrorOf(err)
-		return model.Errorf(cause.Code, "can't access another user's instance: failed to write the audit record: %s", cause.Message)
+		return model.Errorf(cause.Code,
+			"can't access another user's instance: failed to write the audit record: %s", cause.Message)
 	}
 
 	switch entrance {

@@ -26,8 +26,8 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 		s      session
 		err    error
 	)
-
-	switch text := credential(r.Header); {
+	text := credential(r.Header)
+	switch {
 	case text != "":
 		caller, s, err = g.authenticateCredential(r, text)
 	case hasIdentity(ctx):
@@ -40,13 +40,21 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 	default:
 		return ctx
 	}
-
-	if err == nil {
-		err = cmp.Or(checkReadOnly(r, caller), checkDrainer(r, caller), checkServicesOnly(r, caller))
-	}
 	if err != nil {
 		return WithAuthError(ctx, err)
 	}
+
+	// Some API keys are only good for certain requests.
+	if err := checkReadOnly(r, caller); err != nil {
+		return WithAuthError(ctx, err)
+	}
+	if err := checkDrainer(r, caller); err != nil {
+		return WithAuthError(ctx, err)
+	}
+	if err := checkServicesOnly(r, caller); err != nil {
+		return WithAuthError(ctx, err)
+	}
+
 	return withCredential(ctx, caller, s)
 }
 
@@ -61,13 +69,17 @@ func HasCredential(r *http.Request) bool { return credential(r.Header) != "" || 
 
 // credential returns the API key or token in a request's headers, or "" if there is none.
 func credential(h http.Header) string {
-	if key := h.Get("X-Api-Key"); isAPIKey(key) && !strings.Contains(h.Get("Authorization"), "berth_") { // Authorization may be for a container
-		return key
+	authorization := h.Get("Authorization")
+	apiKey := h.Get("X-Api-Key")
+
+	// Authorization may be meant for an app in a container, so X-Api-Key wins if only it holds a berth key.
+	if isAPIKey(apiKey) && !strings.Contains(authorization, "berth_") {
+		return apiKey
 	}
-	if scheme, text, ok := strings.Cut(h.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
-		return strings.TrimSpace(text)
+	if scheme, token, ok := strings.Cut(authorization, " "); ok && strings.EqualFold(scheme, "Bearer") {
+		return strings.TrimSpace(token)
 	}
-	return cmp.Or(h.Get("Authorization"), h.Get("X-Api-Key")) // authenticateCredential refuses an unknown scheme
+	return cmp.Or(authorization, apiKey) // authenticateCredential rejects an unknown scheme
 }
 
 func isAPIKey(text string) bool { return strings.HasPrefix(text, "berth_") }
@@ -82,31 +94,31 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 		return g.authenticateToken(r.Context(), text)
 	}
 
-	k, err := g.validKey(r, text)
+	key, err := g.validKey(r, text)
 	if err != nil {
 		return Principal{}, session{}, err
 	}
 
-	p := Principal{
-		User:         k.User,
+	caller := Principal{
+		User:         key.User,
 		Role:         model.RoleMember,
-		Key:          k.ID,
-		Workspace:    k.Workspace,
-		ReadOnly:     k.ReadOnly,
-		ReadContents: k.ReadContents,
-		ServicesOnly: k.ServicesOnly,
+		Key:          key.ID,
+		Workspace:    key.Workspace,
+		ReadOnly:     key.ReadOnly,
+		ReadContents: key.ReadContents,
+		ServicesOnly: key.ServicesOnly,
 	}
 
-	switch k.Kind {
+	switch key.Kind {
 	case model.KeyAdmin:
-		p.Role = model.RoleClusterAdmin
+		caller.Role = model.RoleClusterAdmin
 	case model.KeyDrain:
-		p.Role = model.RoleDrainer
+		caller.Role = model.RoleDrainer
 	case model.KeyMetrics:
-		p.Role = ""
-		p.MetricsOnly = true
+		caller.Role = ""
+		caller.MetricsOnly = true
 	}
-	return p, session{Key: text, ExpiresAt: k.ExpiresAt}, nil
+	return caller, session{Key: text, ExpiresAt: key.ExpiresAt}, nil
 }
 
 // validKey returns the stored API key that matches text, if the client is allowed to use it now.
@@ -116,37 +128,41 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 		return nil, model.Errorf(model.CodeUnauthorized, "invalid API key: must start with berth_")
 	}
 
-	k, err := g.findKey(r, id, model.HashKey(secret))
-	switch {
-	case err != nil:
+	key, err := g.findKey(r, id, model.HashKey(secret))
+	if err != nil {
 		return nil, err
-	case k == nil:
+	}
+	if key == nil {
 		return nil, model.Errorf(model.CodeUnauthorized, "unknown API key")
 	}
 
 	now := g.api.Now()
-	if status := k.Status(now); status != "valid" {
-		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s", status).Advise("%s", model.LoginAdvice(k.User))
+	if status := key.Status(now); status != "valid" {
+		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s", status).
+			Advise("%s", model.LoginAdvice(key.User))
 	}
-	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
+	if client := model.ClientIP(r.RemoteAddr); !key.Covers([]string{client}) {
 		return nil, model.Errorf(model.CodeDenied, "this API key isn't allowed from %s", client)
 	}
 
-	g.keyUsage.record(k, now)
-	return k, nil
+	g.keyUsage.record(key, now)
+	return key, nil
 }
 
 // checkReadOnly keeps a read-only key from making changes or opening a terminal.
 func checkReadOnly(r *http.Request, caller Principal) error {
-	isReading := (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.Header.Get("Upgrade") == ""
-	if caller.ReadOnly && !isReading {
-		return model.Errorf(model.CodeDenied, "this API key is read-only").Advise("Use another key to make changes or open a terminal")
+	readMethod := r.Method == http.MethodGet || r.Method == http.MethodHead
+	onlyReads := readMethod && r.Header.Get("Upgrade") == ""
+	if caller.ReadOnly && !onlyReads {
+		return model.Errorf(model.CodeDenied, "this API key is read-only").
+			Advise("Use another key to make changes or open a terminal")
 	}
 	return nil
 }
 
 // drainerRequest matches the method and escaped path of each request that a drain key is allowed to make.
-var drainerRequest = regexp.MustCompile(`^(GET /berth/v1/devices(/[^/]+)?|POST /berth/v1/devices/[^/]+/(drain|enable))$`)
+var drainerRequest = regexp.MustCompile(
+	`^(GET /berth/v1/devices(/[^/]+)?|POST /berth/v1/devices/[^/]+/(drain|enable))$`)
 
 var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs")
 

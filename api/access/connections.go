@@ -19,9 +19,13 @@ const (
 //
 // Until this call, the connection counts as anonymous, and an anonymous connection can't evict an authenticated one.
 func (g *Gate) limitConnections(r *http.Request, to string) error {
-	caller, ok := r.Context().Value(principalKey{}).(Principal)
+	caller, authenticated := r.Context().Value(principalKey{}).(Principal)
+	if !authenticated {
+		return nil
+	}
+
 	conn := connlimit.FromContext(r.Context())
-	if ok && caller.Role == model.RoleClusterAdmin {
+	if caller.Role == model.RoleClusterAdmin {
 		conn.StopCounting()
 		return nil
 	}
@@ -31,12 +35,13 @@ func (g *Gate) limitConnections(r *http.Request, to string) error {
 		names[i] = to + names[i]
 	}
 
-	if !ok || conn.SetClient(names...) {
-		return nil
+	withinLimit := conn.SetClient(names...)
+	if !withinLimit {
+		return model.Errorf(model.CodeTooManyRequests,
+			"too many connections from user %s, or to this server overall", caller.User).
+			Advise("Close some connections, or use another server")
 	}
-
-	return model.Errorf(model.CodeTooManyRequests,
-		"too many connections from user %s, or to this server overall", caller.User).Advise("Close some connections, or use another server")
+	return nil
 }
 
 // limitNames returns the names that the limiters count a caller under. Usually that's just the user. A caller who is

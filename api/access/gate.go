@@ -4,7 +4,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -103,12 +102,22 @@ type Gate struct {
 
 // New returns a new Gate. The caller must call its Run method.
 func New(c Config, api API) *Gate {
-	c.LocalURL = cmp.Or(c.LocalURL, &url.URL{})
-	c.PublicURL = cmp.Or(c.PublicURL, &url.URL{})
-	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
-	g.visits.at = map[visit]time.Time{}
+	if c.LocalURL == nil {
+		c.LocalURL = &url.URL{}
+	}
+	if c.PublicURL == nil {
+		c.PublicURL = &url.URL{}
+	}
+
+	g := &Gate{
+		config: c,
+		api:    api,
+		codes:  loginCodes{startedAt: api.Now(), used: map[string]time.Time{}},
+		visits: recentVisits{at: map[visit]time.Time{}},
+	}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)
-	g.webAppTransport, g.pollTransport = g.newWebAppTransport(model.PortStream), g.newWebAppTransport(model.PortPoll)
+	g.webAppTransport = g.newWebAppTransport(model.PortStream)
+	g.pollTransport = g.newWebAppTransport(model.PortPoll)
 	if api.Cluster != nil {
 		g.sealer = sealer{api.Cluster.DeriveKeys(sealerPurpose)}
 	}

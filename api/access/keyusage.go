@@ -51,10 +51,14 @@ func (g *Gate) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 
-		if last := g.keyUsage.takeAll(); len(last) > 0 {
-			if _, err := g.api.Cluster.Propose(ctx, &state.NoteKeyUse{Used: last}, state.Caller{Role: model.RoleSystem}); err != nil && ctx.Err() == nil {
-				g.api.Log.Debug("failed to record API key usage", "error", err)
-			}
+		last := g.keyUsage.takeAll()
+		if len(last) == 0 {
+			continue
+		}
+
+		_, err := g.api.Cluster.Propose(ctx, &state.NoteKeyUse{Used: last}, state.Caller{Role: model.RoleSystem})
+		if err != nil && ctx.Err() == nil {
+			g.api.Log.Debug("failed to record API key usage", "error", err)
 		}
 	}
 }

@@ -76,21 +76,26 @@ func (g *Gate) newCode(from session) loginCode {
 
 // redeemCode uses up a one-time code that was issued for purpose, and returns its session.
 func (g *Gate) redeemCode(purpose, text string) (session, error) {
-	var c loginCode
 	now := g.api.Now()
 	advice := "Run berth ui again"
 	if purpose != codePurpose {
 		advice = "Open the web app's URL again"
 	}
 
-	switch {
-	case !g.sealer.open(purpose, text, &c):
+	var c loginCode
+	if !g.sealer.open(purpose, text, &c) {
 		return session{}, model.Errorf(model.CodeUnauthorized, "invalid sign-in code").Advise("%s", advice)
-	case !c.ExpiresAt.After(now):
+	}
+	if !c.ExpiresAt.After(now) {
 		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code has expired").Advise("%s", advice)
-	case c.IssuedAt.Before(g.codes.startedAt):
-		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code expired when the server restarted").Advise("%s", advice)
-	case !g.codes.use(&c, now):
+	}
+	if c.IssuedAt.Before(g.codes.startedAt) {
+		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code expired when the server restarted").
+			Advise("%s", advice)
+	}
+
+	firstUse := g.codes.use(&c, now)
+	if !firstUse {
 		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code was already used").Advise("%s", advice)
 	}
 	return c.Session, nil

@@ -91,13 +91,15 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 // readCallback verifies the provider's callback, and returns the sign-in that it completes and the session to start.
 func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err error) {
 	query := r.URL.Query()
-	valid := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
-	switch {
-	case !valid || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
+	opened := g.openCookie(r, loginCookie, flowPurpose, &flow)
+	valid := opened && flow.ExpiresAt.After(g.api.Now())
+	sameState := subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) == 1
+	if !valid || !sameState {
 		return flow, s, model.Errorf(model.CodeUnauthorized,
 			"sign-in took longer than %s or was started in another browser", words.Duration(flowTime)).
 			Advise("Sign in again at %s%s", originOf(r), uiPath)
-	case query.Get("code") == "":
+	}
+	if query.Get("code") == "" {
 		return flow, s, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %.100q %.300q",
 			g.config.LoginProvider.Host(), query.Get("error"), query.Get("error_description"))
 	}
@@ -121,8 +123,10 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 func returnPath(to string) string {
 	file, _, _ := strings.Cut(to, "?")
 	file, _, _ = strings.Cut(file, "#")
-	isPlain := localPath(to) == to && !strings.Contains(to, " ")
-	if !isPlain || !strings.HasPrefix(file, uiPath) || path.Clean(file) != strings.TrimSuffix(file, "/") {
+
+	local := localPath(to) == to && !strings.Contains(to, " ")
+	clean := path.Clean(file) == strings.TrimSuffix(file, "/")
+	if !local || !strings.HasPrefix(file, uiPath) || !clean {
 		return uiPath
 	}
 	return to

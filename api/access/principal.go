@@ -76,16 +76,16 @@ func callerOf(r *http.Request) Principal {
 type authErrorKey struct{}
 
 // WithAuthError makes all requests with this context fail with err.
-func WithAuthError(ctx context.Context, why error) context.Context {
-	return context.WithValue(ctx, authErrorKey{}, why)
+func WithAuthError(ctx context.Context, err error) context.Context {
+	return context.WithValue(ctx, authErrorKey{}, err)
 }
 
 var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is only valid for /metrics")
 
 // PrincipalOf returns the caller of a request, or an error if they aren't authenticated or can't use the API.
 func PrincipalOf(ctx context.Context) (Principal, error) {
-	if why, ok := ctx.Value(authErrorKey{}).(error); ok {
-		return Principal{}, why
+	if err, ok := ctx.Value(authErrorKey{}).(error); ok {
+		return Principal{}, err
 	}
 
 	p, ok := ctx.Value(principalKey{}).(Principal)
@@ -111,16 +111,16 @@ func CheckMetrics(ctx context.Context) error {
 	if ctx.Value(remoteKey{}) == nil {
 		return nil
 	}
-	if why, ok := ctx.Value(authErrorKey{}).(error); ok {
-		return why
+	if err, ok := ctx.Value(authErrorKey{}).(error); ok {
+		return err
 	}
 
-	who, ok := ctx.Value(principalKey{}).(Principal)
-	switch {
-	case !ok:
+	caller, ok := ctx.Value(principalKey{}).(Principal)
+	if !ok {
 		return model.Errorf(model.CodeUnauthorized, "remote access to /metrics requires an API key").
 			Advise("To create one: `berth key create --metrics`")
-	case !who.MetricsOnly && who.Role != model.RoleClusterAdmin:
+	}
+	if !caller.MetricsOnly && caller.Role != model.RoleClusterAdmin {
 		return model.Errorf(model.CodeDenied, "/metrics requires a metrics or admin API key").
 			Advise("To create one: `berth key create --metrics`")
 	}

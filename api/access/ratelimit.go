@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -67,7 +66,9 @@ func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 
 	// Forget idle callers. A full bucket is the same as a new one.
 	if now.After(r.nextCleanup) {
-		maps.DeleteFunc(r.callers, func(_ string, l *rate.Limiter) bool { return l.TokensAt(now) >= float64(r.burst()) })
+		maps.DeleteFunc(r.callers, func(_ string, l *rate.Limiter) bool {
+			return l.TokensAt(now) >= float64(r.burst())
+		})
 		r.nextCleanup = now.Add(burstWindow)
 	}
 
@@ -106,20 +107,23 @@ type namedRate struct {
 // connection to the control socket have none.
 func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	caller, ok := r.Context().Value(principalKey{}).(Principal)
-	if _, hasCredential := r.Context().Value(sessionKey{}).(session); !ok || !hasCredential {
+	_, hasCredential := r.Context().Value(sessionKey{}).(session)
+	if !ok || !hasCredential {
 		return nil
 	}
 
 	// names is [user], or [workspace, user in that workspace] for a caller who is restricted to one workspace.
 	names := g.limitNames(caller)
 	user := names[len(names)-1]
-	rates := []namedRate{{&g.rateLimiter, user}}
+
+	credentialName := user
 	if caller.Key != "" {
-		rates[0].name = "API key " + caller.Key
+		credentialName = "API key " + caller.Key
 	} else if caller.Run != "" {
-		rates[0].name = "run " + caller.Run
+		credentialName = "run " + caller.Run
 	}
 
+	rates := []namedRate{{&g.rateLimiter, credentialName}}
 	if caller.Role == model.RoleMember {
 		rates = append(rates, namedRate{&g.userLimiter, user})
 	}
@@ -145,7 +149,13 @@ func WithCompletion(ctx context.Context) context.Context {
 
 // Limit returns CodeTooManyRequests if the caller of a request has too many connections, or sends too many requests.
 func (g *Gate) Limit(r *http.Request) error {
-	return cmp.Or(g.limitConnections(r, toAPI), g.checkRate(r))
+	// The request counts against the rate limit even if it's rejected for having too many connections.
+	connErr := g.limitConnections(r, toAPI)
+	rateErr := g.checkRate(r)
+	if connErr != nil {
+		return connErr
+	}
+	return rateErr
 }
 
 // checkRate counts a request against the rate limits that apply to it, and returns an error if one is exceeded.

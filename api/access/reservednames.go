@@ -8,15 +8,17 @@ import (
 )
 
 // signInWords make a hostname look like the operator's sign-in page, even as part of a longer name such as gpu-auth2.
-var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd saml signon signup sso`)
+var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd
+	saml signon signup sso`)
 
 // signInAffixes are like signInWords, but also match at the beginning or end of a longer word, as in gpulogin.
 var signInAffixes = strings.Fields(`login logon password signin`)
 
 // serviceNames are hostnames that people and software assume belong to the operator. For example, browsers get their
 // proxy settings from wpad, and mail software gets its servers from autoconfig, autodiscover and mta-sts.
-var serviceNames = strings.Fields(`admin api autoconfig autodiscover console dashboard dns ftp gateway help helpdesk id identity imap
-	isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status support ui vpn webmail wpad www`)
+var serviceNames = strings.Fields(`admin api autoconfig autodiscover console dashboard dns ftp gateway help helpdesk id
+	identity imap isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status
+	support ui vpn webmail wpad www`)
 
 // isReservedLabel reports whether the first label of a hostname is off limits to instances' web apps, because visitors
 // would trust the app as if berth or the operator ran it. A label that uses an instance's ID is never reserved, so
@@ -28,13 +30,18 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 
 	// Browsers display Punycode labels in other alphabets, whose letters can imitate any name.
 	label := n.label
-	if strings.HasPrefix(label, "xn--") { // browsers show such a label in other alphabets, whose letters may look like any name
-		return true
-	}
-	if slices.Contains(serviceNames, withoutNumber(label)) || hasSignInWord(label) || isFirstLabel(label, g.config.ProviderHost) {
+	if strings.HasPrefix(label, "xn--") {
 		return true
 	}
 
+	if slices.Contains(serviceNames, withoutNumber(label)) || hasSignInWord(label) {
+		return true
+	}
+
+	// Don't let a web app pose as the identity provider or a node.
+	if isFirstLabel(label, g.config.ProviderHost) {
+		return true
+	}
 	for node := range v.Nodes() {
 		if isFirstLabel(label, node.Name) || isFirstLabel(label, node.Address) {
 			return true
@@ -45,8 +52,9 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 
 // hasSignInWord reports whether any word in label, or any two adjacent words as in sign-in, suggests a sign-in page.
 func hasSignInWord(label string) bool {
+	notLetter := func(c rune) bool { return c < 'a' || c > 'z' }
 	previous := ""
-	for word := range strings.FieldsFuncSeq(label, func(c rune) bool { return c < 'a' || c > 'z' }) {
+	for word := range strings.FieldsFuncSeq(label, notLetter) {
 		if isSignInWord(word) || isSignInWord(previous+word) {
 			return true
 		}
@@ -56,8 +64,12 @@ func hasSignInWord(label string) bool {
 }
 
 func isSignInWord(word string) bool {
-	return slices.Contains(signInWords, word) ||
-		slices.ContainsFunc(signInAffixes, func(affix string) bool { return strings.HasPrefix(word, affix) || strings.HasSuffix(word, affix) })
+	if slices.Contains(signInWords, word) {
+		return true
+	}
+	return slices.ContainsFunc(signInAffixes, func(affix string) bool {
+		return strings.HasPrefix(word, affix) || strings.HasSuffix(word, affix)
+	})
 }
 
 // withoutNumber strips a trailing number from label, so that www2 and www-2 both become www.

@@ -52,7 +52,9 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 		return nil, err
 	}
 
-	r = r.Clone(context.WithValue(WithRemoteClient(r.Context()), proxiedKey{}, true))
+	ctx := WithRemoteClient(r.Context())
+	ctx = context.WithValue(ctx, proxiedKey{}, true)
+	r = r.Clone(ctx)
 	r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
 	r.TLS = &tls.ConnectionState{}
 	r.Host = hostName(r.Host)
@@ -60,7 +62,9 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 		r.Host = net.JoinHostPort(r.Host, port)
 	}
 
-	for _, name := range append([]string{proxySecretHeader}, forwardingHeaders...) { // containers get the other headers
+	// Remove the proxy's headers, because whatever remains can be passed on to a container.
+	r.Header.Del(proxySecretHeader)
+	for _, name := range forwardingHeaders {
 		r.Header.Del(name)
 	}
 	return r, nil
@@ -70,11 +74,18 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 // local, so they could read metrics without a key, use keys restricted to 127.0.0.1, and take on the control socket's
 // identity. A request whose Host header names another site is marked as remote.
 func checkLocalRequest(r *http.Request) (*http.Request, error) {
-	switch {
-	case r.Context().Value(remoteKey{}) != nil: // the client is known to be remote, and may be behind a proxy of its own
-	case slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }):
-		return nil, model.Errorf(model.CodeDenied, "reverse proxy didn't send the %s header", proxySecretHeader).Advise(proxyAdvice)
-	case isForeignHost(r):
+	// A client that's already known to be remote is free to use its own proxy.
+	if r.Context().Value(remoteKey{}) != nil {
+		return r, nil
+	}
+
+	forwarded := slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" })
+	if forwarded {
+		return nil, model.Errorf(model.CodeDenied, "reverse proxy didn't send the %s header", proxySecretHeader).
+			Advise(proxyAdvice)
+	}
+
+	if isForeignHost(r) {
 		return r.WithContext(WithRemoteClient(r.Context())), nil
 	}
 	return r, nil
@@ -97,7 +108,8 @@ func (g *Gate) checkProxy(r *http.Request) error {
 		// HTTP/1.0 can't carry terminals, and can't tell a broken download from a complete one.
 		problem = "the proxy must use HTTP/1.1, not HTTP/1.0"
 	case host != p.URL.Hostname() && !strings.HasSuffix(host, "."+p.URL.Hostname()):
-		problem = "the proxy must pass on the client's Host header, which must be " + p.URL.Hostname() + " or a subdomain"
+		problem = "the proxy must pass on the client's Host header, which must be " + p.URL.Hostname() +
+			" or a subdomain"
 	default:
 		return nil
 	}

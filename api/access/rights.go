@@ -17,19 +17,28 @@ var (
 // WithRights returns a context for a long-running request. The context is canceled when the server shuts down, when the
 // caller's credential becomes invalid, or when isAllowed returns false. isAllowed is called whenever members, keys or
 // any of extraTopics change.
-func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool, further ...state.Topic) (context.Context, context.CancelFunc) {
+func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool,
+	extraTopics ...state.Topic) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	unhook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })
-	g.watchRights(ctx, func() { cancel(errRightsEnded) }, isAllowed, further...)
-	return ctx, func() { unhook(); cancel(nil) }
+	stopShutdownHook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })
+	g.watchRights(ctx, func() { cancel(errRightsEnded) }, isAllowed, extraTopics...)
+
+	return ctx, func() {
+		stopShutdownHook()
+		cancel(nil)
+	}
 }
 
 // watchRights cancels a long-running request, such as a terminal or an event stream, when its API key, token or browser
 // session becomes invalid, or when isAllowed returns false. It returns immediately and watches in the background.
-func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool, further ...state.Topic) {
+func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool,
+	extraTopics ...state.Topic) {
 	caller, err := PrincipalOf(ctx)
-	if err != nil || g.api.Cluster == nil { // a worker passes requests on to a server, which checks the rights
-		return
+	if err != nil {
+		return // there's no credential to watch
+	}
+	if g.api.Cluster == nil {
+		return // a worker forwards requests to a server, which does the watching
 	}
 
 	// Cancel the request when its key or session expires.
@@ -42,14 +51,16 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	if !hasCredential {
 		login = session{Principal: caller, IssuedAt: g.api.Now()}
 	}
-
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
+
+	// Also cancel it when a change in the state takes the caller's access away.
 	hasRights := func(v state.View) bool {
 		keyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
 		return keyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
 	}
 
-	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}, further...)
+	topics := []state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}
+	topics = append(topics, extraTopics...)
 	if caller.Run != "" {
 		topics = append(topics, state.TopicRuns, state.TopicInstances)
 	}
@@ -59,7 +70,7 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 
 		// Check before the first wait, because access may have been revoked since the request was authenticated.
 		for hasRights(v) {
-			if v.Wait(ctx, topics...) != nil {
+			if err := v.Wait(ctx, topics...); err != nil {
 				return
 			}
 			v = g.api.Cluster.View()

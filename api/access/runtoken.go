@@ -17,7 +17,9 @@ import (
 var (
 	// servicesLevelRequest matches the requests that every run token can make.
 	servicesLevelRequest = regexp.MustCompile(`^([A-Z]+ /(models|services)/.*|GET /version)$`)
-	jobsLevelRequest     = regexp.MustCompile(`^(` + strings.NewReplacer(" ", " "+apiPath, "ID", "[^/]+").Replace(strings.Join([]string{
+
+	// jobsLevelRequest matches the additional requests that a token with the level model.APIJobs can make.
+	jobsLevelRequest = compileAPIRoutes(
 		`GET (me|queue|usage|uploads/chunks|volumes)`,
 		`GET (templates|prices|instances|runs)(/ID)?`,
 		`GET instances/ID/(explain|files|files/content|files/list|logs|metrics|results|runs|source|utilization|wait)`,
@@ -25,16 +27,31 @@ var (
 		`POST (instances|uploads)`,
 		`POST instances/ID/(again|image|restart|start|stop)`,
 		`DELETE instances/ID`,
-	}, "|")) + `)$`)
+	)
 )
 
+// compileAPIRoutes returns a regular expression that matches any of routes. Their paths are relative to apiPath, and ID
+// stands for one path segment.
+func compileAPIRoutes(routes ...string) *regexp.Regexp {
+	expand := strings.NewReplacer(" ", " "+apiPath, "ID", "[^/]+")
+	alternatives := expand.Replace(strings.Join(routes, "|"))
+	return regexp.MustCompile(`^(` + alternatives + `)$`)
+}
+
+// checkRunRoute returns an error if a run token with the given access level isn't allowed to make a request.
 func checkRunRoute(level, method, path string) error {
-	switch request := method + " " + path; {
-	case servicesLevelRequest.MatchString(request):
-	case !jobsLevelRequest.MatchString(request) || path == apiPath+"runs/metrics": // not an ID
+	request := method + " " + path
+	if servicesLevelRequest.MatchString(request) {
+		return nil
+	}
+
+	// runs/metrics matches runs/ID, but it's a different route.
+	if !jobsLevelRequest.MatchString(request) || path == apiPath+"runs/metrics" {
 		return model.InsideError("do this")
-	case level != model.APIJobs:
-		return model.Errorf(model.CodeDenied, "this instance can only call services").Advise("To submit jobs from inside, start it with --api jobs")
+	}
+	if level != model.APIJobs {
+		return model.Errorf(model.CodeDenied, "this instance can only call services").
+			Advise("To submit jobs from inside, start it with --api jobs")
 	}
 	return nil
 }
@@ -56,14 +73,16 @@ func RunOf(ctx context.Context) string {
 // ensures that no credential but a run token leaves the node, and that routes that need no credential stay closed. path
 // must be escaped, with no workspace prefix.
 func CheckInside(r *http.Request, path string) error {
-	if _, password, _ := r.BasicAuth(); !model.IsRunToken(credential(r.Header)) && !model.IsRunToken(password) {
+	_, password, _ := r.BasicAuth()
+	if !model.IsRunToken(credential(r.Header)) && !model.IsRunToken(password) {
 		return model.Errorf(model.CodeUnauthorized, "this address only accepts the token in $BERTH_TOKEN").
 			Advise("To use your own key with another server, also set its address (OPENAI_BASE_URL or BERTH_ADDR)")
 	}
 	return checkRunRoute(model.APIJobs, r.Method, path)
 }
 
-var errRunToken = model.Errorf(model.CodeUnauthorized, "invalid run token: it only works inside its own container, while the run is active and has API access")
+var errRunToken = model.Errorf(model.CodeUnauthorized,
+	"invalid run token: it only works inside its own container, while the run is active and has API access")
 
 // authenticateRun accepts a token only from its own run, so one that leaks through a log or a file is useless.
 func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, session, error) {
@@ -84,9 +103,10 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 			return Principal{}, session{}, err
 		}
 		view = g.api.Cluster.Current(r.Context())
-		if by, level = view.RunCaller(run); level == "" {
-			return Principal{}, session{}, errRunToken
-		}
+		by, level = view.RunCaller(run)
+	}
+	if level == "" {
+		return Principal{}, session{}, errRunToken
 	}
 
 	caller := Principal{
@@ -95,10 +115,9 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 		Workspace: by.Workspace,
 		Run:       run,
 		Instance:  by.Instance,
+		NameScope: view.NameScope(run, ""),
 		level:     level,
 	}
-
-	caller.NameScope = view.NameScope(run, "")
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }
 

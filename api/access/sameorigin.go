@@ -33,7 +33,8 @@ func isSameOrigin(r *http.Request) bool {
 // CheckOrigin returns an error if a browser says that the request came from another origin. Requests from other clients
 // pass, because they send neither Sec-Fetch-Site nor Origin.
 func CheckOrigin(r *http.Request) error {
-	if r.Header.Get("Sec-Fetch-Site")+r.Header.Get("Origin") != "" && !isSameOrigin(r) {
+	fromBrowser := r.Header.Get("Sec-Fetch-Site") != "" || r.Header.Get("Origin") != ""
+	if fromBrowser && !isSameOrigin(r) {
 		return errCrossOrigin
 	}
 	return nil
@@ -55,8 +56,11 @@ func isOwnHost(r *http.Request) bool {
 	}
 
 	host := hostName(r.Host)
+	if host == "localhost" {
+		return true
+	}
 	address, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && address.IsLoopback()
+	return err == nil && address.IsLoopback()
 }
 
 // isForeignHost reports whether a non-TLS request names another site in its Host header. Only a name with a dot counts
@@ -72,7 +76,8 @@ func checkSocketRequest(r *http.Request) error {
 		return err
 	}
 	if isForeignHost(r) {
-		return model.Errorf(model.CodeDenied, "host %.100q isn't allowed", r.Host).Advise("Use localhost or 127.0.0.1 in the URL")
+		return model.Errorf(model.CodeDenied, "host %.100q isn't allowed", r.Host).
+			Advise("Use localhost or 127.0.0.1 in the URL")
 	}
 	return nil
 }

@@ -16,11 +16,12 @@ const sealerPurpose = "browser sessions"
 
 // seal encrypts v and returns a string that's safe to use in cookies and URLs.
 func (s sealer) seal(purpose string, v any) string {
-	text, err := json.Marshal(v)
+	plain, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // passing a value that can't be marshaled is a bug
 	}
-	return base64.RawURLEncoding.EncodeToString(s.keys.Seal(text, text, purpose))
+	sealed := s.keys.Seal(plain, plain, purpose)
+	return base64.RawURLEncoding.EncodeToString(sealed)
 }
 
 // open decrypts text into v. It reports whether text was produced by seal for the same purpose.
@@ -30,5 +31,8 @@ func (s sealer) open(purpose, text string, v any) bool {
 		return false
 	}
 	plain, err := s.keys.Open(sealed, purpose)
-	return err == nil && json.Unmarshal(plain, v) == nil
+	if err != nil {
+		return false
+	}
+	return json.Unmarshal(plain, v) == nil
 }

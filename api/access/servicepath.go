@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"net/http"
@@ -67,10 +66,18 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 	if caller.ReadOnly {
 		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").Advise("To create a key that can: `berth key create --services-only`")
 	}
-	// Services have their own rate limit, so a batch of requests can't lock its user out of the API.
-	if err := cmp.Or(g.limitConnections(r, toServices), g.countRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
-		return err
+
+	// Services have their own rate limit, so a batch of requests can't lock its user out of the API. A request counts
+	// against that limit even if it's rejected for having too many connections.
+	connErr := g.limitConnections(r, toServices)
+	rateErr := g.countRequest("services called by " + strings.Join(g.limitNames(caller), ", "))
+	if connErr != nil {
+		return connErr
 	}
+	if rateErr != nil {
+		return rateErr
+	}
+
 	workspace, err := g.api.FindWorkspace(r, caller)
 	if err != nil {
 		return err

@@ -55,7 +55,9 @@ func sessionOf(ctx context.Context) (Principal, session, error) {
 // usesSession reports whether a request has a session cookie and is for a path that accepts one. Only the paths that
 // the web UI needs do: the native API and sign-in.
 func usesSession(r *http.Request) bool {
-	return hasSession(r) && (strings.HasPrefix(r.URL.Path, apiPath) || r.URL.Path == sessionPath || r.URL.Path == openPath)
+	path := r.URL.Path
+	acceptsCookie := strings.HasPrefix(path, apiPath) || path == sessionPath || path == openPath
+	return acceptsCookie && hasSession(r)
 }
 
 func hasSession(r *http.Request) bool {
@@ -71,10 +73,12 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 
 	var s session
 	if !g.openCookie(r, sessionCookie, cookieName(r, sessionCookie), &s) {
-		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session is no longer valid").Advise("Sign in again")
+		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session is no longer valid").
+			Advise("Sign in again")
 	}
 	if !s.ExpiresAt.After(g.api.Now()) {
-		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("Sign in again")
+		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session has expired").
+			Advise("Sign in again")
 	}
 
 	caller, err := g.callerOfSession(r, s)
@@ -86,7 +90,8 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	caller := s.Principal
 	if s.Key != "" {
 		var err error
-		if caller, _, err = g.authenticateCredential(r, s.Key); err != nil {
+		caller, _, err = g.authenticateCredential(r, s.Key)
+		if err != nil {
 			return caller, err
 		}
 	}
@@ -105,7 +110,8 @@ func (s session) checkEnded(v state.View, caller Principal) error {
 // hold an API key, because the key itself is checked on every request.
 func (s session) checkRemoval(v state.View) error {
 	if s.Key == "" && state.WasRemovedSince(v, s.Principal.StateCaller(), s.IssuedAt) {
-		return model.Errorf(model.CodeUnauthorized, "user %s was removed after this session started", s.Principal.User).Advise("Sign in again")
+		return model.Errorf(model.CodeUnauthorized, "user %s was removed after this session started", s.Principal.User).
+			Advise("Sign in again")
 	}
 	return nil
 }
@@ -115,7 +121,9 @@ func (s session) limitTime(now time.Time) session {
 	if s.IssuedAt.IsZero() {
 		s.IssuedAt = now
 	}
-	if latest := now.Add(maxSessionTime); s.ExpiresAt.IsZero() || s.ExpiresAt.After(latest) {
+
+	latest := now.Add(maxSessionTime)
+	if s.ExpiresAt.IsZero() || s.ExpiresAt.After(latest) {
 		s.ExpiresAt = latest
 	}
 	return s
@@ -129,7 +137,10 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 	if _, old, err := g.authenticateSession(r); err == nil {
 		s.ID = cmp.Or(old.ID, s.ID)
 	}
-	setCookie(w, r, sessionCookie, g.sealer.seal(cookieName(r, sessionCookie), s), s.ExpiresAt.Sub(g.api.Now()))
+
+	sealed := g.sealer.seal(cookieName(r, sessionCookie), s)
+	lifetime := s.ExpiresAt.Sub(g.api.Now())
+	setCookie(w, r, sessionCookie, sealed, lifetime)
 	return s
 }
 

@@ -48,7 +48,10 @@ func (g *Gate) Register(mux *http.ServeMux) {
 	if g.config.UI != nil {
 		mux.Handle("GET "+uiPath, withUIHeaders(g.config.UI))
 		mux.Handle("GET /{$}", http.RedirectHandler(uiPath, http.StatusFound))
-		toWorkspace := func(w http.ResponseWriter, r *http.Request) { redirect(w, r, WorkspacePage(r.PathValue("slug"))) }
+
+		toWorkspace := func(w http.ResponseWriter, r *http.Request) {
+			redirect(w, r, WorkspacePage(r.PathValue("slug")))
+		}
 		mux.HandleFunc("GET /workspace/{slug}", toWorkspace)
 		mux.HandleFunc("GET /workspace/{slug}/{$}", toWorkspace)
 	}
@@ -57,7 +60,9 @@ func (g *Gate) Register(mux *http.ServeMux) {
 		return
 	}
 
-	handle := func(method, path string, h http.HandlerFunc) { mux.Handle(method+" "+path, withUIHeaders(h)) }
+	handle := func(method, path string, h http.HandlerFunc) {
+		mux.Handle(method+" "+path, withUIHeaders(h))
+	}
 	handle(http.MethodGet, sessionPath, g.getSession)
 	handle(http.MethodPost, sessionPath, g.signIn)
 	handle(http.MethodDelete, sessionPath, g.signOut)
@@ -74,8 +79,9 @@ func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" +
 
 // uiPolicy is the web UI's Content-Security-Policy. It allows only the UI's own files and same-origin requests. Inline
 // styles are allowed because the terminal and the charts use them.
-const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; img-src 'self' data:; " +
-	"font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'"
+const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; " +
+	"img-src 'self' data:; font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; " +
+	"form-action 'self'"
 
 func withUIHeaders(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -128,7 +134,9 @@ func (g *Gate) signIn(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
-	writeSession(w, g.describeSession(caller, g.startSession(w, r, s)))
+
+	s = g.startSession(w, r, s)
+	writeSession(w, g.describeSession(caller, s))
 }
 
 // readSignIn checks a sign-in request, and returns its caller and the session to start.
@@ -141,23 +149,28 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	var in struct{ Key, Code string }
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
-	if err := d.Decode(&in); err != nil || (in.Key == "") == (in.Code == "") {
+	err = d.Decode(&in)
+	hasKey := in.Key != ""
+	hasCode := in.Code != ""
+	if err != nil || hasKey == hasCode { // exactly one is required
 		return caller, s, model.Errorf(model.CodeMalformed, `request body must be {"key": "berth_…"} or {"code": "…"}`)
 	}
 
-	if in.Key != "" {
+	if hasKey {
 		caller, s, err = g.authenticateCredential(r, in.Key)
-	} else if s, err = g.redeemCode(codePurpose, in.Code); err == nil {
-		caller, err = g.callerOfSession(r, s)
+	} else {
+		caller, s, err = g.authenticateCode(r, in.Code)
+	}
+	if err != nil {
+		// Failed attempts count against the rate limit for the client's address.
+		if limitErr := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); limitErr != nil {
+			return caller, s, limitErr
+		}
+		return caller, s, err
 	}
 
 	// Special-purpose keys can't sign in.
 	switch {
-	case err != nil:
-		if limited := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); limited != nil {
-			err = limited
-		}
-		return caller, s, err
 	case caller.MetricsOnly:
 		return caller, s, errMetricsOnly
 	case caller.ServicesOnly:
@@ -166,16 +179,29 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 		return caller, s, errDrainOnly
 	}
 
-	if old, err := PrincipalOf(r.Context()); err == nil && in.Code != "" && old.User != caller.User {
-		// Login CSRF: a link on another site could contain an attacker's code and replace the person's session.
+	// Prevent login CSRF: a link on another site could contain an attacker's code and replace the user's session.
+	current, err := PrincipalOf(r.Context())
+	signedIn := err == nil
+	if signedIn && hasCode && current.User != caller.User {
 		return caller, s, model.Errorf(model.CodeConflict,
-			"this sign-in code is for %s, but you're signed in as %s", caller.User, old.User).
+			"this sign-in code is for %s, but you're signed in as %s", caller.User, current.User).
 			Advise("Sign out, then run `berth ui` again")
 	}
 	return caller, s, nil
 }
 
-// signOut ends the session and deletes its cookie. Another web site can't sign a person out.
+// authenticateCode redeems a one-time code from `berth ui`, and returns its caller and session.
+func (g *Gate) authenticateCode(r *http.Request, code string) (Principal, session, error) {
+	s, err := g.redeemCode(codePurpose, code)
+	if err != nil {
+		return Principal{}, s, err
+	}
+	caller, err := g.callerOfSession(r, s)
+	return caller, s, err
+}
+
+// signOut ends the session and deletes its cookie. It rejects cross-origin requests, so another site can't sign the
+// user out.
 func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := CheckOrigin(r); err != nil {
 		g.api.WriteError(w, r, err)
@@ -183,8 +209,10 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 	}
 
 	setCookie(w, r, sessionCookie, "", -time.Second)
-	// Not sessionOf, which refuses a DELETE with a read-only key.
-	if caller, s, invalid := g.authenticateSession(r); invalid == nil && s.ID != "" {
+
+	// Don't use sessionOf, which would reject this DELETE request if the session holds a read-only key.
+	caller, s, err := g.authenticateSession(r)
+	if err == nil && s.ID != "" {
 		if err := g.endSession(r, caller, s); err != nil {
 			g.api.WriteError(w, r, err)
 			return
@@ -201,7 +229,8 @@ func (g *Gate) endSession(r *http.Request, caller Principal, s session) error {
 
 	signOut := &state.SignOut{User: caller.User, Workspace: caller.Workspace, Session: s.ID}
 	if _, err := g.api.Cluster.Propose(ctx, signOut, state.Caller{Role: model.RoleSystem}); err != nil {
-		return model.Errorf(model.CodeUnavailable, "couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).
+		return model.Errorf(model.CodeUnavailable,
+			"couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).
 			Advise("On a shared computer, clear the browser's cookies")
 	}
 	return nil

@@ -38,62 +38,71 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p, err := g.callerOfClaims(ctx, claims)
-	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
+	caller, err := g.callerOfClaims(ctx, claims)
+	return caller, session{Principal: caller, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
 }
 
 // callerOfClaims returns the caller that an identity provider has vouched for. If the claims include a role, it
 // overrides the user's stored role, and callerOfClaims updates the state to match.
 func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principal, error) {
-	p := Principal{User: claims.User, Role: model.RoleMember, GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime)}
-	checkRemoval := func(v state.View) error { return session{Principal: p, IssuedAt: claims.IssuedAt}.checkRemoval(v) }
-	if claims.Admin {
-		p.Role = model.RoleClusterAdmin
+	caller := Principal{
+		User:        claims.User,
+		Role:        model.RoleMember,
+		GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime),
 	}
-	if claims.Admin || claims.Workspace == "" {
-		return p, checkRemoval(g.api.Cluster.View())
+	if claims.Admin {
+		caller.Role = model.RoleClusterAdmin
 	}
 
+	if claims.Admin || claims.Workspace == "" {
+		s := session{Principal: caller, IssuedAt: claims.IssuedAt}
+		return caller, s.checkRemoval(g.api.Cluster.View())
+	}
+
+	// The token is restricted to one workspace, which it names by ID or by confirmed slug.
 	view := g.api.Cluster.Current(ctx)
 	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
 	if w == nil || !w.DeletedAt.IsZero() {
-		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist", claims.Workspace).
+		return Principal{}, model.Errorf(model.CodeDenied,
+			"this token is for workspace %q, which doesn't exist", claims.Workspace).
 			Advise("Ask a cluster admin to create it")
 	}
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
-			"this token is for workspace %s, but a cluster admin hasn't confirmed that this workspace belongs to your team", w.Slug).
+			"this token is for workspace %s, but a cluster admin hasn't confirmed that this workspace belongs to your team",
+			w.Slug).
 			Advise("Ask a cluster admin to check who owns the workspace, then change or confirm its slug: "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
+	caller.Workspace = w.ID
 
-	p.Workspace = w.ID
-	if err := checkRemoval(view); err != nil {
+	s := session{Principal: caller, IssuedAt: claims.IssuedAt}
+	if err := s.checkRemoval(view); err != nil {
 		return Principal{}, err
 	}
 
-	m := view.Member(w.ID, claims.User)
-
-	// IsConfirmed: a cluster admin or the identity provider has given the role, and not an admin of the workspace.
-	hasRole := m != nil && m.Role == claims.Role && m.IsConfirmed
+	// Store the claimed role, unless the user already has it and it's confirmed. A role is confirmed if it came from a
+	// cluster admin or the identity provider, as opposed to a workspace admin.
+	member := view.Member(w.ID, claims.User)
+	hasRole := member != nil && member.Role == claims.Role && member.IsConfirmed
 	if claims.Role == "" || hasRole {
-		return p, nil
+		return caller, nil
 	}
 
-	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{
+	setMember := &state.SetMember{
 		Workspace: w.ID,
 		User:      claims.User,
 		Role:      claims.Role,
-		New:       m == nil || m.Role == "",
-	},
-		state.Caller{
-			RequestID: uuid.Must(uuid.NewV7()).String(),
-			Principal: "identity provider",
-			Role:      model.RoleClusterAdmin,
-		})
-
-	if model.CodeOf(err) == model.CodeExists { // another request has added the member first
-		err = nil
+		New:       member == nil || member.Role == "",
 	}
-	return p, err
+	by := state.Caller{
+		RequestID: uuid.Must(uuid.NewV7()).String(),
+		Principal: "identity provider",
+		Role:      model.RoleClusterAdmin,
+	}
+	_, err := g.api.Cluster.Propose(ctx, setMember, by)
+	if model.CodeOf(err) == model.CodeExists {
+		return caller, nil // another request added the member first
+	}
+	return caller, err
 }

@@ -60,7 +60,9 @@ func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) 
 
 // isNavigation reports whether a browser is loading a top-level document in a tab or window.
 func isNavigation(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	return r.Method == http.MethodGet &&
+		r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
+		r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
 // mayVisit reports whether a caller can open an instance's web apps.
@@ -71,10 +73,11 @@ func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
 // mayUseWebApp reports whether a caller could open an instance's web apps even if they weren't public. Only these
 // callers get the secrets in a web app's URL, such as Jupyter's token.
 func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
-	switch {
-	case caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "": // most pages can change something, or even open a terminal
+	// Restricted credentials don't qualify, because most web apps can make changes or even open a terminal.
+	if caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "" {
 		return false
-	case inst.IsSharedWith(caller.User):
+	}
+	if inst.IsSharedWith(caller.User) {
 		return v.RoleOf(caller.StateCaller(), inst.Workspace) != ""
 	}
 	return v.CheckOwner(caller.StateCaller(), inst) == nil
@@ -82,11 +85,15 @@ func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 
 // admitVisitor checks that the caller can open a web app, and returns the request with the caller in its context. It
 // returns the same error for an instance that doesn't exist as for one that the caller can't open.
-func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance, port *model.Port) (*http.Request, error) {
+func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
+	port *model.Port) (*http.Request, error) {
 	if inst != nil && g.api.Cluster.View().HasPublicWebApps(inst) {
-		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
-		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
-			return r, model.Errorf(model.CodeTooManyRequests, "this web app has too many connections").Advise("Try again later")
+		// Visitors to all public web apps count as one client, so that they can't use up the users' connections.
+		conn := connlimit.FromContext(r.Context())
+		withinLimit := conn.SetClient("visitors of public pages", "visitors of instance "+inst.ID)
+		if !withinLimit {
+			return r, model.Errorf(model.CodeTooManyRequests, "this web app has too many connections").
+				Advise("Try again later")
 		}
 		return r, g.countRequest(connlimit.NameOfAddress(r.RemoteAddr))
 	}
@@ -97,7 +104,8 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 	}
 
 	r = r.WithContext(withCredential(r.Context(), caller, s))
-	if v := g.api.Cluster.View(); inst == nil || !mayUsePort(v, caller, inst, port) {
+	v := g.api.Cluster.View()
+	if inst == nil || !mayUsePort(v, caller, inst, port) {
 		return r, errNoWebApp
 	}
 
@@ -148,8 +156,9 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
-		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "web apps aren't reachable remotely because no domain is configured").
-			Advise("Use `berth port-forward INSTANCE PORT`, or ask an operator to set up a domain"))
+		err := model.Errorf(model.CodeNotFound, "web apps aren't reachable remotely because no domain is configured").
+			Advise("Use `berth port-forward INSTANCE PORT`, or ask an operator to set up a domain")
+		g.api.WriteError(w, r, err)
 		return
 	}
 
@@ -179,7 +188,8 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	}
 
 	label := idLabel(inst, port)
-	login := url.Values{"code": {g.sealer.seal(codePurpose+" "+label, g.newCode(s))}, "to": {query.Get("to")}}
+	code := g.sealer.seal(codePurpose+" "+label, g.newCode(s))
+	login := url.Values{"code": {code}, "to": {query.Get("to")}}
 	redirect(w, r, g.webAppOrigin(r, label)+webAppLoginPath+"?"+login.Encode())
 }
 
@@ -208,7 +218,10 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 		}
 	}
 
-	setCookie(w, r, webAppCookie, g.sealer.seal(webAppPurpose(r, n), s), s.ExpiresAt.Sub(g.api.Now()))
+	sealed := g.sealer.seal(webAppPurpose(r, n), s)
+	lifetime := s.ExpiresAt.Sub(g.api.Now())
+	setCookie(w, r, webAppCookie, sealed, lifetime)
+
 	to := localPath(r.URL.Query().Get("to"))
 	if to == "/" && mayUseWebApp(v, caller, inst) {
 		start, err := g.api.StartPath(v, caller, inst, port)
@@ -225,8 +238,9 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 
 // localPath returns to if it's a path on the same host and outside reservedPath. Otherwise it returns "/".
 func localPath(to string) string {
-	isPlain := !strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
-	if !isPlain || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.HasPrefix(to, reservedPath) {
+	hasControlOrBackslash := strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
+	sameHost := strings.HasPrefix(to, "/") && !strings.HasPrefix(to, "//")
+	if hasControlOrBackslash || !sameHost || strings.HasPrefix(to, reservedPath) {
 		return "/"
 	}
 	return to

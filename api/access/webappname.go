@@ -48,8 +48,8 @@ func parseWebAppName(label string) (webAppName, bool) {
 		n.workspace = parts[2]
 	}
 
-	isLabel := len(label) <= model.MaxSlug && strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
-	return n, isLabel && n.instance != "" && !slices.Contains(parts, "")
+	validLabel := len(label) <= model.MaxSlug && strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+	return n, validLabel && n.instance != "" && !slices.Contains(parts, "")
 }
 
 func isPortNumber(text string) bool {
@@ -87,8 +87,11 @@ func (g *Gate) berthOrigin(r *http.Request) string {
 	if r.TLS != nil {
 		return "https://" + g.publicHost(r)
 	}
-	host := cmp.Or(g.config.LocalURL.Hostname(), "127.0.0.1") // without LocalURL, the browser uses a socket through ssh -L
-	return "http://" + strings.TrimSuffix(net.JoinHostPort(host, ""), ":") + portSuffix(r)
+
+	// Without a LocalURL, the browser must be reaching a socket through ssh -L.
+	host := cmp.Or(g.config.LocalURL.Hostname(), "127.0.0.1")
+	host = strings.TrimSuffix(net.JoinHostPort(host, ""), ":") // puts brackets around an IPv6 address
+	return "http://" + host + portSuffix(r)
 }
 
 // publicHost returns the operator's domain and the port on which the browser can reach web apps. r must use TLS.
@@ -147,11 +150,13 @@ func webAppPort(inst *model.Instance, ref string) *model.Port {
 	var named *model.Port
 	for i := range inst.Spec.Ports {
 		p := &inst.Spec.Ports[i]
-		switch {
-		case !p.HasWebApp():
-		case ref == "" || p.Number == ref:
+		if !p.HasWebApp() {
+			continue
+		}
+		if ref == "" || p.Number == ref {
 			return p
-		case named == nil && strings.EqualFold(p.Name, ref):
+		}
+		if named == nil && strings.EqualFold(p.Name, ref) {
 			named = p
 		}
 	}
@@ -161,18 +166,22 @@ func webAppPort(inst *model.Instance, ref string) *model.Port {
 // WebAppURL returns the URL of the web app on the named port. It returns "" if the port has no web app, or if there's
 // no address at which the caller's browser could reach it.
 func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance, port string) string {
-	base, domain := g.config.PublicURL, g.config.PublicURL.Hostname()
+	base := g.config.PublicURL
+	domain := base.Hostname()
 	if g.hasLocalWebApps(ctx) {
 		base = g.config.LocalURL
 		domain = localDomain
 	}
 
-	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasWebApp() })
-	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // array tasks have no valid host names
+	i := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasWebApp() })
+	if i < 0 || base.Host == "" {
 		return ""
 	}
+	if inst.Array != "" || inst.JobArray != nil {
+		return "" // array tasks don't have valid hostnames
+	}
 
-	host := g.WebAppLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
+	host := g.WebAppLabel(v, inst, &inst.Spec.Ports[i]) + "." + domain
 	if base.Port() != "" {
 		host = net.JoinHostPort(host, base.Port())
 	}
@@ -192,10 +201,12 @@ func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port)
 			parts = append(parts, own.Slug)
 		}
 	}
-
 	label := strings.Join(parts, "--")
+
+	// Use the label only if it resolves back to the same instance and port.
 	if n, ok := parseWebAppName(label); ok {
-		if found, at := g.findWebApp(v, n); found != nil && found.ID == inst.ID && at.Name == port.Name {
+		found, foundPort := g.findWebApp(v, n)
+		if found != nil && found.ID == inst.ID && foundPort.Name == port.Name {
 			return label
 		}
 	}

@@ -58,7 +58,9 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return err
 	}
 
-	if _, s, _ := sessionOf(r.Context()); s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
+	// Only a visitor who logged in with a browser has a session ID, so the error doesn't matter here.
+	_, s, _ := sessionOf(r.Context())
+	if s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
 		if err := g.endSession(r, callerOf(r), s); err != nil {
 			return err
 		}
@@ -67,7 +69,8 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 
 	if isRootServiceWorker(r) {
-		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
+		return model.Errorf(model.CodeDenied,
+			"root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
 
 	if inst.Spec.Serves(*port) {
@@ -75,11 +78,14 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 
 	run := v.Run(inst.Run)
-	if err := checkWebAppRuns(r, inst, run); model.CodeOf(err) == model.CodeConflict && wantsPage(r) && callerOf(r).User == inst.Owner {
-		// A start costs money, so its button is on berth's own origin, where no other site can trigger it.
-		redirect(w, r, g.berthOrigin(r)+uiPath+"instances/"+inst.ID)
-		return nil
-	} else if err != nil {
+	if err := checkWebAppRuns(r, inst, run); err != nil {
+		// Send the owner of a stopped instance to its page in the web UI. Starting it costs money, so the start button
+		// has to be on berth's own origin, where no other site can trigger it.
+		stopped := model.CodeOf(err) == model.CodeConflict
+		if stopped && wantsPage(r) && callerOf(r).User == inst.Owner {
+			redirect(w, r, g.berthOrigin(r)+uiPath+"instances/"+inst.ID)
+			return nil
+		}
 		return err
 	}
 
@@ -129,7 +135,11 @@ func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc,
 		if current := v.Instance(inst.ID); current != nil && !mayVisit(v, visitor, current) {
 			cancel()
 		}
-		if ctx.Err() != nil || v.Wait(ctx, state.TopicInstances, state.TopicCluster) != nil {
+
+		if ctx.Err() != nil {
+			return
+		}
+		if err := v.Wait(ctx, state.TopicInstances, state.TopicCluster); err != nil {
 			return
 		}
 	}
@@ -154,7 +164,8 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	case !wantsPage(r):
 		g.refuseProgram(w, r, err)
 	case errors.Is(err, errNoLogin):
-		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
+		query := url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}
+		redirect(w, r, g.berthOrigin(r)+openPath+"?"+query.Encode())
 	default:
 		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
 
@@ -179,7 +190,9 @@ func isWebSocket(r *http.Request) bool {
 // OpenAI's clients would otherwise retry a 409 or a 502.
 func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) {
 	_, final := errors.AsType[*FinalError](err)
-	if code := model.CodeOf(err); final || code != model.CodeUnavailable && code != model.CodeTooManyRequests {
+	code := model.CodeOf(err)
+	temporary := code == model.CodeUnavailable || code == model.CodeTooManyRequests
+	if final || !temporary {
 		w.Header().Set("X-Should-Retry", "false")
 	}
 	g.api.WriteError(w, r, err)
@@ -187,10 +200,12 @@ func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) 
 
 // webAppProxy returns a proxy that forwards r to a container's port. With a shared transport, host must be the run's
 // ID, so that different runs never share connections.
-func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, transport http.RoundTripper) *httputil.ReverseProxy {
+func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
+	transport http.RoundTripper) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host = strings.ToLower(port.Protocol), net.JoinHostPort(host, port.Number)
+			p.Out.URL.Scheme = strings.ToLower(port.Protocol)
+			p.Out.URL.Host = net.JoinHostPort(host, port.Number)
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.SetXForwarded()
 			removeCredentials(p.Out.Header)
@@ -208,14 +223,16 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, trans
 
 			// Clients drop Authorization when they follow a redirect to another host, but not X-Api-Key.
 			for _, to := range res.Header["Location"] {
-				if isAPIKey(r.Header.Get("X-Api-Key")) && localPath(to) != to && !strings.HasPrefix(to, g.webAppOrigin(r, strings.Split(r.Host, ".")[0])+"/") {
+				if isAPIKey(r.Header.Get("X-Api-Key")) && g.leavesWebApp(r, to) {
 					return errForeignRedirect
 				}
 			}
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if known, isKnown := errors.AsType[*model.Error](err); !isKnown || known.Code == model.CodeConflict { // it's starting or stopping
+			// CodeConflict means that the instance is starting or stopping.
+			known, ok := errors.AsType[*model.Error](err)
+			if !ok || known.Code == model.CodeConflict {
 				err = model.Errorf(model.CodeUnavailable, "instance isn't responding on port %s: %v", port.Number, err)
 			}
 			g.refuseVisitor(w, r, webAppName{}, err)
@@ -223,8 +240,17 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, trans
 	}
 }
 
-// finalResponses drops the interim responses (status 1xx) of a container. httputil.ReverseProxy would pass their headers
-// on without cleanWebAppResponse, and nginx takes an interim response for the final response.
+// leavesWebApp reports whether a redirect to location could lead away from the web app that r was sent to.
+func (g *Gate) leavesWebApp(r *http.Request, location string) bool {
+	if localPath(location) == location {
+		return false
+	}
+	label, _, _ := strings.Cut(r.Host, ".")
+	return !strings.HasPrefix(location, g.webAppOrigin(r, label)+"/")
+}
+
+// finalResponses drops a container's interim (1xx) responses. httputil.ReverseProxy would forward their headers without
+// calling cleanWebAppResponse, and nginx mistakes an interim response for the final one.
 type finalResponses struct{ http.RoundTripper }
 
 func (t finalResponses) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -251,7 +277,9 @@ func newContainerTransport(dial func(ctx context.Context, network, address strin
 }
 
 func (g *Gate) newWebAppTransport(use model.PortUse) *http.Transport {
-	return newContainerTransport(func(ctx context.Context, _, address string) (net.Conn, error) { return g.dialWebApp(ctx, address, use) })
+	return newContainerTransport(func(ctx context.Context, _, address string) (net.Conn, error) {
+		return g.dialWebApp(ctx, address, use)
+	})
 }
 
 // dialWebApp connects to an address of the form RUN:PORT.
@@ -301,14 +329,16 @@ func (webAppConn) SetWriteDeadline(time.Time) error { return nil }
 // isBerthCookie reports whether a cookie belongs to berth.
 func isBerthCookie(cookie string) bool {
 	name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
-	return strings.HasPrefix(strings.TrimPrefix(strings.ToLower(name), "__host-"), "berth_")
+	name = strings.TrimPrefix(strings.ToLower(name), "__host-")
+	return strings.HasPrefix(name, "berth_")
 }
 
 // removeCredentials removes berth's cookies and API keys from a request to a container.
 func removeCredentials(h http.Header) {
 	var others []string
 	for _, line := range h.Values("Cookie") {
-		others = append(others, slices.DeleteFunc(strings.Split(line, ";"), isBerthCookie)...)
+		cookies := strings.Split(line, ";")
+		others = append(others, slices.DeleteFunc(cookies, isBerthCookie)...)
 	}
 	h.Del("Cookie")
 	if len(others) > 0 {
@@ -335,11 +365,20 @@ func removeHeadersWith(h http.Header, secret string) {
 // berth's cookies, the Domain attribute of other cookies, instructions to the browser about other hostnames or future
 // instances, and instructions to a reverse proxy.
 func cleanWebAppResponse(h http.Header) {
-	for _, name := range []string{"Clear-Site-Data", "Service-Worker-Allowed", "Alt-Svc", "Strict-Transport-Security", "Nel", "Report-To", "X-Request-Id"} {
+	blocked := []string{
+		"Clear-Site-Data",
+		"Service-Worker-Allowed",
+		"Alt-Svc",
+		"Strict-Transport-Security",
+		"Nel",
+		"Report-To",
+		"X-Request-Id",
+	}
+	for _, name := range blocked {
 		h.Del(name)
 	}
-
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Accel-") })
+
 	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isBerthCookie)
 	h.Del("Set-Cookie")
 	for _, cookie := range cookies {
@@ -348,6 +387,7 @@ func cleanWebAppResponse(h http.Header) {
 			name, _, _ := strings.Cut(attribute, "=")
 			return strings.EqualFold(strings.TrimSpace(name), "domain")
 		})
-		h.Add("Set-Cookie", strings.Join(append(parts[:1], attributes...), ";"))
+		parts = append(parts[:1], attributes...)
+		h.Add("Set-Cookie", strings.Join(parts, ";"))
 	}
 }
