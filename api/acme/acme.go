@@ -31,7 +31,7 @@ import (
 )
 
 const (
-	checkInterval = 10 * time.Minute // between checks whether a certificate is due for renewal
+	checkInterval = 10 * time.Minute // how often to check whether a certificate is due for renewal
 	orderTimeout  = 15 * time.Minute // includes the time that DNS needs to publish a record
 	// After a failure the pause grows from minRetry to maxRetry. Let's Encrypt accepts five failures an hour.
 	minRetry, maxRetry = 4 * time.Minute, time.Hour
@@ -39,33 +39,42 @@ const (
 
 // Config configures a Manager. Names, Directory, Dir, AccountSeed, Log, and HTTPAddress or DNSCommand are required.
 type Config struct {
-	Names       []string       // each name gets a certificate; a name that begins with "*." needs DNSCommand
-	Directory   string         // URL of the authority's directory
-	Roots       *x509.CertPool // for the connection to the authority; nil: the roots of the host
-	Email       string         // contact of the account
-	KeyID       string         // with MACKey: binds the account to an account that the authority already has
-	MACKey      string         // base64url
-	HTTPAddress string         // the caller serves HTTP challenges there, see Manager.Serve
-	DNSCommand  string         // see dnsCommand; if set, no HTTP challenge is used
-	Dir         string         // for certificates and keys
-	AccountSeed []byte         // 32 secret bytes, the same on all servers
+	// Names lists the hostnames to get certificates for. A wildcard name ("*.example.com") requires DNSCommand.
+	Names []string
+	// Directory is the URL of the certificate authority's ACME directory.
+	Directory string
+	// Roots is used to verify the connection to the authority. If it's nil, the system's roots are used.
+	Roots *x509.CertPool
+	// Email is the account's contact address.
+	Email string
+	// KeyID and MACKey bind the ACME account to an existing account with the authority. MACKey is base64url-encoded.
+	KeyID  string
+	MACKey string
+	// HTTPAddress is where the caller serves HTTP challenges with Manager.Serve.
+	HTTPAddress string
+	// DNSCommand is the path of a program that updates TXT records. If it's set, HTTP challenges aren't used.
+	DNSCommand string
+	// Dir is the directory where certificates and keys are stored.
+	Dir string
+	// AccountSeed is 32 secret bytes, and must be the same on all servers.
+	AccountSeed []byte
 	Log         *slog.Logger
 }
 
-// Manager has the certificates of one server. Call Run once; all other methods are safe for concurrent use.
+// Manager manages one server's certificates. Call Run once. All other methods are safe for concurrent use.
 type Manager struct {
 	cfg        Config
 	accountKey *ecdsa.PrivateKey
-	thumbprint string // of accountKey
+	thumbprint string // accountKey's JWK thumbprint
 	httpAddr   *net.TCPAddr
 	wake       chan struct{}
 
 	mu           sync.Mutex
-	certificates map[string]*tls.Certificate // by name
-	failures     map[string]error            // by name: why the latest order failed
+	certificates map[string]*tls.Certificate // keyed by hostname
+	failures     map[string]error            // why the last order failed, keyed by hostname
 }
 
-// New reads the stored certificates. New doesn't contact the authority.
+// New returns a Manager with the stored certificates loaded. It doesn't contact the authority.
 func New(ctx context.Context, c Config) (m *Manager, err error) {
 	m = &Manager{
 		cfg:          c,
@@ -90,11 +99,13 @@ func New(ctx context.Context, c Config) (m *Manager, err error) {
 	return m, nil
 }
 
-// Certificate returns the certificate for a host name; nil: there is none.
+// Certificate returns the certificate for a hostname, which may be a wildcard certificate, or nil if there is none.
 func (m *Manager) Certificate(host string) *tls.Certificate {
 	host = strings.ToLower(host)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if c := m.certificates[host]; c != nil {
 		return c
 	}
@@ -102,7 +113,7 @@ func (m *Manager) Certificate(host string) *tls.Certificate {
 	return m.certificates["*."+parent]
 }
 
-// FirstCertificate returns the certificate of the first name that has a certificate; nil: there is none.
+// FirstCertificate returns the certificate for the first configured name that has one, or nil if none does.
 func (m *Manager) FirstCertificate() *tls.Certificate {
 	for _, name := range m.cfg.Names {
 		if c := m.Certificate(name); c != nil {
@@ -112,7 +123,7 @@ func (m *Manager) FirstCertificate() *tls.Certificate {
 	return nil
 }
 
-// Run orders missing certificates and renews the others in time, until ctx ends. No failure ends Run.
+// Run orders missing certificates and renews expiring ones until ctx is canceled. It retries after any failure.
 func (m *Manager) Run(ctx context.Context) error {
 	for retry := minRetry; ; {
 		wait := checkInterval
@@ -132,7 +143,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 }
 
-// RetryNow ends the pause of Run.
+// RetryNow wakes Run, so that it doesn't wait for its next attempt.
 func (m *Manager) RetryNow() {
 	select {
 	case m.wake <- struct{}{}:
@@ -162,31 +173,36 @@ func (m *Manager) renewAll(ctx context.Context) (ok bool) {
 	return ok
 }
 
+// renew orders a certificate for name if the stored one is missing, corrupt or due for renewal.
 func (m *Manager) renew(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
 	if err := m.load(ctx, name); err != nil && ctx.Err() == nil && !errors.As(err, new(*fs.PathError)) {
 		m.removeStored(ctx, name) // the files are damaged, and would prevent a new order
 	}
+
 	client, stop := m.newClient()
 	defer stop()
+
 	if err := client.ManageSync(ctx, []string{name}); err != nil {
 		return err
 	}
 	return m.load(ctx, name)
 }
 
-// storageDir differs for each account, because certmagic prefers a stored account to the account's key in Manager.
+// storageDir returns the directory for this account's files. Each account needs its own, because certmagic would prefer
+// a stored account to the key that Manager gives it.
 func (m *Manager) storageDir() string { return filepath.Join(m.cfg.Dir, m.thumbprint[:16]) }
 
-// removeStored deletes the files of a certificate. The next order reports problems of the directory.
+// removeStored deletes a certificate's files. It ignores errors, since the next order reports any problem with the
+// directory.
 func (m *Manager) removeStored(ctx context.Context, name string) {
 	client, stop := m.newClient()
 	defer stop()
 	_ = client.Storage.Delete(ctx, certmagic.StorageKeys.CertsSitePrefix(client.Issuers[0].IssuerKey(), name))
 }
 
-// load makes the stored certificate of a name the current certificate.
+// load reads the stored certificate for name and starts serving it.
 func (m *Manager) load(ctx context.Context, name string) error {
 	client, stop := m.newClient()
 	defer stop()
@@ -206,8 +222,8 @@ func (m *Manager) load(ctx context.Context, name string) error {
 	return nil
 }
 
-// newClient returns a client with an empty cache. A client is used for one call only: with a filled cache, certmagic
-// would renew in the background, where the errors can't be seen.
+// newClient returns a client with an empty cache. Use it for only one call, because once its cache is populated,
+// certmagic renews certificates in the background, where errors can't be seen.
 func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 	cache := certmagic.NewCache(certmagic.CacheOptions{
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return client, nil },
@@ -228,7 +244,7 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 		Logger:                    zap.NewNop(),
 		AltHTTPPort:               m.httpAddr.Port,
 		DisableDistributedSolvers: true,
-		DisableTLSALPNChallenge:   true, // only the server that has ordered could answer
+		DisableTLSALPNChallenge:   true, // only the server that placed the order could answer it
 		NewAccountFunc: func(_ context.Context, _ *certmagic.ACMEIssuer, account acmez.Account) (acmez.Account, error) {
 			account.PrivateKey = m.accountKey
 			return account, nil
@@ -249,14 +265,14 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 	return client, cache.Stop
 }
 
-// silentIssuer never asks for a mail address on the terminal.
+// silentIssuer is an ACMEIssuer that never prompts for an email address on the terminal.
 type silentIssuer struct{ *certmagic.ACMEIssuer }
 
 func (i silentIssuer) PreCheck(ctx context.Context, names []string, _ bool) error {
 	return i.ACMEIssuer.PreCheck(ctx, names, false)
 }
 
-// Warning returns what an operator must know about the first certificate with a problem; empty: nothing.
+// Warning returns a message for the operator about the first certificate that has a problem, or "" if all are fine.
 func (m *Manager) Warning(now time.Time) string {
 	m.mu.Lock()
 	certificates := maps.Clone(m.certificates)

@@ -21,14 +21,14 @@ const (
 	requestTimeout = 10 * time.Second
 	maxHeaderBytes = 16 << 10
 	cleanUpTimeout = time.Minute
-	maxOutputBytes = 500 // of a failed DNS command, in messages
+	maxOutputBytes = 500 // how much of a failed DNS command's output to include in the error
 )
 
-// challengePath matches the path of an HTTP challenge. The answer repeats the token, so the token must not have markup.
+// challengePath matches the path of an HTTP challenge. The response echoes the token, so the pattern excludes markup.
 var challengePath = regexp.MustCompile(`^/\.well-known/acme-challenge/([A-Za-z0-9_-]{1,256})$`)
 
-// Serve answers the HTTP challenges of all servers of the cluster, and nothing else, until ctx ends. It answers for any
-// token. That is safe, because an answer is of use only for the holder of the key of the ACME account.
+// Serve answers HTTP challenges on behalf of every server in the cluster until ctx is canceled, and serves nothing
+// else. It answers for any token, which is safe because a response is only useful to the holder of the account key.
 func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler:        http.HandlerFunc(m.answerChallenge),
@@ -58,8 +58,8 @@ func (m *Manager) answerChallenge(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte(match[1] + "." + m.thumbprint)) // #nosec G705 -- challengePath allows no markup
 }
 
-// dnsCommand is the path of a program that changes TXT records. Its arguments are "present" or "cleanup", the name of
-// the record with a final dot, and the value. With "present" the program ends when the authority can see the record.
+// dnsCommand is the path of a program that updates TXT records. Its arguments are "present" or "cleanup", the record's
+// name with a trailing dot, and its value. For "present", it must not exit until the authority can see the record.
 type dnsCommand string
 
 func (c dnsCommand) Present(ctx context.Context, challenge acmez.Challenge) error {
