@@ -33,8 +33,10 @@ import (
 const (
 	checkInterval = 10 * time.Minute // how often to check whether a certificate is due for renewal
 	orderTimeout  = 15 * time.Minute // includes the time that DNS needs to publish a record
-	// After a failure the pause grows from minRetry to maxRetry. Let's Encrypt accepts five failures an hour.
-	minRetry, maxRetry = 4 * time.Minute, time.Hour
+
+	// The delay after a failure backs off from minRetry to maxRetry. Let's Encrypt allows five failures an hour.
+	minRetry = 4 * time.Minute
+	maxRetry = time.Hour
 )
 
 // Config configures a Manager. Names, Directory, Dir, AccountSeed, Log, and HTTPAddress or DNSCommand are required.
@@ -83,13 +85,19 @@ func New(ctx context.Context, c Config) (m *Manager, err error) {
 		failures:     map[string]error{},
 	}
 
-	if m.accountKey, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), c.AccountSeed); err != nil {
+	m.accountKey, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), c.AccountSeed)
+	if err != nil {
 		return nil, fmt.Errorf("create ACME account key: %w", err)
 	}
-	if m.thumbprint, err = (&acmez.Account{PrivateKey: m.accountKey}).Thumbprint(); err != nil {
+
+	account := &acmez.Account{PrivateKey: m.accountKey}
+	m.thumbprint, err = account.Thumbprint()
+	if err != nil {
 		return nil, fmt.Errorf("compute ACME account thumbprint: %w", err)
 	}
-	if m.httpAddr, err = net.ResolveTCPAddr("tcp", c.HTTPAddress); err != nil {
+
+	m.httpAddr, err = net.ResolveTCPAddr("tcp", c.HTTPAddress)
+	if err != nil {
 		return nil, fmt.Errorf("resolve HTTP challenge address: %w", err)
 	}
 
@@ -125,9 +133,10 @@ func (m *Manager) FirstCertificate() *tls.Certificate {
 
 // Run orders missing certificates and renews expiring ones until ctx is canceled. It retries after any failure.
 func (m *Manager) Run(ctx context.Context) error {
-	for retry := minRetry; ; {
+	retry := minRetry
+	for {
 		wait := checkInterval
-		if m.renewAll(ctx) {
+		if ok := m.renewAll(ctx); ok {
 			retry = minRetry
 		} else {
 			wait = retry
@@ -163,7 +172,8 @@ func (m *Manager) renewAll(ctx context.Context) (ok bool) {
 
 		if err != nil {
 			ok = false
-			m.cfg.Log.Warn("certificate order failed; will retry", "name", name, "authority", m.cfg.Directory, "error", err)
+			m.cfg.Log.Warn("certificate order failed; will retry",
+				"name", name, "authority", m.cfg.Directory, "error", err)
 		}
 
 		m.mu.Lock()
@@ -177,8 +187,13 @@ func (m *Manager) renewAll(ctx context.Context) (ok bool) {
 func (m *Manager) renew(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	if err := m.load(ctx, name); err != nil && ctx.Err() == nil && !errors.As(err, new(*fs.PathError)) {
-		m.removeStored(ctx, name) // the files are damaged, and would prevent a new order
+
+	// Corrupt files would block a new order, so delete them. A file system error or a timeout doesn't mean that
+	// anything is wrong with their contents, so keep them in those cases.
+	err := m.load(ctx, name)
+	corrupt := err != nil && ctx.Err() == nil && !errors.As(err, new(*fs.PathError))
+	if corrupt {
+		m.removeStored(ctx, name)
 	}
 
 	client, stop := m.newClient()
@@ -199,7 +214,9 @@ func (m *Manager) storageDir() string { return filepath.Join(m.cfg.Dir, m.thumbp
 func (m *Manager) removeStored(ctx context.Context, name string) {
 	client, stop := m.newClient()
 	defer stop()
-	_ = client.Storage.Delete(ctx, certmagic.StorageKeys.CertsSitePrefix(client.Issuers[0].IssuerKey(), name))
+
+	prefix := certmagic.StorageKeys.CertsSitePrefix(client.Issuers[0].IssuerKey(), name)
+	_ = client.Storage.Delete(ctx, prefix)
 }
 
 // load reads the stored certificate for name and starts serving it.

@@ -73,13 +73,20 @@ func (c dnsCommand) CleanUp(ctx context.Context, challenge acmez.Challenge) erro
 }
 
 func (c dnsCommand) run(ctx context.Context, action string, challenge acmez.Challenge) error {
+	record := challenge.DNS01TXTRecordName() + "."
 	// #nosec G204 -- the operator names it
-	cmd := exec.CommandContext(ctx, string(c), action, challenge.DNS01TXTRecordName()+".", challenge.DNS01KeyAuthorization())
-	// children of the program may keep its output open
-	cmd.WaitDelay = time.Second
+	cmd := exec.CommandContext(ctx, string(c), action, record, challenge.DNS01KeyAuthorization())
+	cmd.WaitDelay = time.Second // the command's children may keep its output open
+
 	output, err := cmd.CombinedOutput()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil
 	}
-	return fmt.Errorf("%s %s: %w: %s", c, action, err, strings.Join(strings.Fields(string(output[max(0, len(output)-maxOutputBytes):])), " "))
+
+	// Include the end of the output in the error, on a single line.
+	if len(output) > maxOutputBytes {
+		output = output[len(output)-maxOutputBytes:]
+	}
+	fields := strings.Fields(string(output))
+	return fmt.Errorf("%s %s: %w: %s", c, action, err, strings.Join(fields, " "))
 }
