@@ -17,23 +17,23 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// Document checks requests and answers against the OpenAPI document of the native API. Its methods are safe for
-// concurrent use.
+// Document checks requests and responses against the native API's OpenAPI document. Its methods are safe for concurrent
+// use.
 type Document struct {
-	Paths map[string]map[string]*Operation // by path and by method in lower case
+	Paths map[string]map[string]*Operation // keyed by path, then by lowercase method
 
 	routes   *http.ServeMux
 	mu       sync.Mutex
 	compiler *jsonschema.Compiler
 }
 
-// Operation is the part of an operation in the document that tests read.
+// Operation holds the parts of an OpenAPI operation that tests need.
 type Operation struct {
 	RequestBody Body
 	Responses   map[string]Body
 }
 
-// Body describes the body of a request or an answer.
+// Body describes a request or response body.
 type Body struct {
 	Content map[string]struct {
 		Schema struct {
@@ -45,14 +45,14 @@ type Body struct {
 	}
 }
 
-// Schema returns the name of the schema of a JSON body; empty: there is no such body.
+// Schema returns the name of the body's JSON schema, or "" if there is no JSON body.
 func (b Body) Schema() string {
 	return strings.TrimPrefix(b.Content["application/json"].Schema.Ref, schemaPrefix)
 }
 
 const schemaPrefix = "#/components/schemas/"
 
-// NewDocument reads the text of an OpenAPI document.
+// NewDocument parses an OpenAPI document.
 func NewDocument(text []byte) (*Document, error) {
 	d := &Document{routes: http.NewServeMux(), compiler: jsonschema.NewCompiler()}
 	var whole struct {
@@ -68,11 +68,12 @@ func NewDocument(text []byte) (*Document, error) {
 	schemas := map[string]any{}
 	for name, s := range whole.Components.Schemas {
 		if s["properties"] != nil {
-			s["additionalProperties"] = false // the document must have every property
+			s["additionalProperties"] = false // catch properties that aren't documented
 		}
 		schemas[name] = s
 	}
 
+	// The mux is only used to match requests to documented paths, so its handlers never run.
 	for path, methods := range d.Paths {
 		for method := range methods {
 			d.routes.Handle(strings.ToUpper(method)+" "+path, http.NotFoundHandler())
@@ -85,13 +86,14 @@ func NewDocument(text []byte) (*Document, error) {
 
 const documentURL = "urn:berth:openapi"
 
+// served caches the result of DocumentOf.
 var served struct {
 	once     sync.Once
 	document *Document
 	err      error
 }
 
-// DocumentOf returns the document that a server serves. All servers of a process have the same document.
+// DocumentOf returns the document that a server serves. It's fetched only once, since every server has the same one.
 func DocumentOf(t testing.TB, server http.Handler) *Document {
 	t.Helper()
 	served.once.Do(func() {
@@ -110,7 +112,8 @@ func (d *Document) Operation(method, target string) *Operation {
 	return d.Paths[path][strings.ToLower(method)]
 }
 
-// CheckAnswer fails a test if the document doesn't describe an answer. Requests outside of the document pass.
+// CheckAnswer fails the test if a response doesn't match the document. It skips compressed responses, and requests that
+// the document doesn't cover.
 func (d *Document) CheckAnswer(t testing.TB, method, target string, a Response) {
 	t.Helper()
 	if op := d.Operation(method, target); op != nil && a.Header.Get("Content-Encoding") == "" {
@@ -134,6 +137,7 @@ func (d *Document) checkAnswer(op *Operation, a Response) error {
 	if !ok && len(a.Body) > 0 {
 		return fmt.Errorf("the media type is %q, not one of %v", contentType, slices.Sorted(maps.Keys(described.Content)))
 	}
+
 	ref := cmp.Or(content.Schema.Ref, content.Schema.ContentSchema.Ref)
 	if ref == "" {
 		return nil
@@ -147,14 +151,16 @@ func (d *Document) checkAnswer(op *Operation, a Response) error {
 	return nil
 }
 
-// Validate checks a JSON text against the schema with a name.
+// Validate checks JSON text against the named schema.
 func (d *Document) Validate(name string, text []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	schema, err := d.compiler.Compile(documentURL + schemaPrefix + name)
 	if err != nil {
 		return err
 	}
+
 	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
 		return err

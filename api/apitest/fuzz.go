@@ -20,6 +20,7 @@ func FuzzFixture[F any](f *testing.F, newFixture func(testing.TB) F, clusterOf f
 				t.Errorf("%d bytes are in use after all these requests, %d were in use after the first 500", now, first)
 			}
 		}
+
 		clusterOf(fixture).T = t
 		return fixture
 	}

@@ -17,16 +17,15 @@ type Response struct {
 	Body   []byte
 }
 
-// Request sends a request to a handler. path may also be an absolute URL. header holds pairs of name and value.
+// Request sends a request to a handler. path may also be an absolute URL. header holds alternating names and values.
 func Request(ctx context.Context, h http.Handler, method, path, body string, header ...string) Response {
 	req := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
 	if strings.HasPrefix(path, "/") {
-		req.Host = "berthd" // as the package client does
+		req.Host = "berthd" // matches what package client sends
 	}
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
@@ -41,13 +40,15 @@ func Recorded(w *httptest.ResponseRecorder) Response {
 	return Response{w.Code, w.Header(), w.Body.Bytes()}
 }
 
-// Decode reads the JSON body of a response, which must have the status and no unknown field.
+// Decode decodes a response's JSON body. It fails the test if the status is different or the body has unknown fields.
 func Decode[T any](t testing.TB, r Response, status int) T {
 	t.Helper()
+
 	var v T
 	if r.Status != status {
 		t.Fatalf("status %d, want %d: %s", r.Status, status, r.Body)
 	}
+
 	d := json.NewDecoder(bytes.NewReader(r.Body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&v); err != nil {
