@@ -55,14 +55,15 @@ const schemaPrefix = "#/components/schemas/"
 // NewDocument parses an OpenAPI document.
 func NewDocument(text []byte) (*Document, error) {
 	d := &Document{routes: http.NewServeMux(), compiler: jsonschema.NewCompiler()}
+	if err := json.Unmarshal(text, d); err != nil {
+		return nil, err
+	}
+
 	var whole struct {
 		Components struct{ Schemas map[string]map[string]any }
 	}
-
-	for _, to := range []any{d, &whole} {
-		if err := json.Unmarshal(text, to); err != nil {
-			return nil, err
-		}
+	if err := json.Unmarshal(text, &whole); err != nil {
+		return nil, err
 	}
 
 	schemas := map[string]any{}
@@ -97,7 +98,8 @@ var served struct {
 func DocumentOf(t testing.TB, server http.Handler) *Document {
 	t.Helper()
 	served.once.Do(func() {
-		served.document, served.err = NewDocument(Request(t.Context(), server, "GET", "/openapi.json", "").Body)
+		resp := Request(t.Context(), server, "GET", "/openapi.json", "")
+		served.document, served.err = NewDocument(resp.Body)
 	})
 	if served.err != nil {
 		t.Fatal(served.err)
@@ -114,28 +116,35 @@ func (d *Document) Operation(method, target string) *Operation {
 
 // CheckAnswer fails the test if a response doesn't match the document. It skips compressed responses, and requests that
 // the document doesn't cover.
-func (d *Document) CheckAnswer(t testing.TB, method, target string, a Response) {
+func (d *Document) CheckAnswer(t testing.TB, method, target string, resp Response) {
 	t.Helper()
-	if op := d.Operation(method, target); op != nil && a.Header.Get("Content-Encoding") == "" {
-		if err := d.checkAnswer(op, a); err != nil {
-			t.Errorf("%s %s: the answer with status %d differs from the OpenAPI document: %v\n%.2000s", method, target, a.Status, err, a.Body)
-		}
+
+	op := d.Operation(method, target)
+	if op == nil || resp.Header.Get("Content-Encoding") != "" {
+		return
+	}
+
+	if err := d.checkAnswer(op, resp); err != nil {
+		t.Errorf("%s %s: the answer with status %d differs from the OpenAPI document: %v\n%.2000s",
+			method, target, resp.Status, err, resp.Body)
 	}
 }
 
-func (d *Document) checkAnswer(op *Operation, a Response) error {
-	if a.Status >= http.StatusBadRequest {
-		return d.Validate("Problem", a.Body)
+func (d *Document) checkAnswer(op *Operation, resp Response) error {
+	if resp.Status >= http.StatusBadRequest {
+		return d.Validate("Problem", resp.Body)
 	}
-	described, ok := op.Responses[strconv.Itoa(a.Status)]
+
+	described, ok := op.Responses[strconv.Itoa(resp.Status)]
 	if !ok {
 		return fmt.Errorf("the statuses are %v", slices.Sorted(maps.Keys(op.Responses)))
 	}
 
-	contentType := a.Header.Get("Content-Type") // empty without a body
+	contentType := resp.Header.Get("Content-Type") // empty if there's no body
 	content, ok := described.Content[contentType]
-	if !ok && len(a.Body) > 0 {
-		return fmt.Errorf("the media type is %q, not one of %v", contentType, slices.Sorted(maps.Keys(described.Content)))
+	if !ok && len(resp.Body) > 0 {
+		mediaTypes := slices.Sorted(maps.Keys(described.Content))
+		return fmt.Errorf("the media type is %q, not one of %v", contentType, mediaTypes)
 	}
 
 	ref := cmp.Or(content.Schema.Ref, content.Schema.ContentSchema.Ref)
@@ -143,7 +152,8 @@ func (d *Document) checkAnswer(op *Operation, a Response) error {
 		return nil
 	}
 
-	for line := range bytes.Lines(a.Body) {
+	// A plain JSON body is a single line, so this handles both that and newline-delimited JSON.
+	for line := range bytes.Lines(resp.Body) {
 		if err := d.Validate(strings.TrimPrefix(ref, schemaPrefix), line); err != nil {
 			return err
 		}

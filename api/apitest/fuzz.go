@@ -1,23 +1,30 @@
 package apitest
 
 import (
-	"cmp"
 	goruntime "runtime"
 	"testing"
 )
 
-// FuzzFixture returns a function that gives the calls of a fuzz target a fixture. After
-// 500 log entries the function makes a new fixture, so that lists stay short, and fails
-// the test when memory of the old fixtures is still in use.
+// maxFuzzEntries is how many log entries a fuzz fixture can accumulate before it's replaced.
+const maxFuzzEntries = 500
+
+// FuzzFixture returns a function that a fuzz target calls to get its fixture. The fixture is replaced every
+// maxFuzzEntries log entries, so that lists stay short. The test fails if the heap grows by more than half after the
+// first replacement, which means that old fixtures are leaking.
 func FuzzFixture[F any](f *testing.F, newFixture func(testing.TB) F, clusterOf func(F) *Cluster) func(*testing.T) F {
 	fixture := newFixture(f)
-	first := uint64(0)
+	var baseline uint64
+
 	return func(t *testing.T) F {
-		if clusterOf(fixture).Store.Index > 500 {
+		if clusterOf(fixture).Store.Index > maxFuzzEntries {
 			fixture = newFixture(t) // f must not be used inside the fuzz target
-			first = cmp.Or(first, heapInUse())
-			if now := heapInUse(); now > first+first/2 {
-				t.Errorf("%d bytes are in use after all these requests, %d were in use after the first 500", now, first)
+
+			if baseline == 0 {
+				baseline = heapInUse()
+			}
+			if inUse := heapInUse(); inUse > baseline+baseline/2 {
+				t.Errorf("%d bytes are in use after all these requests, %d were in use after the first 500",
+					inUse, baseline)
 			}
 		}
 
