@@ -29,45 +29,47 @@ const MaxBody = 1 << 20
 // MaxBodyWithDiscarded limits a body that can have Dialect.DiscardedFields. MaxBody still applies to its other fields.
 const MaxBodyWithDiscarded = 32 << 20
 
-// Cluster is the part of the cluster that the API needs. All methods are safe for concurrent
-// use.
+// Cluster is the part of the cluster that the API needs. All methods are safe for concurrent use.
 type Cluster interface {
 	access.Cluster
-	// Consistent is a linearizable read: the leader confirms its leadership after the call has begun.
+	// Consistent is a linearizable read: the leader confirms its leadership after the call starts.
 	Consistent(ctx context.Context) (state.View, error)
-	// Seal encrypts a secret, so that the Raft log can store it.
+	// Seal encrypts a secret so that it can be stored in the Raft log.
 	Seal(model.Secret) (model.SealedSecret, error)
-	// Open decrypts a secret that Seal has encrypted.
+	// Open decrypts a secret that was encrypted by Seal.
 	Open(model.SealedSecret) (model.Secret, error)
-	// Missing returns those of the given encryption keys (see Seal) that this server lacks, and the file that should
-	// contain them.
+	// Missing returns which of the given encryption keys this server lacks, and the file that should contain them.
 	Missing(keys []string) (missing []string, file string)
 	// Status returns what this server knows about the leader and about itself.
 	Status() ClusterStatus
-	// Servers returns the servers of the cluster, as the leader sees them.
+	// Servers returns the cluster's servers, as the leader sees them.
 	Servers(ctx context.Context) ([]model.Server, error)
-	// Invite creates a join token and lets other hosts connect to this cluster.
+	// Invite creates a join token and lets other machines connect to this cluster.
 	Invite(ctx context.Context, propose state.SecretProposer, token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
 }
 
-// ClusterStatus is the knowledge of one server that isn't part of the replicated state.
+// ClusterStatus is what one server knows beyond the replicated state.
 type ClusterStatus struct {
-	Leader string        // id of the leader's node; empty: unknown
-	Term   uint64        // Raft term
-	Age    time.Duration // time since this server heard from the leader; 0 on the leader
-	// LeaderProblem says why this server knows no leader, and what to do; empty: the leader is known.
+	// Leader is the leader's node ID, or empty if the leader is unknown.
+	Leader string
+	Term   uint64 // Raft term
+	// Age is the time since this server last heard from the leader. It's zero on the leader itself.
+	Age time.Duration
+	// LeaderProblem explains why this server has no leader and what to do about it. It's empty if the leader is known.
 	LeaderProblem string
 
-	Address   string // where other hosts reach the API; empty: nowhere
-	Authority string // fingerprint of the cluster's certificate authority, when that has signed the API's certificate
+	// Address is where other machines can reach the API, or empty if they can't.
+	Address string
+	// Authority is the fingerprint of the cluster's certificate authority, if it signed the API's certificate.
+	Authority string
 }
 
-// Forecaster predicts when waiting runs will start. The argument nameOf returns "" for runs that the caller may not see.
+// Forecaster predicts when queued runs will start. The nameOf argument returns "" for runs that the caller can't see.
 type Forecaster interface {
-	// Queue returns the waiting runs in the order of the queue. Runs that the caller may not see have hidden rows.
-	// A call with the view and the time of the previous call is fast.
+	// Queue returns the queued runs in order. The rows for runs that the caller can't see are marked as hidden.
+	// Calling it again with the same view and time is fast.
 	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) iter.Seq[*model.QueueRow]
-	// QueueEntry returns the entry of a pending run with all details.
+	// QueueEntry returns the detailed queue entry for a pending run.
 	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
 	// LatestEnd returns the latest end of an active run; zero: unknown.
 	LatestEnd(view state.View, run *model.Run) time.Time
@@ -77,38 +79,47 @@ type Forecaster interface {
 type Config struct {
 	access.Config
 	Cluster Cluster
-	Version string // of this binary
-	NodeID  string // of this host; images are imported here by default
-	Log     *slog.Logger
-	// Explain returns where a pending run would be placed now, or why no node fits. The run
-	// needs no id.
+	Version string // berthd's version
+	// NodeID identifies the local node, which is also where images are imported by default.
+	NodeID string
+	Log    *slog.Logger
+
+	// Explain returns where a pending run would be placed now, or why no node fits. The run doesn't need an ID.
 	Explain func(view state.View, run *model.Run) model.Placement
-	// DescribeWait returns a message with the resources that a pending run lacks and the runs that use
-	// these resources, or "" if the stored message of the run is complete. nameOf returns "" for runs
-	// that the caller may not see. Without DescribeWait, the API shows the stored messages.
+	// DescribeWait returns a message that says which resources a pending run is waiting for and which runs are using
+	// them, or "" if the run's stored message already says everything. nameOf returns "" for runs that the caller
+	// can't see. If DescribeWait is nil, the API shows the stored messages.
 	DescribeWait func(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string
-	Forecaster   Forecaster // nil: the API shows no queue
-	// GPUHistory answers requests for the timeline; nil: the timeline has only the runs and outages of the state.
+	// Forecaster provides the queue. If it's nil, the API doesn't show one.
+	Forecaster Forecaster
+	// GPUHistory backs the timeline. If it's nil, the timeline shows only the runs and outages recorded in the state.
 	GPUHistory *gpuhistory.Store
-	// CanMove reports whether an active run could move to other GPUs, at the latest after other runs have ended.
-	// nil: every run can move.
+	// CanMove reports whether an active run could move to other GPUs, either now or once other runs have finished.
+	// If it's nil, every run can move.
 	CanMove func(view state.View, run *model.Run) bool
-	// DryRun places up to count copies of a run, one after another. It stops at the first copy that fits nowhere; the
-	// last placement then has the reason.
-	DryRun  func(view state.View, run *model.Run, count int) []model.Placement
-	Sender  func() *send.Sender // checks the URLs of notification targets; nil: the zero Sender
-	Metrics http.Handler        // serves /metrics; nil: /metrics is unknown
-	// LocalView and LocalLogs answer the control socket about this node, without the cluster. Both may be nil.
+	// DryRun places up to count copies of a run, one after another. It stops at the first copy that doesn't fit, in
+	// which case the last placement gives the reason.
+	DryRun func(view state.View, run *model.Run, count int) []model.Placement
+
+	// Sender returns the Sender that checks notification URLs. If it's nil, the zero Sender is used.
+	Sender func() *send.Sender
+	// Metrics serves /metrics. If it's nil, that path doesn't exist.
+	Metrics http.Handler
+
+	// LocalView and LocalLogs answer control socket requests about this node without involving the cluster. Both may
+	// be nil.
 	LocalView func(context.Context) model.LocalView
 	LocalLogs func(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error
-	// WorkerStatus is set instead of Cluster on a worker, which has no replicated state. The
-	// function returns what the worker knows about itself.
+
+	// WorkerStatus returns what a worker knows about itself. Workers have no replicated state, so they set this
+	// instead of Cluster.
 	WorkerStatus func() model.Overview
-	// ServerTransport returns a connection from a worker to the API of a server, or nil when no
-	// server can be reached. Workers need this function.
+	// ServerTransport returns a transport from a worker to a server's API, or nil if no server is reachable. It's
+	// required on workers.
 	ServerTransport func() http.RoundTripper
-	Now             func() time.Time // nil: time.Now
-	// Dialects are the APIs of other products that are served beside the native API.
+
+	Now func() time.Time // defaults to time.Now
+	// Dialects are the other products' APIs to serve alongside the native API.
 	Dialects []*Dialect
 	// Observe is called at the start of each request with the matching route (empty: none), and
 	// with whether the request is long-lived (a stream or a long poll). The returned function is

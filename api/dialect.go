@@ -16,34 +16,33 @@ import (
 	"berth/model"
 )
 
-// Dialect is the published API of another product, which a server offers beside the native API. A dialect uses the same
+// Dialect is another product's published API, which a server offers alongside the native API. A dialect uses the same
 // state, but has its own paths, field names, lists and errors.
 type Dialect struct {
-	Name  string // the OpenAPI document is /openapi/<Name>.json
-	Title string // of the OpenAPI document
-	// Paths are the prefixes of the dialect's paths. Errors about unknown paths with these
-	// prefixes have the dialect's format. A prefix that ends in {$} matches only itself. If
-	// prefixes of several dialects match a request, the longest prefix selects the dialect.
+	Name  string // the OpenAPI document is served at /openapi/<Name>.json
+	Title string // the OpenAPI document's title
+	// Paths are the dialect's path prefixes. An unknown path under one of them gets an error in the dialect's format.
+	// A prefix that ends in {$} matches only itself. If several dialects match a request, the longest prefix wins.
 	Paths []string
-	// UnknownPath is the error message for a path that the dialect doesn't have; empty: the message
-	// names the OpenAPI document.
+	// UnknownPath is the error message for a path that the dialect doesn't serve. If it's empty, the message points to
+	// the OpenAPI document.
 	UnknownPath string
-	// Streams are the routes whose responses last until the caller ends them.
+	// Streams are the routes whose responses last until the caller disconnects.
 	Streams []string
-	// DiscardedFields lists, by route, the top-level fields of a request body that berth has no use for. They're dropped
-	// while the body arrives, so these routes accept up to MaxBodyWithDiscarded bytes. Routes are written as for
-	// AddRoute, but without a trailing slash.
+	// DiscardedFields lists, by route, the top-level fields of a request body that berth has no use for. They're
+	// dropped while the body arrives, so these routes accept up to MaxBodyWithDiscarded bytes. Routes are written as
+	// for AddRoute, but without a trailing slash.
 	DiscardedFields map[string][]string
-	// Completions are the routes that report the end of something that an earlier request started. They have a rate limit
-	// of their own, so a client that has used up its requests can still release what it holds.
+	// Completions are the routes that report the end of something that an earlier request started. They have their own
+	// rate limit, so a client that has used up its requests can still release what it holds.
 	Completions []string
-	// Register adds the dialect's operations, each with AddRoute.
+	// Register adds the dialect's operations by calling AddRoute.
 	Register func(*Router)
-	// ErrorResponse returns the dialect's form of a problem.
+	// ErrorResponse converts a problem to the dialect's error format.
 	ErrorResponse func(*Problem) *ErrorResponse
-	// PlainSchemas are types whose names in the OpenAPI document don't begin with Name.
+	// PlainSchemas lists the schemas that aren't prefixed with Name in the OpenAPI document.
 	PlainSchemas []string
-	// FieldNames replaces native field names in errors (Problem) by the dialect's names. It may be nil.
+	// FieldNames translates the native field names in errors to the dialect's. It may be nil.
 	FieldNames *strings.Replacer
 
 	buildOnce sync.Once
@@ -68,6 +67,7 @@ func matchesPath(path, prefix string) bool {
 	if whole, ok := strings.CutSuffix(prefix, "{$}"); ok {
 		return path == whole
 	}
+
 	rest, ok := strings.CutPrefix(path, prefix)
 	return ok && (rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
 }
@@ -87,9 +87,11 @@ func (d *Dialect) buildRoutes() *Routes {
 	r.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) { next(&errorContext{humaContext: ctx}) })
 	r.OpenAPI().OnAddOperation = append(r.OpenAPI().OnAddOperation, d.describeError)
 	d.Register(r)
+
+	// Remove {$} from the documented paths. It's http.ServeMux syntax, which OpenAPI doesn't understand.
 	paths := r.OpenAPI().Paths
 	for pattern, item := range maps.Clone(paths) {
-		if path, ok := strings.CutSuffix(pattern, "{$}"); ok { // {$} is syntax of http.ServeMux, not of OpenAPI
+		if path, ok := strings.CutSuffix(pattern, "{$}"); ok {
 			delete(paths, pattern)
 			paths[path] = item
 		}
@@ -99,13 +101,14 @@ func (d *Dialect) buildRoutes() *Routes {
 	return r.routes
 }
 
-// schemaName puts the dialect's name before the names of its Go types, since several
+// schemaName returns the OpenAPI schema name for t. The dialect's own types are prefixed with its name, since several
 // dialects have a type called workspace.
 func (d *Dialect) schemaName(t reflect.Type, hint string) string {
 	name := huma.DefaultSchemaNamer(t, hint)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	prefix := strings.ToUpper(d.Name[:1]) + d.Name[1:]
 	isOwn := t.Name() == "" || strings.HasSuffix(t.PkgPath(), "/"+d.Name)
 	if isOwn && !strings.Contains(name, prefix) && !slices.Contains(d.PlainSchemas, name) {
@@ -124,7 +127,7 @@ func (d *Dialect) describeError(api *huma.OpenAPI, op *huma.Operation) {
 // DocumentPath returns the path of the OpenAPI document.
 func (d *Dialect) DocumentPath() string { return "/openapi/" + d.Name + ".json" }
 
-// withFieldNames returns a problem with the dialect's names of fields.
+// withFieldNames returns a copy of p that uses the dialect's field names.
 func (d *Dialect) withFieldNames(p Problem) *Problem {
 	if d.FieldNames != nil {
 		fields := map[string]string{}
@@ -143,8 +146,8 @@ func (d *Dialect) withFieldNames(p Problem) *Problem {
 // ErrorResponse is a dialect's response to a request that failed.
 type ErrorResponse struct {
 	Status    int
-	Header    http.Header // nil: the headers of the problem
-	MediaType string      // empty: application/json
+	Header    http.Header // defaults to the problem's headers
+	MediaType string      // defaults to application/json
 	Body      any
 }
 
@@ -165,14 +168,14 @@ func (r *ErrorResponse) MarshalJSON() ([]byte, error) { return json.Marshal(r.Bo
 
 type humaContext = huma.Context
 
-// errorContext is a huma.Context in which transformError can set the status: huma 2.37
-// sends the status after its transformers have run.
+// errorContext is a huma.Context that lets transformError override the status. This works because huma 2.37 sends the
+// status after its transformers have run.
 type errorContext struct {
 	humaContext
-	errorStatus int // 0: the status that huma chose
+	errorStatus int // overrides huma's status if nonzero
 }
 
-// SetStatus sends the status of the response.
+// SetStatus sends the response status, or the override if there is one.
 func (c *errorContext) SetStatus(status int) {
 	if c.errorStatus != 0 {
 		status = c.errorStatus

@@ -8,9 +8,9 @@ import (
 	"berth/state"
 )
 
-// Find returns the result of lookUp, or the zero value when the object is missing. This server may be behind the leader,
-// and so lack a new object. Therefore, in a request that changes something (v.verify is set), Find updates the view once
-// and calls lookUp again.
+// Find returns the result of lookUp, which is the zero value if the object doesn't exist. This server may be behind the
+// leader and not have seen a new object yet. So if a write request finds nothing, Find syncs the view with the leader
+// and calls lookUp again. That happens at most once per view.
 func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	var none T
 	found := lookUp()
@@ -28,7 +28,7 @@ func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	return lookUp(), nil
 }
 
-// FindInstance finds an instance, an array or a whole gang by its id, or by NAME or OWNER/NAME in a workspace.
+// FindInstance finds an instance, an array or a whole gang by ID, or by NAME or OWNER/NAME within a workspace.
 func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := Find(v, func() *model.Instance {
 		if inst := v.Instance(ref); inst != nil && v.CanSee(inst.Workspace) {
@@ -48,6 +48,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		return inst, err
 	}
 
+	// Nothing matched. The rest only chooses the most helpful error.
 	w, err := v.FindWorkspaceOfName("instance", ref, workspaceRef)
 	if err != nil {
 		return nil, err
@@ -78,12 +79,14 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		Advise("To list instances and jobs: `berth ps -a`")
 }
 
-// findByName returns the instance with the name OWNER/NAME, or the caller's instance with a name alone, or nil.
+// findByName returns the instance that ref names, or nil. ref is OWNER/NAME, or just NAME for the caller's own
+// instance.
 func (v *View) findByName(workspaceID, ref string) *model.Instance {
 	owner, name := model.SplitOwnedRef(ref)
 	if inst, refusal := v.Lookup(workspaceID).Find(v.View, ref); inst != nil || refusal != nil || owner != "" {
 		return inst
 	}
+
 	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.MayOmitOwner() {
 		return named[0]
 	}
@@ -100,25 +103,29 @@ func (v *View) Lookup(workspaceID string) state.Lookup {
 	}
 }
 
-// NeedsID reports whether the caller can't select an instance by its name, because of the repository that either is in.
+// NeedsID reports whether the caller must refer to an instance by ID. Job names are scoped to a repository, so a name
+// from another repository can be ambiguous or lead to a different instance.
 func (v *View) NeedsID(inst *model.Instance) bool {
 	if inst.LocalFolder.Scope == v.NameScope {
 		return false
 	}
+
 	// Every task of an array may have a child with this name, so avoid a lookup that reads them all.
 	if inst.Parent != "" && v.NameScope != "" && inst.Owner == v.Caller.User {
 		return true
 	}
+
 	found, refusal := v.Lookup(inst.Workspace).Find(v.View, model.OwnedRef(inst.Owner, inst.JobName()))
 	return refusal != nil || found != nil && found.ID != inst.JobID()
 }
 
-// MayOmitOwner reports whether a name alone also finds the only instance with this name. That is only so for root, the
-// account of operators. Anybody else who has deleted an own "train" would next delete or read the "train" of a colleague.
+// MayOmitOwner reports whether the caller can refer to another user's instance by its bare name, if that name is
+// unique. Only root, the operators' account, can. Otherwise, someone who had just deleted their own "train" could go on
+// to read or delete a colleague's "train" by accident.
 func (v *View) MayOmitOwner() bool { return v.Caller.User == "root" }
 
-// FindOwnInstance returns an instance whose contents, such as files and logs, the caller may read and change. For a whole
-// gang, the result is its first member.
+// FindOwnInstance is like FindInstance, but also checks that the caller can read and change the instance's contents,
+// such as files and logs. For a whole gang, it returns the first member.
 func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err != nil {
@@ -127,7 +134,7 @@ func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error
 	return state.FirstRank(v.View, inst), v.CheckOwner(inst)
 }
 
-// FindRun returns CodeNotFound for a run that the caller may not see.
+// FindRun finds a run by ID. It returns CodeNotFound if the run doesn't exist or the caller can't see it.
 func (v *View) FindRun(id string) (*model.Run, error) {
 	run, err := Find(v, func() *model.Run {
 		if run := v.Run(id); run != nil && v.CanSee(run.Workspace) && !v.HidesRun(run) {
@@ -141,7 +148,7 @@ func (v *View) FindRun(id string) (*model.Run, error) {
 	return nil, model.Errorf(model.CodeNotFound, "run %q not found", id).Advise("To list runs: `berth ps --runs`")
 }
 
-// SelectNodes returns the node with an id or name of the node, or all nodes if ref is empty.
+// SelectNodes returns the node whose ID or name is ref, or all nodes if ref is empty.
 func (v *View) SelectNodes(ref string) ([]*model.Node, error) {
 	if ref == "" {
 		return slices.Collect(v.Nodes()), nil
@@ -150,7 +157,7 @@ func (v *View) SelectNodes(ref string) ([]*model.Node, error) {
 	return []*model.Node{n}, err
 }
 
-// FindNode finds a node by its id or name of the node.
+// FindNode finds a node by ID or name.
 func (v *View) FindNode(ref string) (*model.Node, error) {
 	n, err := Find(v, func() *model.Node {
 		if n := v.Node(ref); n != nil {
@@ -163,39 +170,37 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 		}
 		return nil
 	})
-
 	if n != nil || err != nil {
 		return n, err
 	}
 	return nil, model.Errorf(model.CodeNotFound, "node %q not found", ref).Advise("To list nodes: `berth admin node ls`")
 }
 
-// The following methods find objects by ids in lower and upper case, since some clients write
-// UUIDs in upper case. Handlers that put an id of the request into a command, or compare the id
-// with other ids, call model.CanonicalID first.
+// The following methods match IDs case-insensitively, since some clients write UUIDs in upper case. A handler must call
+// model.CanonicalID itself before it puts an ID from the request into a command or compares it with another ID.
 
-// Workspace returns the workspace with an id in upper or lower case, or nil.
+// Workspace returns the workspace with the given ID, ignoring case, or nil.
 func (v *View) Workspace(id string) *model.Workspace { return v.View.Workspace(model.CanonicalID(id)) }
 
-// Instance returns the instance with an id in upper or lower case, or nil. Instance also finds the instances without a
-// row in the state: waiting and finished tasks.
+// Instance returns the instance with the given ID, ignoring case, or nil. It also finds waiting and finished array
+// tasks, which have no row in the state.
 func (v *View) Instance(id string) *model.Instance {
 	return state.InstanceOrTask(v.View, model.CanonicalID(id))
 }
 
-// Run returns the run with an id in upper or lower case, or nil.
+// Run returns the run with the given ID, ignoring case, or nil.
 func (v *View) Run(id string) *model.Run { return v.View.Run(model.CanonicalID(id)) }
 
-// Node returns the node with an id in upper or lower case, or nil.
+// Node returns the node with the given ID, ignoring case, or nil.
 func (v *View) Node(id string) *model.Node { return v.View.Node(model.CanonicalID(id)) }
 
-// Project returns the project with an id in upper or lower case, or nil.
+// Project returns the project with the given ID, ignoring case, or nil.
 func (v *View) Project(id string) *model.Project { return v.View.Project(model.CanonicalID(id)) }
 
-// Volume returns the volume with an id in upper or lower case, or nil.
+// Volume returns the volume with the given ID, ignoring case, or nil.
 func (v *View) Volume(id string) *model.Volume { return v.View.Volume(model.CanonicalID(id)) }
 
-// ServerAgent returns this host's agent, or the agent of another server that can be reached.
+// ServerAgent returns the local node's agent or, failing that, the agent of any reachable server.
 func (v *View) ServerAgent() (model.NodeService, error) {
 	agent, err := v.Service.Cluster.Node(v.NodeID)
 	if err == nil {

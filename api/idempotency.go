@@ -24,14 +24,14 @@ import (
 	"berth/state"
 )
 
-// A client may repeat a request with the same Idempotency-Key, and then gets the result of the first request. The state
-// stores each result under two hashes: the scope (who has sent the key to which route) finds the result, and the hash
-// of the body detects a key that is reused for another request. An answer that the state can't rebuild, such as a new
-// secret, is stored too, encrypted.
+// A client that repeats a request with the same Idempotency-Key gets the result of the first request. The state stores
+// each result with two hashes. The scope hash covers the caller, the route and the key, and is used to find the result.
+// The body hash detects a key that's reused for a different request. If the response can't be rebuilt from the state,
+// as with a new secret, it's stored too, in encrypted form.
 
 const (
 	idempotencyHeader = "Idempotency-Key"
-	maxIdempotencyKey = 255 // bytes
+	maxIdempotencyKey = 255 // in bytes
 )
 
 func describeIdempotencyKey(op *huma.Operation) {
@@ -39,17 +39,18 @@ func describeIdempotencyKey(op *huma.Operation) {
 		"random string (max 255 bytes) that makes retries safe: for 24 hours, repeating the request returns the same object and has no further effect"))
 }
 
-// idempotency computes the hashes that the Raft log stores for an Idempotency-Key. The hash of the body is an HMAC with
-// the client's key, which the log doesn't contain: nobody can guess a secret in the body from the log.
+// idempotency computes the hashes that the Raft log stores for an Idempotency-Key. The body hash is an HMAC keyed with
+// the client's key, which never enters the log, so the log can't be used to guess a secret in the body.
 type idempotency struct {
 	clientKey string
 	scope     string
 	body      hash.Hash
-	rest      io.Reader // the unread part of a streamed body; reading it updates the hash. nil: the body isn't streamed
+	// rest is the unread part of a streamed body, or nil if the body isn't streamed. Reading it updates the body hash.
+	rest io.Reader
 }
 
-// ReadIdempotencyKey reads the Idempotency-Key of a request that changes something. req.Body must be set, unless the
-// body is streamed.
+// ReadIdempotencyKey reads the Idempotency-Key header of a write request. req.Body must already be set, unless the body
+// is streamed.
 func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) error {
 	clientKey := r.Header.Get(idempotencyHeader)
 	if clientKey == "" || req.isReading() {
@@ -74,6 +75,8 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 
 	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")+r.Header.Get(model.ScopeHeader)))
 	req.idempotency = i
+
+	// A streamed body is hashed while the handler reads it.
 	if req.Body == nil {
 		r.Body = &hashedBody{ReadCloser: r.Body, hash: i.body}
 		i.rest = (&RawConnection{w, r}).Upload()
@@ -96,8 +99,10 @@ type hashedBody struct {
 func (b *hashedBody) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	n, err := b.ReadCloser.Read(p)
-	if n > 0 { // after the end of the body, finish reads the hash without the lock
+	// Don't touch the hash after the end of the body, because finish then reads it without the lock.
+	if n > 0 {
 		_, _ = b.hash.Write(p[:n])
 	}
 	return n, err
@@ -113,15 +118,17 @@ func (i *idempotency) finish() (*state.IdempotencyKey, error) {
 	return &state.IdempotencyKey{Scope: i.scope, Body: hex.EncodeToString(i.body.Sum(nil))}, nil
 }
 
-// canonicalJSON removes blanks and sorts keys. Text that isn't JSON stays as it is; the handler
-// refuses such a body.
+// canonicalJSON strips whitespace from body and sorts its keys. It returns invalid JSON unchanged, since the handler
+// will reject it anyway.
 func canonicalJSON(body []byte) []byte {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.UseNumber()
+
 	var v any
 	if d.Decode(&v) != nil || d.More() {
 		return body
 	}
+
 	out, err := json.Marshal(v)
 	if err != nil {
 		return body
@@ -131,11 +138,11 @@ func canonicalJSON(body []byte) []byte {
 
 const answerPurpose = "stored answer "
 
-// answerKeys returns the keys for the stored answer to a request. They depend on three things:
-//   - the keyring, so that the log and snapshots don't reveal the answer
+// answerKeys returns the keys that encrypt a request's stored response. They're derived from:
+//   - the keyring, so that the log and snapshots don't reveal the response
 //   - the client's Idempotency-Key, which no server stores
-//   - the caller with the credential, so that a weaker credential of the same user can't get the answer by guessing
-//     the Idempotency-Key
+//   - the caller, including their credential, so that a weaker credential for the same user can't get the response by
+//     guessing the Idempotency-Key
 func (v *View) answerKeys(i *idempotency) (keyset.Set, error) {
 	request, err := json.Marshal([]any{i.scope, []byte(i.clientKey), v.Caller})
 	if err != nil {
@@ -144,8 +151,8 @@ func (v *View) answerKeys(i *idempotency) (keyset.Set, error) {
 	return v.Service.Cluster.DeriveKeys(answerPurpose + string(request)), nil
 }
 
-// proposeWithAnswer proposes a command, and stores an answer for repetitions of the request. For a repeated request,
-// proposeWithAnswer returns the answer of the first request.
+// proposeWithAnswer proposes a command and stores answer with the result, in case the client retries. It returns
+// answer, or the original request's answer if this request is a retry.
 func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.Command, answer []byte) (state.Result, []byte, error) {
 	key, err := i.finish()
 	if err != nil {
@@ -177,23 +184,26 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 	return res, answer, nil
 }
 
-// SecretProposer returns the function that proposes a command that creates a secret, such as an API key.
+// SecretProposer returns a function for proposing a command that creates a secret, such as an API key. If the request
+// is a retry, the function returns the original request's secret.
 func (v *View) SecretProposer(ctx context.Context) state.SecretProposer {
 	return func(cmd state.Command, secret string) (state.Result, string, error) {
 		v.MarkSecret()
+
 		i := RequestOf(ctx).idempotency
 		if i == nil {
 			res, err := v.Propose(ctx, cmd)
 			return res, secret, err
 		}
+
 		res, first, err := v.proposeWithAnswer(ctx, i, cmd, []byte(secret))
 		return res, string(first), err
 	}
 }
 
-// Once adds support for the Idempotency-Key to a handler whose effect isn't a command, or whose body is streamed. A
-// repeated request gets the stored response, and handle isn't called. The response is stored after the effect, so handle
-// can run twice for requests that arrive at the same time; both requests get the same response.
+// Once adds Idempotency-Key support to a handler whose effect isn't a command, or whose body is streamed. A retry gets
+// the stored response without calling handle. The response is stored only after handle returns, so handle can run twice
+// for concurrent requests, but both still get the same response.
 func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		i := RequestOf(ctx).idempotency
@@ -202,7 +212,8 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		}
 
 		v.MarkSecret() // a stored response may contain a secret
-		var out *O
+
+		var out *O // stays nil for a retry
 		if _, repeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !repeated {
 			var err error
 			if out, err = handle(ctx, v, in); err != nil {
@@ -210,6 +221,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 			}
 		}
 
+		// Store the response, or get the one that's already stored.
 		answer, err := json.Marshal(out)
 		if err == nil {
 			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
@@ -223,6 +235,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 			return nil, err
 		}
 
+		// The answer decodes to nil if the stored response expired after the check above.
 		var first *O
 		if err := json.Unmarshal(answer, &first); err != nil || first == nil { // nil: the stored response has just expired
 			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").Advise("Use a new Idempotency-Key")

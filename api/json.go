@@ -13,7 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// formats are the formats of request and response bodies, by media type.
+// formats maps the supported media types to their encoders and decoders.
 var formats = map[string]huma.Format{"application/json": jsonFormat, "json": jsonFormat}
 
 // jsonFormat writes cached pages as they are and encodes all other values.
@@ -39,11 +39,11 @@ func unmarshalJSON(data []byte, to any) error {
 	return err
 }
 
-// jsonToken matches the strings and the numbers in a JSON text.
+// jsonToken matches a JSON string or number. Strings are matched so that digits inside them aren't taken for numbers.
 var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*`)
 
-// plainInteger returns a whole number as digits alone. Every other token stays as it is, and so do
-// numbers above 2^53, which a float64 doesn't represent exactly.
+// plainInteger rewrites a whole number such as 2e1 as plain digits. It leaves other tokens unchanged, including numbers
+// above 2^53, which a float64 can't represent exactly.
 func plainInteger(token []byte) []byte {
 	x, err := strconv.ParseFloat(string(token), 64)
 	if err != nil || x != math.Trunc(x) || math.Abs(x) > 1<<53 {
@@ -52,7 +52,7 @@ func plainInteger(token []byte) []byte {
 	return strconv.AppendInt(nil, int64(x), 10)
 }
 
-// NilIfZero returns nil for the zero value, which JSON then shows as null or leaves out.
+// NilIfZero returns a pointer to value, or nil if it's the zero value, so that JSON shows it as null or omits it.
 func NilIfZero[T comparable](value T) *T {
 	var zero T
 	if t, isTime := any(value).(time.Time); value == zero || isTime && t.IsZero() {
@@ -61,7 +61,7 @@ func NilIfZero[T comparable](value T) *T {
 	return &value
 }
 
-// FormatNumber writes a number without an exponent.
+// FormatNumber formats x without an exponent.
 func FormatNumber(x float64) string {
 	if x == math.Trunc(x) {
 		return strconv.FormatFloat(x, 'f', 0, 64)

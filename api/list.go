@@ -17,17 +17,17 @@ type Paging struct {
 	Cursor string `query:"cursor" doc:"next_cursor from the previous page"`
 }
 
-// NodePaging selects a page of a list of objects on nodes.
+// NodePaging is Paging with an optional filter by node.
 type NodePaging struct {
 	Paging
 	Node string `query:"node" doc:"node ID or name"`
 }
 
-// Page is the body of a response with one page of a list.
+// Page is the response body for one page of a list.
 type Page[T any] struct {
 	Items      []*T   `json:"items"`
 	NextCursor string `json:"next_cursor" doc:"cursor for the next page; empty on the last page"`
-	encoded    []byte // JSON of Items and NextCursor, when the page comes from the cache
+	encoded    []byte // the page as JSON, if it comes from the cache
 }
 
 // PageResponse is a response with one page of a list.
@@ -37,8 +37,8 @@ type PageResponse[T any] struct {
 	Body  Page[T]
 }
 
-// Paginate returns one page of rows. The rows must be in the order of their keys. A cursor is valid only for the list
-// with the same name. The optional function show converts each row of the page for the response.
+// Paginate returns one page of rows, which must be sorted by key. list names the list, and a cursor is only valid for
+// the list that it came from. The optional show functions convert each row on the page for the response.
 func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
 	after, err := decodeCursor(list, in.Cursor)
@@ -70,13 +70,17 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 	return answer, nil
 }
 
-// LongList is a list whose rows are too many to be read for each page.
+// LongList is a list that's too long to read in full for every page.
 type LongList[T any] struct {
-	Name  string                        // a cursor is valid only for the list with this name
-	From  func(key string) iter.Seq[*T] // the rows from a key on, in the order of their keys; empty: all
-	Key   func(*T) string
-	Show  func(*T) *T // converts a row for the response; may be nil
-	Total *int        // nil: the first page counts the rows, and its cursor passes the number on
+	// Name identifies the list. A cursor is only valid for the list that it came from.
+	Name string
+	// From returns the rows in key order, starting at key, or all rows if key is empty.
+	From func(key string) iter.Seq[*T]
+	Key  func(*T) string
+	// Show converts a row for the response. It may be nil.
+	Show func(*T) *T
+	// Total is the number of rows. If it's nil, the first page counts them, and cursors carry the count to later pages.
+	Total *int
 }
 
 // Page returns one page of the list.
@@ -116,7 +120,7 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 	return answer, nil
 }
 
-// Filter returns the rows for which fits is true.
+// Filter returns the rows for which keep returns true.
 func Filter[T any](rows iter.Seq[*T], fits func(*T) bool) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for row := range rows {
@@ -127,22 +131,23 @@ func Filter[T any](rows iter.Seq[*T], fits func(*T) bool) iter.Seq[*T] {
 	}
 }
 
-const cursorChecksumSize = 8 // bytes
+const cursorChecksumSize = 8 // in bytes
 
-// encodeCursor returns the cursor for the rows after key: a checksum, then the key. A cursor depends on no secret and no
-// memory of a server, so all servers accept the cursor at any time. A forged cursor only selects a position among the
-// rows that the caller may see.
+// encodeCursor returns the cursor for the rows after key, which is a checksum followed by the key. It doesn't depend on
+// a secret or on any server's memory, so every server accepts it at any time. Forging a cursor is harmless, since it
+// only selects a position among the rows that the caller can see.
 func encodeCursor(list, key string) string {
 	sum := sha256.Sum256([]byte(list + "\x00" + key))
 	return base64.RawURLEncoding.EncodeToString(append(sum[:cursorChecksumSize], key...))
 }
 
-// decodeCursor returns the key in a cursor. An empty cursor has the empty key.
+// decodeCursor returns the key in a cursor, or "" for an empty cursor.
 func decodeCursor(list, cursor string) (string, error) {
 	if cursor == "" {
 		return "", nil
 	}
-	raw, _ := base64.RawURLEncoding.DecodeString(cursor) // the comparison below finds all errors
+
+	raw, _ := base64.RawURLEncoding.DecodeString(cursor) // the comparison below catches any error
 	key := string(raw[min(len(raw), cursorChecksumSize):])
 	if encodeCursor(list, key) != cursor {
 		return "", model.Errorf(model.CodeMalformed, "invalid cursor: truncated or from a different list").

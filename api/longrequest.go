@@ -7,15 +7,15 @@ import (
 	"berth/state"
 )
 
-// WithShutdown returns the context for a long request, such as a stream or a long poll. The context also ends when the
-// server shuts down, and when the caller's credential becomes invalid.
+// WithShutdown returns a context for a long-running request, such as a stream or a long poll. The context is canceled
+// when the server shuts down or the caller's credential becomes invalid.
 func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
 	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
 }
 
-// Enter is WithShutdown for a request that accesses the contents of an instance or a volume, such as a shell or a copy of
-// files. objectID is the id of this object; empty: the request accesses none. Enter writes the audit record if the object
-// belongs to another user. The context also ends with the caller's right to read the object.
+// Enter is like WithShutdown, for a request that reaches into an instance or volume, such as a shell or a file copy.
+// objectID identifies that instance or volume, and may be empty if there is none. If it belongs to another user, Enter
+// writes an audit record. The context is also canceled when the caller loses access to the object.
 func (v *View) Enter(ctx context.Context, objectID string, entrance state.Entrance) (context.Context, context.CancelFunc, error) {
 	if objectID != "" {
 		if err := v.Gate.RecordEntering(ctx, v.Caller, objectID, entrance); err != nil {
@@ -26,8 +26,8 @@ func (v *View) Enter(ctx context.Context, objectID string, entrance state.Entran
 	return ctx, cancel, nil
 }
 
-// ShutdownError replaces an error during shutdown, when the error is only a consequence of the
-// shutdown.
+// ShutdownError replaces a non-nil err with access.ErrShutdown if the server is shutting down, since the shutdown is
+// then the real cause.
 func (s *Service) ShutdownError(err error) error {
 	if err != nil && s.Shutdown.Err() != nil {
 		return access.ErrShutdown
@@ -35,8 +35,8 @@ func (s *Service) ShutdownError(err error) error {
 	return err
 }
 
-// mayRead reports whether the caller may read the instance or volume with an id. The result is true
-// if no such object exists.
+// mayRead reports whether the caller can read the instance or volume with the given ID. It returns true if there is no
+// such object.
 func mayRead(v state.View, caller access.Principal, objectID string) bool {
 	if inst := v.Instance(objectID); inst != nil {
 		return v.CheckOwner(caller.StateCaller(), inst) == nil

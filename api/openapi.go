@@ -24,24 +24,27 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 		c.Components.Schemas = openapi.NewRegistry()
 		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.ForClients(body), nil })
 	})
-
 	r.basePath = BasePath
 	r.OpenAPI().Components.Responses = map[string]*huma.Response{problemResponse: describeProblem(r)}
+
 	register(r)
+
+	// Add what huma can't derive from the handlers' types.
 	schemas := r.OpenAPI().Components.Schemas
 	describeOptions(schemas)
 	describeLimits(schemas)
 	describeInstanceUpdate(schemas)
 	openapi.AcceptAnswers(r.OpenAPI())
+
 	r.routes.documentPath = "/openapi.json"
 	r.routes.document = sync.OnceValue(func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })
 	return r.routes
 }
 
-// problemResponse is the name of the response for errors in the OpenAPI document.
+// problemResponse is the name of the error response in the OpenAPI document.
 const problemResponse = "Problem"
 
-// describeProblem returns the response of all operations for errors, with the status of each error code.
+// describeProblem returns the error response that all operations share. It lists the error codes for each HTTP status.
 func describeProblem(r *Router) *huma.Response {
 	codes := map[int][]string{}
 	for _, code := range openapi.Values(reflect.TypeFor[model.Code]()) {
@@ -65,7 +68,7 @@ func describeProblem(r *Router) *huma.Response {
 	}
 }
 
-// serveOpenAPI serves an OpenAPI document. The first request calls document.
+// serveOpenAPI serves an OpenAPI document at path. document isn't called until the first request.
 func serveOpenAPI(mux *http.ServeMux, path string, document func() *huma.OpenAPI) {
 	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(document()) })
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -74,12 +77,13 @@ func serveOpenAPI(mux *http.ServeMux, path string, document func() *huma.OpenAPI
 			WriteError(w, r, fmt.Errorf("encode %s: %w", path, err))
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/openapi+json")
-		_, _ = w.Write(text)
+		_, _ = w.Write(text) // fails only when the client is gone
 	})
 }
 
-// aliasOptionalTypes makes OpenAPI describe model.Optional by the value inside.
+// aliasOptionalTypes makes the OpenAPI document describe each model.Optional as a nullable value of the type it wraps.
 func aliasOptionalTypes(schemas huma.Registry) {
 	alias := schemas.RegisterTypeAlias
 	alias(reflect.TypeFor[model.Optional[string]](), reflect.TypeFor[*string]())
@@ -88,8 +92,8 @@ func aliasOptionalTypes(schemas huma.Registry) {
 	alias(reflect.TypeFor[model.Optional[time.Time]](), reflect.TypeFor[*time.Time]())
 }
 
-// describeOptions adds to the request for an instance the flag and the unit of each option. The web page builds its form
-// from this document.
+// describeOptions annotates each option in the instance requests with its command-line flag and its unit. The web UI
+// builds its form from these annotations.
 func describeOptions(schemas huma.Registry) {
 	for _, layer := range []any{&model.CreateInstanceRequest{}, &model.RestartRequest{}, &model.ResourceRequest{}} {
 		s := schemas.Schema(reflect.TypeOf(layer).Elem(), false, "")
@@ -106,8 +110,8 @@ func describeOptions(schemas huma.Registry) {
 	}
 }
 
-// describeLimits adds to the requests the title and the flag of each limit, and removes limits that a request can't
-// change. The web page builds its forms from this document.
+// describeLimits annotates each limit in a request with its title and command-line flag, and removes the limits that
+// the request can't change. The web UI builds its forms from these annotations.
 func describeLimits(schemas huma.Registry) {
 	for _, request := range []struct {
 		body reflect.Type
@@ -137,10 +141,12 @@ func describeLimits(schemas huma.Registry) {
 		}
 		s.PrecomputeMessages()
 	}
-	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true // see CeilingChanges.UnmarshalJSON
+
+	// A client can send null to remove all ceilings.
+	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true
 }
 
-// describeInstanceUpdate marks the fields of an instance whose change has no effect on an active run.
+// describeInstanceUpdate documents which fields of an instance can be changed without affecting its active run.
 func describeInstanceUpdate(schemas huma.Registry) {
 	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {

@@ -11,17 +11,16 @@ import (
 	"berth/api/openapi"
 )
 
-// pageCacheBytes limits the size of all cached pages.
+// pageCacheBytes limits the total size of the cached pages.
 const pageCacheBytes = 16 << 20
 
 // pageCache keeps the encoded first pages of lists until the state changes. Clients read lists much more often than the
 // lists change. Later pages aren't cached, because a client can invent any number of long cursors.
 type pageCache struct {
 	mu    sync.Mutex
-	index uint64 // log index of the state
+	index uint64 // Raft log index of the state that the pages came from
 	pages map[pageKey]any
-
-	size int // of all pages, in bytes
+	size  int // total bytes in pages
 }
 
 // pageKey contains everything besides the state that a page depends on.
@@ -29,8 +28,8 @@ type pageKey struct {
 	list   string
 	limit  int
 	caller access.Principal
-	chosen string // id of the workspace that the URL names with /w/WORKSPACE
-	second int64  // Unix time; sums of money grow without a change of the state
+	chosen string // View.Chosen
+	second int64  // Unix time, because costs keep growing even when the state doesn't change
 }
 
 func (p *pageCache) get(index uint64, id pageKey) any {
@@ -60,7 +59,8 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 	p.size += size
 }
 
-// PaginateCached is Paginate for a list that depends only on the state, the caller, the paging and the present second.
+// PaginateCached is like Paginate, but caches the first page. The list must depend only on the state, the caller, the
+// paging options and the current second.
 func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
 	if in.Cursor != "" {

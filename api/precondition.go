@@ -14,22 +14,21 @@ import (
 	"berth/state"
 )
 
-// The ETag of an object is its modify index: the index of the Raft log entry that has changed the object last. For a
-// change, this file only parses If-Match and If-None-Match. The state compares them when it applies the command.
+// An object's ETag is its modify index: the index of the Raft log entry that last changed it. For write requests, this
+// file only parses If-Match and If-None-Match. The state checks them when it applies the command.
 
 const (
 	ifMatch     = "If-Match"
 	ifNoneMatch = "If-None-Match"
-	// maxETags limits the list in a header, which becomes a part of a log entry.
+	// maxETags limits the number of ETags in a header, because they end up in a log entry.
 	maxETags = 64
 )
 
-// Conditional adds support for If-Match and If-None-Match to an operation. The only effect of the operation must be one
-// command, and the state must be able to check a state.Precondition for that command. All other operations that change
-// something refuse these headers.
+// Conditional adds If-Match and If-None-Match support to an operation. The operation's only effect must be a single
+// command for which the state can check a state.Precondition. All other write operations reject these headers.
 func Conditional(op *huma.Operation) {
-	op.Parameters = append(op.Parameters,
-		headerParameter(ifMatch, "apply the request only if the object has one of these ETags (* matches any); otherwise return 412"))
+	op.Parameters = append(op.Parameters, headerParameter(ifMatch,
+		"apply the request only if the object has one of these ETags (* matches any); otherwise return 412"))
 	if op.Method == http.MethodPut {
 		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch, "set to * to apply the request only if the object doesn't exist; otherwise return 412"))
 	}
@@ -39,7 +38,8 @@ func headerParameter(name, description string) *huma.Param {
 	return &huma.Param{Name: name, In: "header", Description: description, Schema: &huma.Schema{Type: huma.TypeString}}
 }
 
-// withPrecondition returns a handler that stores the precondition of a request for View.Propose, or refuses the request.
+// withPrecondition wraps a write handler so that it saves the request's precondition for View.Propose. If the operation
+// isn't Conditional, requests with a precondition are rejected instead.
 func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
 	if op.Method == http.MethodGet {
 		return handle
@@ -61,7 +61,7 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 		case isConditional:
 			req.precondition = &state.Precondition{Match: match, NoneMatch: noneMatch}
 		case noneMatch == nil && match.Any && req.Method != http.MethodPut:
-			// Only PUT creates the object of its path. Other methods fail for a missing object, as If-Match: * demands.
+			// "If-Match: *" only requires that the object exists. Every method but PUT already fails if it doesn't.
 		default:
 			return nil, model.Errorf(model.CodeVersionMismatch,
 				"%s %s doesn't support conditional requests", req.Method, req.Path).
@@ -71,8 +71,8 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 	}
 }
 
-// checkRead checks If-Match of a request that reads an object with this modify index. If-None-Match has no effect on
-// reads: responses contain values that change without the index, such as costs.
+// checkRead checks a read request's If-Match header against the object's modify index. If-None-Match is ignored on
+// reads, because responses contain values, such as costs, that change while the index stays the same.
 func (req *Request) checkRead(index uint64) error {
 	if !req.isReading() {
 		return nil
@@ -85,15 +85,15 @@ func (req *Request) checkRead(index uint64) error {
 }
 
 var (
-	// firstETag matches the first item of a list of ETags. The quotes may be missing around a number, because a shell
-	// removes quotes easily.
+	// firstETag matches the first item in a list of ETags. A number doesn't have to be quoted, because quotes are
+	// easily lost in a shell.
 	firstETag = regexp.MustCompile(`^(?:(?:[Ww]/)?"([^"]*)"|(\d+))[ \t]*(?:,[ \t,]*|$)`)
-	// ownETag matches the text of an ETag of this API. Proxies that compress a response add a suffix such as -gzip.
+	// ownETag matches an ETag issued by this API. Proxies that compress a response add a suffix such as -gzip.
 	ownETag = regexp.MustCompile(`^(\d+)(?:[-;]+[a-z]+)*$`)
 )
 
-// parseETags returns the modify indexes in a header, or nil if the header is absent. A weak ETag counts like a strong
-// ETag, because proxies that compress a response make its ETag weak. An ETag of another form matches no object.
+// parseETags returns the modify indexes in a header, or nil if the header is absent. Weak ETags are treated as strong,
+// because proxies that compress a response make its ETag weak. An ETag that this API didn't issue matches no object.
 func parseETags(h http.Header, name string) (*state.IndexSet, error) {
 	lines := h.Values(name)
 	if lines == nil {

@@ -17,7 +17,7 @@ import (
 	"berth/model"
 )
 
-// Problem is the body of every error response (RFC 9457). Clients should decide by the code.
+// Problem is the body of every error response (RFC 9457). Clients should use Code to tell errors apart.
 type Problem struct {
 	Type      string            `json:"type" doc:"always about:blank; use code to identify the error"`
 	Title     string            `json:"title"`
@@ -44,8 +44,7 @@ type Unknown struct {
 
 const problemType = "application/problem+json"
 
-// statusOf returns the HTTP status of a code in the native API. Dialects (the APIs of other products) start from this
-// status and may change it.
+// statusOf returns the native API's HTTP status for an error code. Dialects start from this status and may override it.
 func statusOf(code model.Code) int {
 	switch code {
 	case model.CodeInvalid, model.CodeIdempotencyKeyReused, model.CodeCostTooHigh:
@@ -68,7 +67,8 @@ func statusOf(code model.Code) int {
 		return http.StatusConflict
 	}
 
-	if code.IsAdmission() || code.IsImpossible() { // the request itself is valid: it could succeed later, or in another cluster
+	// In these cases the request itself is valid. It could succeed later, or on another cluster.
+	if code.IsAdmission() || code.IsImpossible() {
 		return http.StatusConflict
 	}
 	return http.StatusInternalServerError
@@ -129,7 +129,7 @@ type errorBody interface {
 	huma.ContentTypeFilter
 }
 
-// errorBodyOf returns an error in the format of the request's API.
+// errorBodyOf converts err to the error format of the API that the request was sent to.
 func errorBodyOf(ctx context.Context, err error) errorBody {
 	p := ProblemOf(err)
 	req := RequestOf(ctx)
@@ -154,9 +154,9 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 	return r
 }
 
-// nameFieldsForPeople replaces the path of an invalid field at the beginning of the detail, such as resources.cpu_milli,
-// by words. Programs find the path in Fields. Of the violations of the OpenAPI schema, only a number out of range is
-// reworded. Only programs cause the other violations, so these keep the path.
+// nameFieldsForPeople replaces a field path at the start of Detail, such as resources.cpu_milli, with plain words.
+// Programs can still find the path in Fields. The only schema violation that's reworded is a number out of range. The
+// others keep the path, since only programs cause them.
 func (p *Problem) nameFieldsForPeople() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")
@@ -164,7 +164,8 @@ func (p *Problem) nameFieldsForPeople() {
 			continue
 		}
 
-		if len(p.Details) == 0 { // no violation of the schema
+		// The error didn't come from schema validation.
+		if len(p.Details) == 0 {
 			p.Detail = words.Field(field) + ": " + rule
 			p.Cause = strings.Replace(p.Cause, field, words.Field(field), 1)
 		} else if sign, bound, value, ok := parseRangeError(p.Details[0]); ok && len(p.Fields) == 1 {
@@ -174,7 +175,7 @@ func (p *Problem) nameFieldsForPeople() {
 	}
 }
 
-// WriteError responds to a request that no operation of huma handles.
+// WriteError sends an error response from a handler that doesn't go through huma.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	e := errorBodyOf(r.Context(), err)
 	maps.Copy(w.Header(), e.GetHeaders())

@@ -7,15 +7,15 @@ import (
 	"berth/state"
 )
 
-// NewRequestCaller returns the caller for a command of the state, with a new request id.
+// NewRequestCaller returns the state.Caller to propose a command as, with a new request ID.
 func (v *View) NewRequestCaller() state.Caller {
 	by := v.Caller.StateCaller()
 	by.RequestID = NewID()
 	return by
 }
 
-// Propose applies a command through Raft in the caller's name, and then refreshes the view, so that the view contains
-// the change. If the state refuses the command, the error is a *model.Error.
+// Propose applies a command through Raft on behalf of the caller, and then refreshes the view so that it includes the
+// change. If the state rejects the command, the error is a *model.Error.
 func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	return v.propose(ctx, cmd, RequestOf(ctx).IdempotencyKey)
 }
@@ -31,9 +31,8 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 	return res, err
 }
 
-// ReplayedResult returns the result of an earlier request with the same Idempotency-Key, or nil
-// when there was none. Handlers return that result without further look-ups, since the objects
-// may have been deleted meanwhile.
+// ReplayedResult returns the result of an earlier request with the same Idempotency-Key, or nil if there was none.
+// Handlers should return that result without looking anything up, since the objects may have been deleted since.
 func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	idem := RequestOf(ctx).IdempotencyKey
 	if idem == nil {
@@ -50,10 +49,11 @@ func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	return &res, nil
 }
 
-// ProposeDeletion proposes the command that deletes an object. findErr is the error from the look-up of the object.
-// findErr is ignored if an earlier request with the same Idempotency-Key has deleted the object. The look-up must come
-// before this call: if the object is missing, the look-up refreshes the view, and only the refreshed view is sure to have
-// the result of the earlier request.
+// ProposeDeletion proposes a command that deletes an object. findErr is the error from looking the object up, which is
+// ignored if an earlier request with the same Idempotency-Key already deleted it.
+//
+// Look the object up before calling ProposeDeletion. A failed lookup syncs the view with the leader, and only then is
+// the view sure to include the earlier request's result.
 func (v *View) ProposeDeletion(ctx context.Context, findErr error, command func() state.Command) error {
 	if earlier, err := v.ReplayedResult(ctx); earlier != nil || err != nil {
 		return err

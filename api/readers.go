@@ -13,20 +13,22 @@ import (
 	"berth/state"
 )
 
-// A reader is a member who reads the log, the metrics and the results of a colleague's instance (state/auth_readers.go).
+// A reader is a workspace member who has been allowed to read the logs, metrics and results of a colleague's instance.
+// The rules are in state/auth_readers.go.
 
-// CheckReader is CheckOwner for sweep values, metrics and results, which the owner can open to the workspace.
+// CheckReader is like CheckOwner, but also accepts readers. It's for sweep values, metrics and results, which the owner
+// can share with the workspace.
 func (v *View) CheckReader(x model.Owned) error {
 	return cmp.Or(v.Caller.CheckContents(), v.View.CheckReader(v.Caller.StateCaller(), x))
 }
 
-// CheckLogReader is CheckReader for the log of an instance.
+// CheckLogReader is like CheckReader, for an instance's logs.
 func (v *View) CheckLogReader(inst *model.Instance) error {
 	return cmp.Or(v.Caller.CheckContents(), v.View.CheckLogReader(v.Caller.StateCaller(), inst))
 }
 
-// StreamOutput is Stream for results (BinaryType) or a log, after CheckReader or CheckLogReader. The stream of a reader ends
-// when the owner takes the permission back. It needs no audit record, because the owner has invited the reader.
+// StreamOutput is like Stream, for results (if contentType is BinaryType) or logs. Call CheckReader or CheckLogReader
+// first. A reader's stream ends when the owner stops sharing. It isn't audited, because the owner invited the reader.
 func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType, objectID string,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	isLog := contentType != BinaryType
@@ -48,10 +50,11 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 		return x != nil && now.CheckReader(caller.StateCaller(), x) == nil
 	}, state.TopicInstances, state.TopicVolumes)
 	defer cancel()
+
 	return v.stream(ctx, raw, contentType, isLog, write)
 }
 
-// findOutputOwner returns the instance or the volume with an id, or nil.
+// findOutputOwner returns the instance or volume with the given ID, or nil.
 func findOutputOwner(v state.View, id string) model.Owned {
 	if inst := state.InstanceOrTask(v, id); inst != nil {
 		return inst
@@ -62,8 +65,8 @@ func findOutputOwner(v state.View, id string) model.Owned {
 	return nil
 }
 
-// The streams that all readers together may have of one object on one server. A node allows 64 readers of a log and 32
-// copies of results for each run, so the owner always finds room.
+// Limits on the number of streams that all readers combined can have open, per object and server. A node allows 64 log
+// streams and 32 result downloads per run, so readers can't lock the owner out.
 const (
 	maxReaderLogs    = 12
 	maxReaderResults = 3
@@ -74,13 +77,13 @@ type readerStream struct {
 	isLog  bool
 }
 
-// readerStreams counts the open streams of readers. The zero value is ready.
+// readerStreams counts the streams that readers have open. The zero value is ready to use.
 type readerStreams struct {
 	mu     sync.Mutex
 	counts map[readerStream]int
 }
 
-// open counts a stream until end is called.
+// open counts a stream until release is called. It fails if the limit has been reached.
 func (r *readerStreams) open(s readerStream) (end func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,9 +8,9 @@ import (
 	"berth/model"
 )
 
-// RefuseChanges returns an error if the body of a request differs from the current object in one of the named read-only
-// properties. The server ignores other read-only properties, but a user who edits a named property expects a change.
-// advice tells the user how to make the change.
+// RefuseChanges returns an error if the request body tries to change any of the named read-only properties of current.
+// Read-only properties are normally ignored, so name the ones that a user might edit and expect to take effect. advice
+// tells the user how to make the change instead.
 func RefuseChanges(ctx context.Context, current any, advice string, names ...string) error {
 	text, err := json.Marshal(current)
 	if err != nil {

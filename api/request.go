@@ -9,30 +9,33 @@ import (
 	"berth/state"
 )
 
-// Request is the information about an HTTP request in its context.
+// Request describes an HTTP request. It's stored in the request's context.
 type Request struct {
-	Version                string // of this berthd
-	ID                     string // the client's X-Request-Id, or a new id
-	Method                 string
-	Path                   string   // as sent, with escapes
-	Dialect                *Dialect // nil: native API
+	Version string // berthd's version
+	ID      string // the client's X-Request-Id, or a generated ID
+	Method  string
+	Path    string // still escaped, as the client sent it
+	// Dialect is the API that the request was sent to, or nil for the native API.
+	Dialect                *Dialect
 	Header, ResponseHeader http.Header
-	IdempotencyKey         *state.IdempotencyKey // nil: the request has none, or a streamed body
-	Body                   []byte                // nil: the handler reads the body
-	IsFromBrowser          bool
+	// IdempotencyKey is nil if the request has no Idempotency-Key header, or if its body is streamed.
+	IdempotencyKey *state.IdempotencyKey
+	// Body is nil if the handler reads the body itself.
+	Body          []byte
+	IsFromBrowser bool
 
-	precondition *state.Precondition // nil: none
-	idempotency  *idempotency        // nil: the request has no Idempotency-Key
+	precondition *state.Precondition // set only for conditional requests
+	idempotency  *idempotency        // set only for requests with an Idempotency-Key
 }
 
 type requestKey struct{}
 
-// WithRequest adds the information about a request to its context.
+// WithRequest returns a context that carries r.
 func WithRequest(ctx context.Context, r *Request) context.Context {
 	return context.WithValue(ctx, requestKey{}, r)
 }
 
-// RequestOf returns the information that WithRequest has added, and never nil.
+// RequestOf returns the Request that ctx carries, or an empty one if there is none.
 func RequestOf(ctx context.Context) *Request {
 	if r, ok := ctx.Value(requestKey{}).(*Request); ok {
 		return r

@@ -16,35 +16,36 @@ import (
 	"berth/model"
 )
 
-// Router registers the operations of berth's own (native) API, or of a dialect: the API of another product that berth
-// also serves. huma is the HTTP framework.
+// Router registers operations with huma, the HTTP framework. It builds either berth's native API or a Dialect.
 type Router struct {
 	huma.API
 	routes   *Routes
-	basePath string // of the native API
+	basePath string // BasePath for the native API, empty for a dialect
 }
 
 func newRouter(title string, configure func(*huma.Config)) *Router {
 	c := huma.DefaultConfig(title, "") // Serve sets the version
 
-	// Responses have no $schema field, there is no documentation page that loads scripts from
-	// other hosts, and serveOpenAPI serves the document.
+	// Turn off huma's extras: the $schema field in responses, the documentation page (which loads third-party scripts),
+	// and its own route for the OpenAPI document (which serveOpenAPI serves instead).
 	c.CreateHooks = nil
 	c.SchemasPath = ""
 	c.DocsPath = ""
 	c.OpenAPIPath = ""
+
 	c.FieldsOptionalByDefault = true
 	c.Formats = formats
 	c.Transformers = []huma.Transformer{transformError}
 	configure(&c)
 	aliasOptionalTypes(c.Components.Schemas)
+
 	routes := &Routes{streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
 	r := &Router{API: humago.New(&routes.handlers, c), routes: routes}
 	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
 	return r
 }
 
-// ReadOptions selects how current a response must be.
+// ReadOptions selects how up to date a response must be.
 type ReadOptions struct {
 	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"read consistency: 'consistent' makes the leader confirm its leadership first; 'stale' lets any server respond and report the age of its state"`
 }
@@ -57,7 +58,7 @@ type Scope struct {
 	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace ID or slug, used if the workspace parameter is omitted (default: the default workspace)"`
 }
 
-// Ref returns the id or slug of the workspace; empty: the request names none.
+// Ref returns the workspace's ID or slug, or "" if the request doesn't name one.
 func (s *Scope) Ref() string { return cmp.Or(s.Workspace, s.WorkspaceHeader) }
 
 // Meta contains the headers that describe the state behind a response.
@@ -98,13 +99,14 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 	}, options...)
 }
 
-// AddRoute registers an operation. The pattern has the method and the path below the router's base path, such as "GET
-// /nodes/{id}". O is huma's output struct; a nil *O means a response without content. A path that ends in a slash is
-// also served without the slash.
+// AddRoute registers an operation. The pattern is a method and a path relative to the router's base path, such as
+// "GET /nodes/{id}". A path that ends in a slash is also served without the slash. O is huma's output struct, and the
+// handler returns a nil *O for an empty response.
 func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(context.Context, *View, *I) (*O, error),
 	options ...func(*huma.Operation)) {
 	op := r.newOperation(pattern, id, summary, options)
-	// Contents are data such as logs and files. Callers who may read only metadata are refused there.
+
+	// Routes that return contents, such as logs and files, are closed to callers who can only read metadata.
 	if returnsContents[I](&op) {
 		handle = requireContents(handle)
 	}
@@ -156,10 +158,11 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 	return op
 }
 
-// withView returns a handler for huma, which refuses unknown callers and gives handle the view of the caller.
+// withView adapts handle to huma. The resulting handler rejects unauthenticated callers, and passes the caller's view
+// to handle.
 func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *I) (*O, error) {
-	// huma doesn't fill embedded structs with unexported names. An unfilled workspace field
-	// would silently select the default workspace.
+	// huma doesn't populate unexported embedded structs. Catch that at startup, because an empty workspace field would
+	// silently select the default workspace.
 	for f := range reflect.TypeFor[I]().Fields() {
 		if f.Anonymous && !f.IsExported() {
 			panic(fmt.Sprintf("api: %s embeds %s, which must be exported to be populated", reflect.TypeFor[I](), f.Name))
@@ -188,16 +191,16 @@ func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) fun
 // ReturnCreated makes an operation respond with status 201.
 func ReturnCreated(op *huma.Operation) { op.DefaultStatus = http.StatusCreated }
 
-// ignoreAccept is a middleware of huma that removes the header Accept. Each operation has one media type, but huma would
-// answer "Accept: json" with "Content-Type: json".
+// ignoreAccept is huma middleware that removes the Accept header. Each operation has only one media type, and huma
+// would otherwise answer "Accept: json" with "Content-Type: json".
 func ignoreAccept(ctx huma.Context, next func(huma.Context)) {
 	r, _ := humago.Unwrap(ctx)
 	r.Header.Del("Accept")
 	next(ctx)
 }
 
-// normalizeQueryTimes is a middleware of huma. It rewrites the query parameters with the format date-time from the
-// forms of model.ParseTime to RFC 3339, before huma validates the parameters.
+// normalizeQueryTimes is huma middleware that lets date-time query parameters use any format that model.ParseTime
+// accepts. It rewrites them as RFC 3339 before huma validates them.
 func normalizeQueryTimes(ctx huma.Context, next func(huma.Context)) {
 	for _, p := range ctx.Operation().Parameters {
 		if p.In != "query" || p.Schema == nil || p.Schema.Format != "date-time" {

@@ -8,8 +8,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Routes are the handlers and the OpenAPI document of the native API or of a dialect. They take tens of milliseconds to
-// build and belong to no Service, so all servers in a process share them. Handlers must keep their state in the Service.
+// Routes holds the handlers and the OpenAPI document for the native API or a dialect. They take tens of milliseconds to
+// build, so all servers in a process share them. Handlers must therefore keep their state in the Service.
 type Routes struct {
 	handlers                          handlerList
 	streamedBodies, streamedResponses map[string]bool // as in Service
@@ -43,7 +43,9 @@ func (s *Service) Serve(mux *http.ServeMux, routes *Routes) {
 
 	maps.Copy(s.streamedBodies, routes.streamedBodies)
 	maps.Copy(s.streamedResponses, routes.streamedResponses)
+
 	serveOpenAPI(mux, routes.documentPath, func() *huma.OpenAPI {
+		// The document is shared with other servers, so set the version on a copy.
 		doc := *routes.document()
 		doc.Info = new(*doc.Info)
 		doc.Info.Version = s.Version

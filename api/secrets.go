@@ -10,9 +10,9 @@ import (
 	"berth/model/redact"
 )
 
-// PrivateValues returns the values that berth keeps from other people, by the names of their secrets: the present and
-// earlier values of all secrets of a user, the secret variables of an instance, and the credentials in its environment. The
-// workspace's shared secrets aren't private, because every member can use them.
+// PrivateValues returns the values that must be hidden from other users, keyed by secret name. These are the current
+// and previous values of the user's secrets, plus an instance's secret variables and any credentials in its
+// environment. The workspace's shared secrets aren't included, because every member can use them.
 func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret, env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
 	for s := range v.Secrets(workspace, user) {
@@ -20,7 +20,6 @@ func (v *View) PrivateValues(workspace, user string, variables map[string]model.
 			sealed[s.Name] = append([]model.SealedSecret{s.Value}, s.Earlier...)
 		}
 	}
-
 	for name, value := range variables {
 		sealed[name] = append(sealed[name], value)
 	}
@@ -51,7 +50,7 @@ func DescribeFindings(findings []secretscan.Finding) string {
 	return words.Sanitize(strings.Join(phrases, ", "))
 }
 
-// SearchError explains that something isn't given away because the search for secrets has failed.
+// SearchError returns the error for when what can't be shared because scanning it for secrets failed with err.
 func SearchError(what string, err error) error {
 	return model.Errorf(model.CodeConflict, "can't check %s for secrets: %s", what, model.ErrorOf(err).Message).
 		Advise("To skip the check, add --allow-secrets")

@@ -14,27 +14,26 @@ import (
 	"berth/state"
 )
 
-// Service is shared by the handlers of berth's own API and of the dialects, the APIs of other products that berth also
-// serves. It reads the state as a caller may see it, and proposes changes in the caller's name.
+// Service is shared by the handlers of the native API and the dialects. It gives each request a View of the state, and
+// proposes changes on the caller's behalf.
 type Service struct {
 	Config
 	Gate *access.Gate // authenticates callers and limits their requests
-	// Shutdown ends when a server shuts down, and with it all long polls and streams.
+	// Shutdown is canceled when the server shuts down, which ends all long polls and streams.
 	Shutdown      context.Context
 	StartShutdown context.CancelFunc
-	Streams       sync.WaitGroup // websockets, for which http.Server.Shutdown doesn't wait
+	Streams       sync.WaitGroup // tracks WebSockets, which http.Server.Shutdown doesn't wait for
 	Tags          TagCache
 
-	pageCache      pageCache
-	latestForecast atomic.Pointer[forecastInput]
-	slots          sync.Map // name → chan struct{}; see Acquire
-	readerStreams  readerStreams
-	streamedBodies map[string]bool // patterns of routes whose handlers read the body themselves
-	// streamedResponses has the patterns of routes whose handlers write the response themselves.
-	streamedResponses map[string]bool
+	pageCache         pageCache
+	latestForecast    atomic.Pointer[forecastInput]
+	slots             sync.Map // Acquire's semaphores (chan struct{}), keyed by name
+	readerStreams     readerStreams
+	streamedBodies    map[string]bool // route patterns whose handlers read the body themselves
+	streamedResponses map[string]bool // route patterns whose handlers write the response themselves
 }
 
-// NewService returns a service without a Gate, which the caller adds.
+// NewService returns a new Service. The caller must set its Gate.
 func NewService(c Config) (*Service, error) {
 	isWorker := c.WorkerStatus != nil && c.ServerTransport != nil
 	if (c.Cluster == nil && !isWorker) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
@@ -51,7 +50,6 @@ func NewService(c Config) (*Service, error) {
 	if s.Sender == nil {
 		s.Sender = func() *send.Sender { return &send.Sender{} }
 	}
-
 	if s.Now == nil {
 		s.Now = time.Now
 	}
@@ -63,13 +61,14 @@ func NewService(c Config) (*Service, error) {
 	return s, nil
 }
 
-// IsStreamed reports whether the handler of a route reads the request's body itself. The pattern is that of http.ServeMux.
+// IsStreamed reports whether the handler for an http.ServeMux pattern reads the request body itself.
 func (s *Service) IsStreamed(pattern string) bool { return s.streamedBodies[pattern] }
 
-// HasStreamedResponse reports whether the handler of a route writes the response itself. The pattern is that of http.ServeMux.
+// HasStreamedResponse reports whether the handler for an http.ServeMux pattern writes the response itself.
 func (s *Service) HasStreamedResponse(pattern string) bool { return s.streamedResponses[pattern] }
 
-// Acquire waits until fewer than limit requests hold the semaphore with a name. release must be called at the end of the work.
+// Acquire waits until fewer than limit requests hold the named semaphore, and then takes it. The caller must call
+// release when it's done.
 func (s *Service) Acquire(ctx context.Context, name string, limit int) (release func(), err error) {
 	stored, _ := s.slots.LoadOrStore(name, make(chan struct{}, limit))
 	slots := stored.(chan struct{})

@@ -36,10 +36,10 @@ func (raw *RawConnection) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-// HTTP returns the connection for a handler of net/http.
+// HTTP returns the underlying response writer and request.
 func (raw *RawConnection) HTTP() (http.ResponseWriter, *http.Request) { return raw.w, raw.r }
 
-// Answered returns an empty response for huma, after the handler has written the real response itself.
+// Answered returns an empty response to give to huma when the handler has already written the real one.
 func Answered() *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(huma.Context) {}}
 }
@@ -50,13 +50,15 @@ const headerDelay = 200 * time.Millisecond
 // shutdownWriteTimeout limits writes to slow clients during shutdown.
 const shutdownWriteTimeout = 2 * time.Second
 
-// Stream answers a request with the output of write. objectID is the id of the instance or volume
-// whose contents are sent; empty: none. A slow client, such as a pager, has no deadline. The context of write ends when the
-// client disconnects or the server shuts down. With mayBeSilent, the header is sent after headerDelay
-// even without output.
+// Stream responds to a request with the output of write. objectID identifies the instance or volume whose contents are
+// being sent, and may be empty if there is none. If mayBeSilent is set, the header is sent after headerDelay even if
+// there's no output yet.
+//
+// There's no write deadline, so the client can be slow, like a pager. The context passed to write is canceled when the
+// client disconnects or the server shuts down.
 func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
-	// Enter writes an audit record if the object belongs to another user. entrance is the kind of access in that record.
+	// If the object belongs to another user, Enter audits the access and records it as this kind.
 	entrance := state.EnterForLogs
 	if contentType == BinaryType {
 		entrance = state.EnterToRead
@@ -70,7 +72,7 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 	return v.stream(ctx, raw, contentType, mayBeSilent, write)
 }
 
-// stream is Stream after the check of the caller.
+// stream does the work of Stream once the caller has been checked.
 func (v *View) stream(ctx context.Context, raw *RawConnection, contentType string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	response := &stream.Response{Writer: raw.w, ContentType: contentType}
@@ -90,8 +92,8 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 	}
 
 	if err != nil && !readsTrailers(ctx) {
-		// The error is in an HTTP trailer, and a client that doesn't see it would take a partial response for a complete
-		// one. The panic breaks the connection, which every client reports as a failure.
+		// The error is in an HTTP trailer, and a client that doesn't see it would mistake a partial response for a
+		// complete one. The panic breaks the connection, which every client reports as a failure.
 		if !errors.Is(err, context.Canceled) && !errors.Is(err, access.ErrShutdown) {
 			v.Log.Info("response stream failed", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}
@@ -110,14 +112,14 @@ func readsTrailers(ctx context.Context) bool {
 	return strings.Contains(strings.ToLower(request.Header.Get("TE")), "trailers")
 }
 
-// ReturnStream describes a streamed response.
+// ReturnStream is a route option that documents a streamed response.
 func ReturnStream(kind string, schema *huma.Schema) func(*huma.Operation) {
 	const description = "streamed response; an error after the first byte breaks the connection. " +
 		"If you send TE: trailers, the X-Berth-Error trailer contains the error instead, as a quoted JSON object with code and message"
 	return ReturnContent(description, kind, schema)
 }
 
-// ReturnContent describes a response that the handler writes itself.
+// ReturnContent is a route option that documents a response that the handler writes itself.
 func ReturnContent(description, kind string, schema *huma.Schema) func(*huma.Operation) {
 	return func(op *huma.Operation) {
 		op.Responses["200"] = &huma.Response{Description: description, Content: map[string]*huma.MediaType{kind: {Schema: schema}}}
@@ -130,7 +132,7 @@ func SchemaOf[T any](r *Router) *huma.Schema {
 	return r.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
 }
 
-// JSONLines returns the schema of a text that has one T per line, as JSON.
+// JSONLines returns the schema for newline-delimited JSON with one T per line.
 func JSONLines[T any](r *Router) *huma.Schema {
 	return &huma.Schema{
 		Type:       huma.TypeString,
@@ -138,5 +140,5 @@ func JSONLines[T any](r *Router) *huma.Schema {
 	}
 }
 
-// Binary returns the schema of data that isn't JSON.
+// Binary returns the schema for raw binary data.
 func Binary() *huma.Schema { return &huma.Schema{Type: "string", Format: "binary"} }

@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	// tagLifetime is the least time between two lookups of a tag that only reads have caused.
+	// tagLifetime is the minimum time between registry lookups of a tag on behalf of read requests.
 	tagLifetime = 5 * time.Minute
 	maxTags     = 10_000
 )
 
-// TagCache remembers what registries have last said about image tags, so that reads needn't wait for a registry. It
-// never decides which image runs. The zero value is ready, and safe for concurrent use.
+// TagCache remembers the last digest that a registry returned for each image tag, so that reads don't have to wait for
+// the registry. It never decides which image runs. The zero value is ready to use, and it's safe for concurrent use.
 type TagCache struct {
 	mu   sync.Mutex
 	tags map[string]cachedTag
@@ -23,18 +23,19 @@ type cachedTag struct {
 	checkedAt time.Time
 }
 
-// Put stores the answer of a registry.
+// Put stores the digest that a registry returned for reference.
 func (c *TagCache) Put(reference, digest string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.put(reference, digest)
 }
 
-// Get returns the last known digest, or "". If due is true, the caller should ask the registry; other callers aren't
-// told so for tagLifetime.
+// Get returns the last known digest for reference, or "". If due is true, the caller should ask the registry for a
+// fresh one. Only one caller per tagLifetime is told to do so.
 func (c *TagCache) Get(reference string) (digest string, due bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	tag := c.tags[reference]
 	if due = time.Since(tag.checkedAt) >= tagLifetime; due {
 		c.put(reference, tag.digest)

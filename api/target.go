@@ -6,8 +6,9 @@ import (
 	"berth/model"
 )
 
-// WithTarget returns a handler that finds the object of a request, and then calls handle with the object. The input of
-// handle embeds a target: a type with the parameters that name an object, and with a method that finds the object.
+// WithTarget returns a handler that looks up the object that a request refers to and passes it to handle. The input
+// type I must embed a target, such as WorkspaceTarget, which holds the parameters that name the object and has a Find
+// method.
 func WithTarget[T any, I interface{ Find(*View) (*T, error) }, O any](
 	handle func(context.Context, *View, *T, *I) (*O, error),
 ) func(context.Context, *View, *I) (*O, error) {
@@ -20,12 +21,12 @@ func WithTarget[T any, I interface{ Find(*View) (*T, error) }, O any](
 	}
 }
 
-// Target is an object in the path of a request.
+// Target is the path parameter that names an object.
 type Target struct {
 	ID string `path:"id" doc:"ID or name"`
 }
 
-// WorkspaceTarget is a workspace in the path of a request.
+// WorkspaceTarget is a Target that names a workspace.
 type WorkspaceTarget struct{ Target }
 
 // Find returns the workspace.

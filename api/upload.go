@@ -19,17 +19,17 @@ import (
 type Upload struct {
 	from       io.Reader
 	control    *http.ResponseController
-	HasMinRate bool          // minUploadRate applies
-	waited     time.Duration // for data of the client
-	received   int64         // bytes
+	HasMinRate bool          // whether to enforce minUploadRate
+	waited     time.Duration // total time spent waiting for the client
+	received   int64         // in bytes
 }
 
-// uploadIdleTimeout is the longest pause between two parts of an upload.
+// uploadIdleTimeout is how long an upload can go without any data.
 const uploadIdleTimeout = resume.MaxOutage
 
-// minUploadRate is the smallest average rate in bytes per second at which a member of a workspace may send an image
-// archive, because a slow upload keeps other members from importing. The rate is checked after the first minute, and only
-// the time in which the server waits for the client counts.
+// minUploadRate is the lowest average rate, in bytes per second, at which a workspace member can upload an image
+// archive. It exists because a slow upload keeps other members from importing. Only time spent waiting for the client
+// counts, and the rate isn't enforced during the first minute.
 const minUploadRate = 64 << 10
 
 // Upload returns the streamed body of a request.
@@ -58,13 +58,13 @@ func (u *Upload) checkRate() error {
 	return nil
 }
 
-// Limits of DiscardRest.
+// Limits on how long and how much DiscardRest reads.
 const (
 	drainTime  = 10 * time.Second
 	drainBytes = 4 << 30
 )
 
-// DiscardRest reads the rest of the body before an early response. When a server closes a
+// DiscardRest makes a best effort to drain the body. Call it before responding early, because if the server closes a
 // connection with unread data, TCP may drop the response.
 func (u *Upload) DiscardRest() {
 	_ = u.control.SetReadDeadline(time.Now().Add(drainTime))
@@ -92,7 +92,8 @@ func (u *Upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TakeStream describes a streamed request body. The operation must read the body with RawConnection.Upload.
+// TakeStream is a route option that declares a streamed request body. The handler must read the body with
+// RawConnection.Upload.
 func TakeStream(description string) func(*huma.Operation) {
 	return func(op *huma.Operation) {
 		op.RequestBody = &huma.RequestBody{

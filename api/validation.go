@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// huma, the HTTP framework, validates each request against its schema, and reports a broken rule only as text. This
-// file reads these texts and turns them into a Problem.
+// huma, the HTTP framework, validates each request against its schema, but reports violations only as text. This file
+// parses those messages and turns them into a Problem.
 
 // transformError turns huma's own errors, such as failed validation, into the format of the request's API.
 func transformError(ctx huma.Context, _ string, body any) (any, error) {
@@ -22,6 +22,7 @@ func transformError(ctx huma.Context, _ string, body any) (any, error) {
 	if !ok {
 		return body, nil
 	}
+
 	e := errorBodyOf(ctx.Context(), problemOfHumaError(m))
 	ctx.SetHeader("Content-Type", e.ContentType(""))
 	if c, ok := ctx.(*errorContext); ok {
@@ -41,6 +42,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 
 	p := NewProblem(m.Status, code, m.Detail, map[string]string{})
 	p.Details = m.Errors
+
 	var sentences []string
 	var unknown Unknown
 	for _, e := range m.Errors {
@@ -53,6 +55,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 
 		p.Fields[field] = rule
 		sentences = append(sentences, field+": "+rule)
+
 		switch {
 		case isUnknownValue(e):
 			unknown.Fields = append(unknown.Fields, field)
@@ -71,25 +74,26 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	return p
 }
 
-// isUnknownValue reports whether huma rejected a value of an enum.
+// isUnknownValue reports whether huma rejected a value because it isn't in the field's enum.
 func isUnknownValue(e *huma.ErrorDetail) bool {
 	oneOf, _, _ := strings.Cut(validation.MsgExpectedOneOf, `"`)
 	return strings.HasPrefix(e.Message, oneOf)
 }
 
-// parseRangeError returns the parts of huma's error about an integer that is out of range. sign is '<' if bound is the
-// maximum, and '>' if it is the minimum.
+// parseRangeError parses huma's error for an integer that's out of range. sign is '<' if bound is the maximum, and '>'
+// if it's the minimum. ok is false for any other error.
 func parseRangeError(e *huma.ErrorDetail) (sign rune, bound, value int64, ok bool) {
 	var limit float64
 	number, isNumber := e.Value.(float64)
 	_, err := fmt.Sscanf(e.Message, "expected number %c= %g", &sign, &limit)
+
 	bound = int64(limit)
 	value = int64(number)
 	return sign, bound, value, err == nil && isNumber && float64(bound) == limit && float64(value) == number
 }
 
-// ruleText returns huma's message about a value. Only numbers are repeated in the message:
-// other values may be secrets.
+// ruleText returns a readable version of huma's message about an invalid value. It includes the value only if it's a
+// number, because other values may be secrets.
 func ruleText(e *huma.ErrorDetail) string {
 	value, isNumber := e.Value.(float64)
 	text, bound, _ := strings.Cut(e.Message, "= ")
@@ -106,8 +110,8 @@ func ruleText(e *huma.ErrorDetail) string {
 	return rule
 }
 
-// typeError matches the message of a *json.UnmarshalTypeError, which names types of Go. The submatches are
-// the JSON type, the value of some numbers, and the field.
+// typeError matches the message of a *json.UnmarshalTypeError, which mentions Go types that mean nothing to a client.
+// The submatches are the JSON type, the value (only for some numbers) and the field.
 var typeError = regexp.MustCompile(`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
 
 var jsonKinds = map[string]string{
@@ -118,8 +122,8 @@ var jsonKinds = map[string]string{
 	"object": "an object",
 }
 
-// splitTypeError returns the field and the rule of a message about a value of a wrong type. Other
-// messages are returned unchanged, without a field.
+// splitTypeError splits a message about a value of the wrong type into the field and the rule that it broke. It returns
+// any other message unchanged as the rule, with no field.
 func splitTypeError(message string) (field, rule string) {
 	m := typeError.FindStringSubmatch(message)
 	switch {

@@ -10,31 +10,32 @@ import (
 	"berth/model"
 )
 
-// WorkspacePrefix and the id or slug of a workspace may precede each path of all APIs, as in
-// /w/vision/v1/workspaces. The prefix chooses a workspace for clients that can't send the header X-Berth-Workspace.
-// Unlike the header, the prefix also hides the other workspaces. The prefix is no access control, because the caller can
-// leave it out.
+// WorkspacePrefix, followed by a workspace ID or slug, can precede any path in any API, as in /w/vision/v1/workspaces.
+// It chooses a workspace for clients that can't send the X-Berth-Workspace header. Unlike the header, it also hides all
+// other workspaces. It isn't access control, though, because the caller can simply leave it out.
 const WorkspacePrefix = "/w/"
 
 type addressedWorkspaceKey struct{}
 
-// WithAddressedWorkspace returns a context that stores ref, the id or slug after WorkspacePrefix in the path of a request.
+// WithAddressedWorkspace returns a context that carries ref, the ID or slug that follows WorkspacePrefix in the
+// request's path.
 func WithAddressedWorkspace(ctx context.Context, ref string) context.Context {
 	return context.WithValue(ctx, addressedWorkspaceKey{}, ref)
 }
 
-// addressedWorkspace returns the ref of WithAddressedWorkspace; empty: none.
+// addressedWorkspace returns the ref stored by WithAddressedWorkspace, or "" if there is none.
 func addressedWorkspace(ctx context.Context) string {
 	ref, _ := ctx.Value(addressedWorkspaceKey{}).(string)
 	return ref
 }
 
-// chooseWorkspace sets v.Chosen if the address of the request names a workspace.
+// chooseWorkspace sets v.Chosen if the request's path names a workspace.
 func (v *View) chooseWorkspace(ctx context.Context) error {
 	ref := addressedWorkspace(ctx)
 	if ref == "" {
 		return nil
 	}
+
 	w, err := v.FindWorkspace(ref)
 	if err == nil {
 		v.Chosen = w.ID
@@ -42,8 +43,7 @@ func (v *View) chooseWorkspace(ctx context.Context) error {
 	return err
 }
 
-// WorkspaceChoice selects the workspace of a request to a dialect (the API of another product that berth also serves)
-// whose paths have no workspace.
+// WorkspaceChoice selects the workspace for a request to a Dialect whose paths don't include one.
 type WorkspaceChoice struct {
 	Workspace string `header:"X-Berth-Workspace" doc:"berth workspace ID or slug; alternatively, prefix the path with /w/WORKSPACE"`
 }
@@ -51,7 +51,7 @@ type WorkspaceChoice struct {
 // Find returns the workspace for a request that needs exactly one workspace.
 func (c WorkspaceChoice) Find(v *View) (*model.Workspace, error) { return v.FindWorkspace(c.Workspace) }
 
-// FindAll returns the workspaces for a list: the chosen workspace, or all workspaces of the caller.
+// FindAll returns the workspaces for a list: the chosen workspace, or else every workspace that the caller can see.
 func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
 	if c.Workspace == "" {
 		return slices.Collect(v.VisibleWorkspaces()), nil
@@ -60,17 +60,20 @@ func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
 	return []*model.Workspace{w}, err
 }
 
-// implicitWorkspaces returns the candidates for a request that names no workspace: View.Chosen, or else the workspace of
-// the caller's credential, or else the default workspace, or else the caller's HomeWorkspaces. An unsolicited
-// membership never counts, or any workspace admin could break or redirect a user's scripts.
+// implicitWorkspaces returns the candidates for a request that doesn't name a workspace. It uses the first of these
+// that applies: View.Chosen, the workspace of the caller's credential, the default workspace, and the caller's
+// HomeWorkspaces. An unsolicited membership never counts, or any workspace admin could break or redirect a user's
+// scripts.
 func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	if id := cmp.Or(v.Chosen, v.Caller.Workspace); id != "" {
 		return v.appendIfVisible(nil, v.Workspace(id))
 	}
+
 	home := v.HomeWorkspaces(v.Caller.User)
 	if v.IsClusterAdmin() || slices.ContainsFunc(home, func(w *model.Workspace) bool { return w.IsDefault }) {
 		home = []*model.Workspace{v.DefaultWorkspace()}
 	}
+
 	for _, w := range home {
 		found = v.appendIfVisible(found, w)
 	}
@@ -86,11 +89,11 @@ func (v *View) appendIfVisible(all []*model.Workspace, w *model.Workspace) []*mo
 
 func (v *View) isVisible(w *model.Workspace) bool { return w.DeletedAt.IsZero() && v.CanSee(w.ID) }
 
-// maxNamedWorkspaces limits the workspaces in an error message.
+// maxNamedWorkspaces limits how many workspaces an error message lists.
 const maxNamedWorkspaces = 10
 
-// FindWorkspace finds a workspace by id or slug. An empty ref selects the workspace of implicitWorkspaces. If there
-// are several such workspaces, the error has CodeInvalid.
+// FindWorkspace finds a workspace by ID or slug. If ref is empty, it returns the caller's implicit workspace, or a
+// CodeInvalid error if the caller has to choose one.
 func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	w, err := Find(v, func() *model.Workspace { return v.VisibleWorkspace(ref) })
 	switch {
@@ -127,8 +130,8 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 		Advise("Choose one with -w %s, or in other clients, append %s%[1]s to the base URL", slugs[0], WorkspacePrefix)
 }
 
-// FindWorkspaceOfName returns the workspace in which to look up ref as a name, after no object of this kind had the id
-// ref. If the request could mean several workspaces, the error has CodeNotFound.
+// FindWorkspaceOfName returns the workspace in which to look up ref as a name, once looking it up as an ID has failed.
+// kind is the type of object, for the error message. If the workspace is ambiguous, the error has CodeNotFound.
 func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(workspaceRef)
 	if model.CodeOf(err) == model.CodeInvalid {
@@ -137,8 +140,8 @@ func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Works
 	return w, err
 }
 
-// VisibleWorkspace is FindWorkspace without errors: the result is nil for a workspace that is deleted or that the
-// caller may not see.
+// VisibleWorkspace is like FindWorkspace, but returns nil instead of an error, for example if the workspace is deleted
+// or the caller can't see it.
 func (v *View) VisibleWorkspace(ref string) *model.Workspace {
 	var found []*model.Workspace
 	if ref == "" {
@@ -146,13 +149,14 @@ func (v *View) VisibleWorkspace(ref string) *model.Workspace {
 	} else {
 		found = v.appendIfVisible(nil, cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref)))
 	}
+
 	if len(found) != 1 {
 		return nil
 	}
 	return found[0]
 }
 
-// VisibleWorkspaces returns the workspaces that the caller may see, in order of id.
+// VisibleWorkspaces returns the workspaces that the caller can see, sorted by ID.
 func (v *View) VisibleWorkspaces() iter.Seq[*model.Workspace] {
 	return Filter(v.Workspaces(""), v.isVisible)
 }
