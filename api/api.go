@@ -45,7 +45,8 @@ type Cluster interface {
 	// Servers returns the cluster's servers, as the leader sees them.
 	Servers(ctx context.Context) ([]model.Server, error)
 	// Invite creates a join token and lets other machines connect to this cluster.
-	Invite(ctx context.Context, propose state.SecretProposer, token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
+	Invite(ctx context.Context, propose state.SecretProposer,
+		token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
 }
 
 // ClusterStatus is what one server knows beyond the replicated state.
@@ -70,8 +71,9 @@ type Forecaster interface {
 	// Calling it again with the same view and time is fast.
 	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) iter.Seq[*model.QueueRow]
 	// QueueEntry returns the detailed queue entry for a pending run.
-	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
-	// LatestEnd returns the latest end of an active run; zero: unknown.
+	QueueEntry(view state.View, now time.Time, run *model.Run,
+		nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
+	// LatestEnd returns the time by which an active run will have finished, or the zero time if that's unknown.
 	LatestEnd(view state.View, run *model.Run) time.Time
 }
 
@@ -121,10 +123,12 @@ type Config struct {
 	Now func() time.Time // defaults to time.Now
 	// Dialects are the other products' APIs to serve alongside the native API.
 	Dialects []*Dialect
-	// Observe is called at the start of each request with the matching route (empty: none), and
-	// with whether the request is long-lived (a stream or a long poll). The returned function is
-	// called with the HTTP status at the end, or with 0 when the handler sent no status.
-	Observe func(route, method string, lasting bool) func(status int)
-	// ObserveServiceRequest is described in access.API. It may be nil.
+
+	// Observe is called at the start of each request. route is the matching route, or empty if none matches, and
+	// longLived is true for a stream or a long poll. The returned function is called at the end with the HTTP status,
+	// or with 0 if the handler didn't send one.
+	Observe func(route, method string, longLived bool) func(status int)
+	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may
+	// be nil.
 	ObserveServiceRequest func(result string, held time.Duration)
 }

@@ -27,14 +27,18 @@ func returnsContents[I any](op *huma.Operation) bool {
 	if marked, ok := op.Metadata[contentsKey].(bool); ok {
 		return marked
 	}
-	_, isRaw := any(new(I)).(interface {
+
+	type rawConnection interface {
 		HTTP() (http.ResponseWriter, *http.Request)
-	})
-	return isRaw
+	}
+	_, raw := any(new(I)).(rawConnection)
+	return raw
 }
 
 // requireContents wraps a handler so that it rejects callers who can only read metadata.
-func requireContents[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
+func requireContents[I, O any](
+	handle func(context.Context, *View, *I) (*O, error),
+) func(context.Context, *View, *I) (*O, error) {
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		if err := v.Caller.CheckContents(); err != nil {
 			return nil, err

@@ -69,7 +69,12 @@ func matchesPath(path, prefix string) bool {
 	}
 
 	rest, ok := strings.CutPrefix(path, prefix)
-	return ok && (rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
+	if !ok {
+		return false
+	}
+
+	// The prefix must end at a segment boundary.
+	return rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/")
 }
 
 // Routes returns the dialect's routes. The first call builds them.
@@ -83,9 +88,11 @@ func (d *Dialect) buildRoutes() *Routes {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
 		c.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", d.schemaName)
 	})
-
-	r.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) { next(&errorContext{humaContext: ctx}) })
+	r.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) {
+		next(&errorContext{humaContext: ctx})
+	})
 	r.OpenAPI().OnAddOperation = append(r.OpenAPI().OnAddOperation, d.describeError)
+
 	d.Register(r)
 
 	// Remove {$} from the documented paths. It's http.ServeMux syntax, which OpenAPI doesn't understand.
@@ -97,7 +104,8 @@ func (d *Dialect) buildRoutes() *Routes {
 		}
 	}
 
-	r.routes.documentPath, r.routes.document = d.DocumentPath(), r.OpenAPI
+	r.routes.documentPath = d.DocumentPath()
+	r.routes.document = r.OpenAPI
 	return r.routes
 }
 
@@ -110,8 +118,8 @@ func (d *Dialect) schemaName(t reflect.Type, hint string) string {
 	}
 
 	prefix := strings.ToUpper(d.Name[:1]) + d.Name[1:]
-	isOwn := t.Name() == "" || strings.HasSuffix(t.PkgPath(), "/"+d.Name)
-	if isOwn && !strings.Contains(name, prefix) && !slices.Contains(d.PlainSchemas, name) {
+	ownType := t.Name() == "" || strings.HasSuffix(t.PkgPath(), "/"+d.Name)
+	if ownType && !strings.Contains(name, prefix) && !slices.Contains(d.PlainSchemas, name) {
 		return prefix + name
 	}
 	return name
@@ -119,9 +127,12 @@ func (d *Dialect) schemaName(t reflect.Type, hint string) string {
 
 // describeError adds the dialect's error response to the OpenAPI description of an operation.
 func (d *Dialect) describeError(api *huma.OpenAPI, op *huma.Operation) {
-	r := d.ErrorResponse(NewProblem(http.StatusInternalServerError, model.CodeInternal, "", nil))
-	schema := api.Components.Schemas.Schema(reflect.TypeOf(r.Body), true, "Refusal")
-	op.Responses["default"] = &huma.Response{Description: "Refusal", Content: map[string]*huma.MediaType{r.ContentType(""): {Schema: schema}}}
+	example := d.ErrorResponse(NewProblem(http.StatusInternalServerError, model.CodeInternal, "", nil))
+	schema := api.Components.Schemas.Schema(reflect.TypeOf(example.Body), true, "Refusal")
+	op.Responses["default"] = &huma.Response{
+		Description: "Refusal",
+		Content:     map[string]*huma.MediaType{example.ContentType(""): {Schema: schema}},
+	}
 }
 
 // DocumentPath returns the path of the OpenAPI document.
@@ -129,17 +140,22 @@ func (d *Dialect) DocumentPath() string { return "/openapi/" + d.Name + ".json" 
 
 // withFieldNames returns a copy of p that uses the dialect's field names.
 func (d *Dialect) withFieldNames(p Problem) *Problem {
-	if d.FieldNames != nil {
-		fields := map[string]string{}
-		for field, rule := range p.Fields {
-			fields[d.FieldNames.Replace(field)] = rule
-			if p.Code == model.CodeDenied { // these errors name the field in words
-				p.Detail = strings.Replace(p.Detail, words.Field(field), field, 1)
-			}
-		}
-		p.Detail = d.FieldNames.Replace(p.Detail)
-		p.Fields = fields
+	if d.FieldNames == nil {
+		return &p
 	}
+
+	fields := map[string]string{}
+	for field, rule := range p.Fields {
+		fields[d.FieldNames.Replace(field)] = rule
+
+		// Permission errors describe the field in plain words. Put its name back so that it gets translated too.
+		if p.Code == model.CodeDenied {
+			p.Detail = strings.Replace(p.Detail, words.Field(field), field, 1)
+		}
+	}
+
+	p.Detail = d.FieldNames.Replace(p.Detail)
+	p.Fields = fields
 	return &p
 }
 

@@ -39,13 +39,15 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		}
 		return nil
 	})
-
-	if err == nil && v.Hides(inst) {
+	if err != nil {
+		return nil, err
+	}
+	if v.Hides(inst) {
 		return nil, model.Errorf(model.CodeNotFound, "this instance has no job named %q", ref).
 			Advise("For your other instances and jobs, run the command outside")
 	}
-	if inst != nil || err != nil {
-		return inst, err
+	if inst != nil {
+		return inst, nil
 	}
 
 	// Nothing matched. The rest only chooses the most helpful error.
@@ -60,12 +62,15 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		return nil, state.ColleagueNameError(ref, named)
 	}
 
-	// The rest only chooses the most helpful error.
-	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
+	// ref may be a misspelled array task, such as sweep[3].
+	arrayName := ""
+	if i := strings.LastIndexAny(ref, "-_[:."); i >= 0 {
+		arrayName = ref[:i]
+	}
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
+		firstTask := model.TaskRef(array.Name, array.JobArray.Layout().Number(0))
 		return nil, model.Errorf(model.CodeNotFound, "task %[2]q not found in array %[1]s", array.Name, ref).
-			Advise("Task names look like %s. To list them: `berth ps -a --array %s`",
-				model.TaskRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
+			Advise("Task names look like %s. To list them: `berth ps -a --array %s`", firstTask, array.Name)
 	}
 
 	for other := range v.VisibleWorkspaces() {
@@ -83,7 +88,8 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 // instance.
 func (v *View) findByName(workspaceID, ref string) *model.Instance {
 	owner, name := model.SplitOwnedRef(ref)
-	if inst, refusal := v.Lookup(workspaceID).Find(v.View, ref); inst != nil || refusal != nil || owner != "" {
+	inst, refusal := v.Lookup(workspaceID).Find(v.View, ref)
+	if inst != nil || refusal != nil || owner != "" {
 		return inst
 	}
 
@@ -116,7 +122,10 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 	}
 
 	found, refusal := v.Lookup(inst.Workspace).Find(v.View, model.OwnedRef(inst.Owner, inst.JobName()))
-	return refusal != nil || found != nil && found.ID != inst.JobID()
+	if refusal != nil {
+		return true
+	}
+	return found != nil && found.ID != inst.JobID()
 }
 
 // MayOmitOwner reports whether the caller can refer to another user's instance by its bare name, if that name is
@@ -173,7 +182,8 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 	if n != nil || err != nil {
 		return n, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "node %q not found", ref).Advise("To list nodes: `berth admin node ls`")
+	return nil, model.Errorf(model.CodeNotFound, "node %q not found", ref).
+		Advise("To list nodes: `berth admin node ls`")
 }
 
 // The following methods match IDs case-insensitively, since some clients write UUIDs in upper case. A handler must call
@@ -202,8 +212,8 @@ func (v *View) Volume(id string) *model.Volume { return v.View.Volume(model.Cano
 
 // ServerAgent returns the local node's agent or, failing that, the agent of any reachable server.
 func (v *View) ServerAgent() (model.NodeService, error) {
-	agent, err := v.Service.Cluster.Node(v.NodeID)
-	if err == nil {
+	agent, localErr := v.Service.Cluster.Node(v.NodeID)
+	if localErr == nil {
 		return agent, nil
 	}
 
@@ -211,9 +221,9 @@ func (v *View) ServerAgent() (model.NodeService, error) {
 		if n.Role != model.NodeServer {
 			continue
 		}
-		if agent, other := v.Service.Cluster.Node(n.ID); other == nil {
+		if agent, err := v.Service.Cluster.Node(n.ID); err == nil {
 			return agent, nil
 		}
 	}
-	return nil, err
+	return nil, localErr
 }

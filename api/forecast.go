@@ -29,8 +29,9 @@ func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) iter.
 	}
 
 	in := v.latestForecast.Load()
-	if in == nil || in.view.Epoch().Less(v.Epoch()) || v.Now().Sub(in.at).Abs() > maxForecastAge {
-		in = &forecastInput{v.Service.Cluster.View(), v.Now()}
+	stale := in == nil || in.view.Epoch().Less(v.Epoch()) || v.Now().Sub(in.at).Abs() > maxForecastAge
+	if stale {
+		in = &forecastInput{view: v.Service.Cluster.View(), at: v.Now()}
 		v.latestForecast.Store(in)
 	}
 

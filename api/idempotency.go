@@ -65,15 +65,26 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 		return err
 	}
 
-	join := func(parts ...string) []byte { return []byte(strings.Join(parts, "\x00") + "\x00") } // no part contains a zero byte
-	scope := sha256.Sum256(join(caller.User, caller.Workspace+caller.NameScope, r.Method, r.URL.Path, clientKey))
+	scope := sha256.Sum256(joinForHash(
+		caller.User,
+		caller.Workspace+caller.NameScope,
+		r.Method,
+		r.URL.Path,
+		clientKey,
+	))
 	i := &idempotency{
 		clientKey: clientKey,
 		scope:     hex.EncodeToString(scope[:]),
 		body:      hmac.New(sha256.New, []byte(clientKey)),
 	}
 
-	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")+r.Header.Get(model.ScopeHeader)))
+	// The body hash also covers the query and the headers that affect what the request does.
+	_, _ = i.body.Write(joinForHash(
+		r.URL.RawQuery,
+		r.Header.Get(ifMatch),
+		r.Header.Get(ifNoneMatch),
+		r.Header.Get("X-Berth-Workspace")+r.Header.Get(model.ScopeHeader),
+	))
 	req.idempotency = i
 
 	// A streamed body is hashed while the handler reads it.
@@ -88,8 +99,14 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 	return err
 }
 
-// hashedBody writes a streamed body to a hash. Read is safe for concurrent use: a node can answer before the end of an
-// archive, and then the goroutine that sends the archive to the node may still be in Read while finish reads the rest.
+// joinForHash concatenates parts, ending each with a zero byte. That's unambiguous because no part contains one.
+func joinForHash(parts ...string) []byte {
+	return []byte(strings.Join(parts, "\x00") + "\x00")
+}
+
+// hashedBody hashes a streamed body as it's read. Read is safe for concurrent use because a node can respond before it
+// has received a whole archive. The goroutine that sends the archive may then still be in Read while finish reads the
+// rest.
 type hashedBody struct {
 	io.ReadCloser
 	mu   sync.Mutex
@@ -125,7 +142,7 @@ func canonicalJSON(body []byte) []byte {
 	d.UseNumber()
 
 	var v any
-	if d.Decode(&v) != nil || d.More() {
+	if err := d.Decode(&v); err != nil || d.More() {
 		return body
 	}
 
@@ -153,7 +170,8 @@ func (v *View) answerKeys(i *idempotency) (keyset.Set, error) {
 
 // proposeWithAnswer proposes a command and stores answer with the result, in case the client retries. It returns
 // answer, or the original request's answer if this request is a retry.
-func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.Command, answer []byte) (state.Result, []byte, error) {
+func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.Command,
+	answer []byte) (state.Result, []byte, error) {
 	key, err := i.finish()
 	if err != nil {
 		return state.Result{}, nil, err
@@ -166,22 +184,28 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 
 	key.Answer = base64.RawStdEncoding.EncodeToString(keys.Seal(nil, answer, ""))
 	res, err := v.propose(ctx, cmd, key)
-	// If the command of the first request reaches the leader twice, the result is a replay without a stored answer.
-	if err != nil || res.Answer == "" {
+	if err != nil {
 		return res, answer, err
 	}
+	if res.Answer == "" {
+		// This is the original request. Even if its command reached the leader twice and the result is a replay, the
+		// result doesn't include a stored answer.
+		return res, answer, nil
+	}
 
-	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open refuses a damaged text
-	answer, err = keys.Open(sealed, "")
+	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open rejects corrupt data
+	stored, err := keys.Open(sealed, "")
 	if unknown, ok := errors.AsType[keyset.UnknownKeyError](err); ok {
 		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
-			"can't decrypt the stored response for this Idempotency-Key: %v", unknown).Advise("Use a new Idempotency-Key")
+			"can't decrypt the stored response for this Idempotency-Key: %v", unknown).
+			Advise("Use a new Idempotency-Key")
 	}
 	if err != nil {
 		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
-			"this Idempotency-Key was used with different credentials in the last 24h").Advise("Use a new Idempotency-Key")
+			"this Idempotency-Key was used with different credentials in the last 24h").
+			Advise("Use a new Idempotency-Key")
 	}
-	return res, answer, nil
+	return res, stored, nil
 }
 
 // SecretProposer returns a function for proposing a command that creates a secret, such as an API key. If the request
@@ -216,7 +240,8 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		var out *O // stays nil for a retry
 		if _, repeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !repeated {
 			var err error
-			if out, err = handle(ctx, v, in); err != nil {
+			out, err = handle(ctx, v, in)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -226,19 +251,20 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		if err == nil {
 			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
 		}
-
-		if err != nil && out != nil { // an error would make the client repeat an effect that has happened
+		if err != nil {
+			if out == nil {
+				return nil, err
+			}
+			// The effect has already happened, and an error would make the client repeat it.
 			v.Log.Warn("failed to store response for Idempotency-Key", "request_id", RequestOf(ctx).ID, "error", err)
 			return out, nil
-		}
-		if err != nil {
-			return nil, err
 		}
 
 		// The answer decodes to nil if the stored response expired after the check above.
 		var first *O
-		if err := json.Unmarshal(answer, &first); err != nil || first == nil { // nil: the stored response has just expired
-			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").Advise("Use a new Idempotency-Key")
+		if err := json.Unmarshal(answer, &first); err != nil || first == nil {
+			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").
+				Advise("Use a new Idempotency-Key")
 		}
 		return first, nil
 	}

@@ -55,7 +55,10 @@ func plainInteger(token []byte) []byte {
 // NilIfZero returns a pointer to value, or nil if it's the zero value, so that JSON shows it as null or omits it.
 func NilIfZero[T comparable](value T) *T {
 	var zero T
-	if t, isTime := any(value).(time.Time); value == zero || isTime && t.IsZero() {
+	if value == zero {
+		return nil
+	}
+	if t, ok := any(value).(time.Time); ok && t.IsZero() {
 		return nil
 	}
 	return &value

@@ -46,28 +46,31 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 		return nil, err
 	}
 
-	answer := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
-	last := ""
+	resp := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
+	lastKey := ""
 	for row := range rows {
-		answer.Total++
-		if answer.Body.NextCursor != "" {
+		resp.Total++
+		if resp.Body.NextCursor != "" {
+			continue // the page is full, so only count the rest
+		}
+
+		rowKey := key(row)
+		if in.Cursor != "" && rowKey <= after {
+			continue // the row was on an earlier page
+		}
+		if len(resp.Body.Items) >= in.Limit {
+			// This row starts the next page.
+			resp.Body.NextCursor = encodeCursor(list, lastKey)
 			continue
 		}
 
-		k := key(row)
-		switch n := len(answer.Body.Items); {
-		case in.Cursor != "" && k <= after: // on an earlier page
-		case n < in.Limit:
-			for _, f := range show {
-				row = f(row)
-			}
-			answer.Body.Items = append(answer.Body.Items, row)
-			last = k
-		default: // the first row after this page
-			answer.Body.NextCursor = encodeCursor(list, last)
+		for _, convert := range show {
+			row = convert(row)
 		}
+		resp.Body.Items = append(resp.Body.Items, row)
+		lastKey = rowKey
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // LongList is a list that's too long to read in full for every page.
@@ -90,41 +93,54 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 		return nil, err
 	}
 
-	counted, after, _ := strings.Cut(position, " ")
-	answer := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
-	hasMore := false
-	answer.Total, _ = strconv.Atoi(counted)
+	// The cursor holds the row count and the last key on the previous page. Both are empty on the first page.
+	count, after, _ := strings.Cut(position, " ")
+	resp := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
+	resp.Total, _ = strconv.Atoi(count)
+
 	counting := l.Total == nil && in.Cursor == ""
-	last := ""
-	for row := range Filter(l.From(after), func(row *T) bool { return l.Key(row) != after }) {
-		if counting {
-			answer.Total++
+	hasMore := false
+	lastKey := ""
+	for row := range l.From(after) {
+		if l.Key(row) == after {
+			continue // the row was on the previous page
 		}
-		if hasMore = len(answer.Body.Items) == in.Limit; !hasMore {
-			answer.Body.Items, last = append(answer.Body.Items, row), l.Key(row)
-		} else if !counting {
+		if counting {
+			resp.Total++
+		}
+
+		if len(resp.Body.Items) == in.Limit {
+			hasMore = true
+			if counting {
+				continue
+			}
 			break
 		}
+
+		resp.Body.Items = append(resp.Body.Items, row)
+		lastKey = l.Key(row)
 	}
 
-	for i := 0; l.Show != nil && i < len(answer.Body.Items); i++ {
-		answer.Body.Items[i] = l.Show(answer.Body.Items[i])
+	if l.Show != nil {
+		for i, row := range resp.Body.Items {
+			resp.Body.Items[i] = l.Show(row)
+		}
 	}
 
 	if l.Total != nil {
-		answer.Total = *l.Total
+		resp.Total = *l.Total
 	}
 	if hasMore {
-		answer.Body.NextCursor = encodeCursor(l.Name, strconv.Itoa(answer.Total)+" "+last)
+		resp.Body.NextCursor = encodeCursor(l.Name, strconv.Itoa(resp.Total)+" "+lastKey)
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // Filter returns the rows for which keep returns true.
-func Filter[T any](rows iter.Seq[*T], fits func(*T) bool) iter.Seq[*T] {
+func Filter[T any](rows iter.Seq[*T], keep func(*T) bool) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for row := range rows {
-			if fits(row) && !yield(row) {
+			if keep(row) && !yield(row) {
 				return
 			}
 		}

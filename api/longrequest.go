@@ -16,13 +16,17 @@ func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.Ca
 // Enter is like WithShutdown, for a request that reaches into an instance or volume, such as a shell or a file copy.
 // objectID identifies that instance or volume, and may be empty if there is none. If it belongs to another user, Enter
 // writes an audit record. The context is also canceled when the caller loses access to the object.
-func (v *View) Enter(ctx context.Context, objectID string, entrance state.Entrance) (context.Context, context.CancelFunc, error) {
+func (v *View) Enter(ctx context.Context, objectID string,
+	entrance state.Entrance) (context.Context, context.CancelFunc, error) {
 	if objectID != "" {
 		if err := v.Gate.RecordEntering(ctx, v.Caller, objectID, entrance); err != nil {
 			return nil, nil, err
 		}
 	}
-	ctx, cancel := v.Gate.WithRights(ctx, func(now state.View, caller access.Principal) bool { return mayRead(now, caller, objectID) })
+
+	ctx, cancel := v.Gate.WithRights(ctx, func(current state.View, caller access.Principal) bool {
+		return mayRead(current, caller, objectID)
+	})
 	return ctx, cancel, nil
 }
 

@@ -22,7 +22,9 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 	r := newRouter("berth", func(c *huma.Config) {
 		c.RejectUnknownQueryParameters = true
 		c.Components.Schemas = openapi.NewRegistry()
-		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.ForClients(body), nil })
+		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) {
+			return openapi.ForClients(body), nil
+		})
 	})
 	r.basePath = BasePath
 	r.OpenAPI().Components.Responses = map[string]*huma.Response{problemResponse: describeProblem(r)}
@@ -56,14 +58,20 @@ func describeProblem(r *Router) *huma.Response {
 	for _, status := range slices.Sorted(maps.Keys(codes)) {
 		text += fmt.Sprintf("\n- %d: %s", status, strings.Join(codes[status], ", "))
 	}
-
 	text += "\n\nErrors with code `malformed` can also have a more specific status, such as 413 when the body is too large."
+
 	return &huma.Response{
 		Description: text,
 		Content:     map[string]*huma.MediaType{problemType: {Schema: SchemaOf[Problem](r)}},
 		Headers: map[string]*huma.Header{
-			"Retry-After":  {Description: "seconds to wait before retrying (429 and 503 only)", Schema: &huma.Schema{Type: huma.TypeInteger}},
-			"X-Request-Id": {Description: "request ID in the server log; included in every response", Schema: &huma.Schema{Type: huma.TypeString}},
+			"Retry-After": {
+				Description: "seconds to wait before retrying (429 and 503 only)",
+				Schema:      &huma.Schema{Type: huma.TypeInteger},
+			},
+			"X-Request-Id": {
+				Description: "request ID in the server log; included in every response",
+				Schema:      &huma.Schema{Type: huma.TypeString},
+			},
 		},
 	}
 }
@@ -95,16 +103,17 @@ func aliasOptionalTypes(schemas huma.Registry) {
 // describeOptions annotates each option in the instance requests with its command-line flag and its unit. The web UI
 // builds its form from these annotations.
 func describeOptions(schemas huma.Registry) {
-	for _, layer := range []any{&model.CreateInstanceRequest{}, &model.RestartRequest{}, &model.ResourceRequest{}} {
-		s := schemas.Schema(reflect.TypeOf(layer).Elem(), false, "")
-		for _, o := range model.OptionsOf(layer) {
-			p := s.Properties[o.Name]
-			if p == nil {
-				continue // the field of an object in the request
+	for _, request := range []any{&model.CreateInstanceRequest{}, &model.RestartRequest{}, &model.ResourceRequest{}} {
+		schema := schemas.Schema(reflect.TypeOf(request).Elem(), false, "")
+		for _, option := range model.OptionsOf(request) {
+			property := schema.Properties[option.Name]
+			if property == nil {
+				continue // the option belongs to a nested object
 			}
-			p.Extensions = map[string]any{"x-flag": o.Flag}
-			if o.Unit != "" {
-				p.Extensions["x-unit"] = o.Unit
+
+			property.Extensions = map[string]any{"x-flag": option.Flag}
+			if option.Unit != "" {
+				property.Extensions["x-unit"] = option.Unit
 			}
 		}
 	}
@@ -113,33 +122,35 @@ func describeOptions(schemas huma.Registry) {
 // describeLimits annotates each limit in a request with its title and command-line flag, and removes the limits that
 // the request can't change. The web UI builds its forms from these annotations.
 func describeLimits(schemas huma.Registry) {
-	for _, request := range []struct {
-		body reflect.Type
-		has  func(*model.Limit) bool
+	requests := []struct {
+		body      reflect.Type
+		canChange func(*model.Limit) bool
 	}{
 		{reflect.TypeFor[model.WorkspaceLimitsChange](), func(*model.Limit) bool { return true }},
 		{reflect.TypeFor[model.LimitChanges](), func(l *model.Limit) bool { return l.IsForCluster }},
 		{reflect.TypeFor[model.CeilingChanges](), (*model.Limit).HasCeiling},
 		{reflect.TypeFor[model.LimitValues](), (*model.Limit).HasCeiling},
-	} {
-		s := schemas.Schema(request.body, false, "")
-		for _, l := range model.Limits {
-			if !request.has(l) {
-				delete(s.Properties, l.Name)
+	}
+
+	for _, request := range requests {
+		schema := schemas.Schema(request.body, false, "")
+		for _, limit := range model.Limits {
+			if !request.canChange(limit) {
+				delete(schema.Properties, limit.Name)
 				continue
 			}
 
-			s.Properties[l.Name].Extensions = map[string]any{
-				"x-title":      l.Title,
-				"x-flag":       l.Flag,
-				"x-for-admins": l.IsForAdmins,
+			property := schema.Properties[limit.Name]
+			property.Extensions = map[string]any{
+				"x-title":      limit.Title,
+				"x-flag":       limit.Flag,
+				"x-for-admins": limit.IsForAdmins,
 			}
-
-			if l.IsGrant {
-				s.Properties[l.Name].Extensions["x-grants"] = true
+			if limit.IsGrant {
+				property.Extensions["x-grants"] = true
 			}
 		}
-		s.PrecomputeMessages()
+		schema.PrecomputeMessages()
 	}
 
 	// A client can send null to remove all ceilings.
@@ -148,11 +159,17 @@ func describeLimits(schemas huma.Registry) {
 
 // describeInstanceUpdate documents which fields of an instance can be changed without affecting its active run.
 func describeInstanceUpdate(schemas huma.Registry) {
-	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
+	const note = "takes effect on the next start (immediately if the run is queued): "
+
+	schema := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {
-		if p := s.Properties[field.Name]; field.NeedsStart {
-			p.Description = "takes effect on the next start (immediately if the run is queued): " + p.Description
+		if field.NeedsStart {
+			property := schema.Properties[field.Name]
+			property.Description = note + property.Description
 		}
 	}
-	s.Properties["env"].WriteOnly, s.Properties["secrets"].WriteOnly = true, true // only runs show them, in their final form
+
+	// These can only be read back from a run, which shows them in their final form.
+	schema.Properties["env"].WriteOnly = true
+	schema.Properties["secrets"].WriteOnly = true
 }

@@ -41,7 +41,7 @@ func (p *pageCache) get(index uint64, id pageKey) any {
 	return p.pages[id]
 }
 
-func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
+func (p *pageCache) put(index uint64, id pageKey, page any, size int) {
 	if size > pageCacheBytes {
 		return
 	}
@@ -55,7 +55,7 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 		p.size = 0
 	}
 
-	p.pages[id] = answer
+	p.pages[id] = page
 	p.size += size
 }
 
@@ -67,26 +67,26 @@ func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], 
 		return Paginate(v, list, in, rows, key, show...)
 	}
 
-	id := pageKey{list, in.Limit, v.Caller, v.Chosen, v.Now().Unix()}
-	if old, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
-		answer := *old
-		answer.Meta = v.Meta()
-		return &answer, nil
+	id := pageKey{list: list, limit: in.Limit, caller: v.Caller, chosen: v.Chosen, second: v.Now().Unix()}
+	if cached, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
+		resp := *cached
+		resp.Meta = v.Meta()
+		return &resp, nil
 	}
 
-	answer, err := Paginate(v, list, in, rows, key, show...)
+	resp, err := Paginate(v, list, in, rows, key, show...)
 	if err != nil {
 		return nil, err
 	}
 
-	var text bytes.Buffer
-	if err := huma.DefaultJSONFormat.Marshal(&text, openapi.ForClients(answer.Body)); err != nil {
+	var buf bytes.Buffer
+	if err := huma.DefaultJSONFormat.Marshal(&buf, openapi.ForClients(resp.Body)); err != nil {
 		return nil, err
 	}
 
-	answer.Body = Page[T]{encoded: text.Bytes()}
-	v.pageCache.put(v.Index(), id, answer, text.Len())
-	return answer, nil
+	resp.Body = Page[T]{encoded: buf.Bytes()}
+	v.pageCache.put(v.Index(), id, resp, buf.Len())
+	return resp, nil
 }
 
 func (p Page[T]) encodedBody() []byte { return p.encoded }

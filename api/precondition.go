@@ -30,7 +30,8 @@ func Conditional(op *huma.Operation) {
 	op.Parameters = append(op.Parameters, headerParameter(ifMatch,
 		"apply the request only if the object has one of these ETags (* matches any); otherwise return 412"))
 	if op.Method == http.MethodPut {
-		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch, "set to * to apply the request only if the object doesn't exist; otherwise return 412"))
+		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch,
+			"set to * to apply the request only if the object doesn't exist; otherwise return 412"))
 	}
 }
 
@@ -40,25 +41,30 @@ func headerParameter(name, description string) *huma.Param {
 
 // withPrecondition wraps a write handler so that it saves the request's precondition for View.Propose. If the operation
 // isn't Conditional, requests with a precondition are rejected instead.
-func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
+func withPrecondition[I, O any](
+	op *huma.Operation,
+	handle func(context.Context, *View, *I) (*O, error),
+) func(context.Context, *View, *I) (*O, error) {
 	if op.Method == http.MethodGet {
 		return handle
 	}
 
-	isConditional := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == ifMatch })
+	conditional := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == ifMatch })
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		req := RequestOf(ctx)
 		match, err := parseETags(req.Header, ifMatch)
 		if err != nil {
 			return nil, err
 		}
-
 		noneMatch, err := parseETags(req.Header, ifNoneMatch)
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, err
+		}
+
+		switch {
 		case match == nil && noneMatch == nil:
-		case isConditional:
+			// The request has no precondition.
+		case conditional:
 			req.precondition = &state.Precondition{Match: match, NoneMatch: noneMatch}
 		case noneMatch == nil && match.Any && req.Method != http.MethodPut:
 			// "If-Match: *" only requires that the object exists. Every method but PUT already fails if it doesn't.
@@ -106,15 +112,25 @@ func parseETags(h http.Header, name string) (*state.IndexSet, error) {
 	}
 
 	set := &state.IndexSet{}
-	for rest, count := text, 0; rest != "" || count == 0; count++ {
-		tag := firstETag.FindStringSubmatch(rest)
-		if tag == nil || count == maxETags {
-			return nil, model.Errorf(model.CodeMalformed, `invalid %s header %.60q (expected * or up to %d ETags like "120")`, name, text, maxETags)
+	rest := text
+	for range maxETags {
+		match := firstETag.FindStringSubmatch(rest)
+		if match == nil {
+			break
 		}
-		rest = rest[len(tag[0]):]
-		if index, err := strconv.ParseUint(ownETag.ReplaceAllString(tag[1]+tag[2], "$1"), 10, 64); err == nil {
+
+		quoted, unquoted := match[1], match[2] // at most one is set
+		digits := ownETag.ReplaceAllString(quoted+unquoted, "$1")
+		if index, err := strconv.ParseUint(digits, 10, 64); err == nil {
 			set.Indexes = append(set.Indexes, index)
 		}
+
+		rest = rest[len(match[0]):]
+		if rest == "" {
+			return set, nil
+		}
 	}
-	return set, nil
+
+	return nil, model.Errorf(model.CodeMalformed,
+		`invalid %s header %.60q (expected * or up to %d ETags like "120")`, name, text, maxETags)
 }

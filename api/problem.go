@@ -30,9 +30,11 @@ type Problem struct {
 	Fields    map[string]string `json:"fields,omitempty" doc:"validation errors by field path"`
 	RequestID string            `json:"request_id"`
 	Unknown   *Unknown          `json:"unknown,omitempty" doc:"set when berthd doesn't recognize the route, a field or a value that a newer version might support"`
-	Instance  string            `json:"-"` // path of the request, for dialects that show the path
 
-	Details []*huma.ErrorDetail `json:"-"` // errors of huma's validation, for dialects that list each error
+	// Instance is the request's path, for dialects that include it in errors.
+	Instance string `json:"-"`
+	// Details holds huma's validation errors, for dialects that list them individually.
+	Details []*huma.ErrorDetail `json:"-"`
 }
 
 // Unknown lets a client tell its user that the daemon may be too old for a request.
@@ -147,11 +149,11 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 		return p
 	}
 
-	r := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(*p))
-	if r.Header == nil {
-		r.Header = p.GetHeaders()
+	resp := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(*p))
+	if resp.Header == nil {
+		resp.Header = p.GetHeaders()
 	}
-	return r
+	return resp
 }
 
 // nameFieldsForPeople replaces a field path at the start of Detail, such as resources.cpu_milli, with plain words.
@@ -168,10 +170,17 @@ func (p *Problem) nameFieldsForPeople() {
 		if len(p.Details) == 0 {
 			p.Detail = words.Field(field) + ": " + rule
 			p.Cause = strings.Replace(p.Cause, field, words.Field(field), 1)
-		} else if sign, bound, value, ok := parseRangeError(p.Details[0]); ok && len(p.Fields) == 1 {
-			limit := map[rune]string{'<': "at most", '>': "at least"}[sign]
-			p.Detail = fmt.Sprintf("%s: must be %s %s (got %s)", words.Field(field), limit, words.Amount(field, bound), words.Amount(field, value))
+			continue
 		}
+
+		sign, bound, value, ok := parseRangeError(p.Details[0])
+		if !ok || len(p.Fields) != 1 {
+			continue
+		}
+
+		limit := map[rune]string{'<': "at most", '>': "at least"}[sign]
+		p.Detail = fmt.Sprintf("%s: must be %s %s (got %s)",
+			words.Field(field), limit, words.Amount(field, bound), words.Amount(field, value))
 	}
 }
 

@@ -21,12 +21,15 @@ func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, er
 }
 
 func (v *View) propose(ctx context.Context, cmd state.Command, key *state.IdempotencyKey) (state.Result, error) {
+	req := RequestOf(ctx)
 	by := v.NewRequestCaller()
-	by.IdempotencyKey, by.Precondition = key, RequestOf(ctx).precondition
+	by.IdempotencyKey = key
+	by.Precondition = req.precondition
+
 	res, err := v.Service.Cluster.Propose(ctx, cmd, by)
 	v.Refresh()
-	if header := RequestOf(ctx).ResponseHeader; res.Notice != "" && header != nil {
-		header.Set(model.NoticeHeader, res.Notice)
+	if res.Notice != "" && req.ResponseHeader != nil {
+		req.ResponseHeader.Set(model.NoticeHeader, res.Notice)
 	}
 	return res, err
 }
@@ -34,16 +37,16 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 // ReplayedResult returns the result of an earlier request with the same Idempotency-Key, or nil if there was none.
 // Handlers should return that result without looking anything up, since the objects may have been deleted since.
 func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
-	idem := RequestOf(ctx).IdempotencyKey
-	if idem == nil {
+	key := RequestOf(ctx).IdempotencyKey
+	if key == nil {
 		return nil, nil
 	}
 
-	res, ok := v.Outcome(*idem)
-	switch {
-	case !ok:
+	res, ok := v.Outcome(*key)
+	if !ok {
 		return nil, nil
-	case res.Err != nil:
+	}
+	if res.Err != nil {
 		return nil, res.Err
 	}
 	return &res, nil

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"sync"
 
@@ -18,13 +17,19 @@ import (
 
 // CheckReader is like CheckOwner, but also accepts readers. It's for sweep values, metrics and results, which the owner
 // can share with the workspace.
-func (v *View) CheckReader(x model.Owned) error {
-	return cmp.Or(v.Caller.CheckContents(), v.View.CheckReader(v.Caller.StateCaller(), x))
+func (v *View) CheckReader(object model.Owned) error {
+	if err := v.Caller.CheckContents(); err != nil {
+		return err
+	}
+	return v.View.CheckReader(v.Caller.StateCaller(), object)
 }
 
 // CheckLogReader is like CheckReader, for an instance's logs.
 func (v *View) CheckLogReader(inst *model.Instance) error {
-	return cmp.Or(v.Caller.CheckContents(), v.View.CheckLogReader(v.Caller.StateCaller(), inst))
+	if err := v.Caller.CheckContents(); err != nil {
+		return err
+	}
+	return v.View.CheckLogReader(v.Caller.StateCaller(), inst)
 }
 
 // StreamOutput is like Stream, for results (if contentType is BinaryType) or logs. Call CheckReader or CheckLogReader
@@ -32,23 +37,26 @@ func (v *View) CheckLogReader(inst *model.Instance) error {
 func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType, objectID string,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	isLog := contentType != BinaryType
-	if x := findOutputOwner(v.View, objectID); x == nil || v.CheckOwner(x) == nil {
+	object := findOutputOwner(v.View, objectID)
+	if object == nil || v.CheckOwner(object) == nil {
 		return v.Stream(ctx, raw, contentType, objectID, isLog, write)
 	}
 
-	end, err := v.readerStreams.open(readerStream{objectID, isLog})
+	// The caller is only a reader.
+	release, err := v.readerStreams.open(readerStream{object: objectID, isLog: isLog})
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer release()
 
-	ctx, cancel := v.Gate.WithRights(ctx, func(now state.View, caller access.Principal) bool {
-		x := findOutputOwner(now, objectID)
-		if inst, isInstance := x.(*model.Instance); isInstance && isLog {
-			return now.CheckLogReader(caller.StateCaller(), inst) == nil
+	stillShared := func(current state.View, caller access.Principal) bool {
+		object := findOutputOwner(current, objectID)
+		if inst, ok := object.(*model.Instance); ok && isLog {
+			return current.CheckLogReader(caller.StateCaller(), inst) == nil
 		}
-		return x != nil && now.CheckReader(caller.StateCaller(), x) == nil
-	}, state.TopicInstances, state.TopicVolumes)
+		return object != nil && current.CheckReader(caller.StateCaller(), object) == nil
+	}
+	ctx, cancel := v.Gate.WithRights(ctx, stillShared, state.TopicInstances, state.TopicVolumes)
 	defer cancel()
 
 	return v.stream(ctx, raw, contentType, isLog, write)
@@ -84,23 +92,30 @@ type readerStreams struct {
 }
 
 // open counts a stream until release is called. It fails if the limit has been reached.
-func (r *readerStreams) open(s readerStream) (end func(), err error) {
+func (r *readerStreams) open(s readerStream) (release func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if n := r.counts[s]; s.isLog && n >= maxReaderLogs || !s.isLog && n >= maxReaderResults {
-		return nil, model.Errorf(model.CodeTooManyRequests, "too many concurrent requests for these logs or results (max %d)", n).Advise("Try again later")
+	limit := maxReaderResults
+	if s.isLog {
+		limit = maxReaderLogs
+	}
+	if n := r.counts[s]; n >= limit {
+		return nil, model.Errorf(model.CodeTooManyRequests,
+			"too many concurrent requests for these logs or results (max %d)", n).
+			Advise("Try again later")
 	}
 
 	if r.counts == nil {
 		r.counts = map[readerStream]int{}
 	}
-
 	r.counts[s]++
+
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.counts[s]--; r.counts[s] == 0 {
+		r.counts[s]--
+		if r.counts[s] == 0 {
 			delete(r.counts, s)
 		}
 	}, nil

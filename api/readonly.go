@@ -17,8 +17,8 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 		return err
 	}
 
-	var has, sent map[string]any
-	if err := json.Unmarshal(text, &has); err != nil {
+	var stored, sent map[string]any
+	if err := json.Unmarshal(text, &stored); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(RequestOf(ctx).Body, &sent); err != nil {
@@ -26,9 +26,18 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 	}
 
 	for _, name := range names {
-		value, isSent := sent[name]
-		stillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())
-		if isSent && !stillEmpty && !reflect.DeepEqual(value, has[name]) {
+		value, ok := sent[name]
+		if !ok {
+			continue
+		}
+
+		// Sending a zero value for a property that isn't set doesn't count as a change.
+		sentZero := value == nil || reflect.ValueOf(value).IsZero()
+		if stored[name] == nil && sentZero {
+			continue
+		}
+
+		if !reflect.DeepEqual(value, stored[name]) {
 			return model.InvalidField(name, "can't be changed by this request (%s)", advice)
 		}
 	}

@@ -147,8 +147,10 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 		Responses:       map[string]*huma.Response{},
 	}
 
-	if r.basePath != "" { // OpenAPI groups operations by tag
-		op.Tags = strings.FieldsFunc(path, func(c rune) bool { return c == '/' || c == ':' })[:1]
+	if r.basePath != "" {
+		// OpenAPI groups operations by tag. The native API uses the first segment of the path.
+		segments := strings.FieldsFunc(path, func(c rune) bool { return c == '/' || c == ':' })
+		op.Tags = segments[:1]
 		op.Responses["default"] = &huma.Response{Ref: "#/components/responses/" + problemResponse}
 	}
 
@@ -163,9 +165,10 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *I) (*O, error) {
 	// huma doesn't populate unexported embedded structs. Catch that at startup, because an empty workspace field would
 	// silently select the default workspace.
-	for f := range reflect.TypeFor[I]().Fields() {
+	input := reflect.TypeFor[I]()
+	for f := range input.Fields() {
 		if f.Anonymous && !f.IsExported() {
-			panic(fmt.Sprintf("api: %s embeds %s, which must be exported to be populated", reflect.TypeFor[I](), f.Name))
+			panic(fmt.Sprintf("api: %s embeds %s, which must be exported to be populated", input, f.Name))
 		}
 	}
 
@@ -175,7 +178,8 @@ func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) fun
 			options = reading.readOptions()
 		}
 
-		v, err := ctx.Value(serviceKey{}).(*Service).view(ctx, options)
+		service := ctx.Value(serviceKey{}).(*Service)
+		v, err := service.view(ctx, options)
 		if err != nil {
 			return nil, errorBodyOf(ctx, err)
 		}
@@ -206,12 +210,16 @@ func normalizeQueryTimes(ctx huma.Context, next func(huma.Context)) {
 		if p.In != "query" || p.Schema == nil || p.Schema.Format != "date-time" {
 			continue
 		}
-		if at, err := model.ParseTime(p.Name, ctx.Query(p.Name)); err == nil {
-			r, _ := humago.Unwrap(ctx)
-			query := r.URL.Query()
-			query.Set(p.Name, at.Format(time.RFC3339Nano))
-			r.URL.RawQuery = query.Encode()
+
+		at, err := model.ParseTime(p.Name, ctx.Query(p.Name))
+		if err != nil {
+			continue // leave missing and invalid values to huma
 		}
+
+		r, _ := humago.Unwrap(ctx)
+		query := r.URL.Query()
+		query.Set(p.Name, at.Format(time.RFC3339Nano))
+		r.URL.RawQuery = query.Encode()
 	}
 	next(ctx)
 }

@@ -11,10 +11,11 @@ import (
 // Routes holds the handlers and the OpenAPI document for the native API or a dialect. They take tens of milliseconds to
 // build, so all servers in a process share them. Handlers must therefore keep their state in the Service.
 type Routes struct {
-	handlers                          handlerList
-	streamedBodies, streamedResponses map[string]bool // as in Service
-	documentPath                      string
-	document                          func() *huma.OpenAPI
+	handlers          handlerList
+	streamedBodies    map[string]bool // route patterns whose handlers read the body themselves
+	streamedResponses map[string]bool // route patterns whose handlers write the response themselves
+	documentPath      string
+	document          func() *huma.OpenAPI
 }
 
 // handlerList stands in for a mux to collect the handlers that huma registers.
@@ -37,7 +38,8 @@ type serviceKey struct{}
 func (s *Service) Serve(mux *http.ServeMux, routes *Routes) {
 	for i, handle := range routes.handlers.funcs {
 		mux.HandleFunc(routes.handlers.patterns[i], func(w http.ResponseWriter, r *http.Request) {
-			handle(w, r.WithContext(context.WithValue(r.Context(), serviceKey{}, s)))
+			ctx := context.WithValue(r.Context(), serviceKey{}, s)
+			handle(w, r.WithContext(ctx))
 		})
 	}
 

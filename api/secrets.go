@@ -13,7 +13,8 @@ import (
 // PrivateValues returns the values that must be hidden from other users, keyed by secret name. These are the current
 // and previous values of the user's secrets, plus an instance's secret variables and any credentials in its
 // environment. The workspace's shared secrets aren't included, because every member can use them.
-func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret, env []process.EnvVar) (map[string][]string, error) {
+func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret,
+	env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
 	for s := range v.Secrets(workspace, user) {
 		if s.Owner != "" {

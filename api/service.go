@@ -35,8 +35,9 @@ type Service struct {
 
 // NewService returns a new Service. The caller must set its Gate.
 func NewService(c Config) (*Service, error) {
-	isWorker := c.WorkerStatus != nil && c.ServerTransport != nil
-	if (c.Cluster == nil && !isWorker) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
+	worker := c.WorkerStatus != nil && c.ServerTransport != nil
+	missingCluster := c.Cluster == nil && !worker
+	if missingCluster || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
 

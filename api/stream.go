@@ -76,18 +76,25 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 func (v *View) stream(ctx context.Context, raw *RawConnection, contentType string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	response := &stream.Response{Writer: raw.w, ContentType: contentType}
-	defer context.AfterFunc(v.Shutdown, func() {
-		// A client that doesn't read would delay the shutdown.
-		_ = http.NewResponseController(response.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
-	})()
+
+	// Don't let a client that has stopped reading hold up a shutdown.
+	stop := context.AfterFunc(v.Shutdown, func() {
+		deadline := time.Now().Add(shutdownWriteTimeout)
+		_ = http.NewResponseController(response.Writer).SetWriteDeadline(deadline) // not every connection has deadlines
+	})
+	defer stop()
 
 	if mayBeSilent {
-		defer time.AfterFunc(headerDelay, response.Begin).Stop()
+		headerTimer := time.AfterFunc(headerDelay, response.Begin)
+		defer headerTimer.Stop()
 	}
 
-	err := v.ShutdownError(write(ctx, response))
-	// End returns false if nothing was sent yet. The client then gets a normal error response.
-	if !response.End(model.ErrorOf(err)) {
+	err := write(ctx, response)
+	err = v.ShutdownError(err)
+
+	started := response.End(model.ErrorOf(err))
+	if !started {
+		// Nothing has been sent yet, so the client can get a normal error response.
 		return nil, err
 	}
 
@@ -95,7 +102,8 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 		// The error is in an HTTP trailer, and a client that doesn't see it would mistake a partial response for a
 		// complete one. The panic breaks the connection, which every client reports as a failure.
 		if !errors.Is(err, context.Canceled) && !errors.Is(err, access.ErrShutdown) {
-			v.Log.Info("response stream failed", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
+			req := RequestOf(ctx)
+			v.Log.Info("response stream failed", "request_id", req.ID, "path", req.Path, "error", err)
 		}
 		panic(http.ErrAbortHandler)
 	}
@@ -113,16 +121,19 @@ func readsTrailers(ctx context.Context) bool {
 }
 
 // ReturnStream is a route option that documents a streamed response.
-func ReturnStream(kind string, schema *huma.Schema) func(*huma.Operation) {
+func ReturnStream(mediaType string, schema *huma.Schema) func(*huma.Operation) {
 	const description = "streamed response; an error after the first byte breaks the connection. " +
 		"If you send TE: trailers, the X-Berth-Error trailer contains the error instead, as a quoted JSON object with code and message"
-	return ReturnContent(description, kind, schema)
+	return ReturnContent(description, mediaType, schema)
 }
 
 // ReturnContent is a route option that documents a response that the handler writes itself.
-func ReturnContent(description, kind string, schema *huma.Schema) func(*huma.Operation) {
+func ReturnContent(description, mediaType string, schema *huma.Schema) func(*huma.Operation) {
 	return func(op *huma.Operation) {
-		op.Responses["200"] = &huma.Response{Description: description, Content: map[string]*huma.MediaType{kind: {Schema: schema}}}
+		op.Responses["200"] = &huma.Response{
+			Description: description,
+			Content:     map[string]*huma.MediaType{mediaType: {Schema: schema}},
+		}
 	}
 }
 

@@ -37,7 +37,8 @@ func (c *TagCache) Get(reference string) (digest string, due bool) {
 	defer c.mu.Unlock()
 
 	tag := c.tags[reference]
-	if due = time.Since(tag.checkedAt) >= tagLifetime; due {
+	due = time.Since(tag.checkedAt) >= tagLifetime
+	if due {
 		c.put(reference, tag.digest)
 	}
 	return tag.digest, due
@@ -47,5 +48,5 @@ func (c *TagCache) put(reference, digest string) {
 	if c.tags == nil || len(c.tags) >= maxTags {
 		c.tags = map[string]cachedTag{}
 	}
-	c.tags[reference] = cachedTag{digest, time.Now()}
+	c.tags[reference] = cachedTag{digest: digest, checkedAt: time.Now()}
 }

@@ -41,8 +41,13 @@ func (raw *RawConnection) Upload() *Upload {
 // application/x-tar, which browsers and other tools choose for a .tar file.
 func (raw *RawConnection) CheckArchive() error {
 	contentType := raw.r.Header.Get("Content-Type")
-	kind, _, err := mime.ParseMediaType(contentType)
-	if contentType != "" && (err != nil || kind != "application/x-tar" && kind != BinaryType) {
+	if contentType == "" {
+		return nil
+	}
+
+	mediaType, _, err := mime.ParseMediaType(contentType)
+	archive := mediaType == "application/x-tar" || mediaType == BinaryType
+	if err != nil || !archive {
 		return NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
 			fmt.Sprintf("unsupported content type %[2]q (expected %[1]s)", BinaryType, contentType), nil)
 	}
@@ -50,9 +55,13 @@ func (raw *RawConnection) CheckArchive() error {
 }
 
 func (u *Upload) checkRate() error {
-	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
-		return model.Errorf(model.CodeUnavailable,
-			"upload is too slow (under %s/s)", words.Bytes(minUploadRate)).
+	if !u.HasMinRate || u.waited <= time.Minute {
+		return nil
+	}
+
+	minBytes := int64(u.waited.Seconds()) * minUploadRate
+	if u.received < minBytes {
+		return model.Errorf(model.CodeUnavailable, "upload is too slow (under %s/s)", words.Bytes(minUploadRate)).
 			Advise("Retry on a faster connection, or ask a cluster admin to import the archive")
 	}
 	return nil
@@ -83,13 +92,15 @@ func (u *Upload) Read(p []byte) (int, error) {
 	n, err := u.from.Read(p)
 	u.waited += time.Since(start)
 	u.received += int64(n)
-	if err != nil {
-		_ = u.control.SetReadDeadline(time.Time{})
+	if err == nil {
+		return n, nil
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		err = model.Errorf(model.CodeMalformed, "incomplete archive: %v", err)
+
+	_ = u.control.SetReadDeadline(time.Time{})
+	if errors.Is(err, io.EOF) {
+		return n, err
 	}
-	return n, err
+	return n, model.Errorf(model.CodeMalformed, "incomplete archive: %v", err)
 }
 
 // TakeStream is a route option that declares a streamed request body. The handler must read the body with

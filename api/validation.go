@@ -89,18 +89,21 @@ func parseRangeError(e *huma.ErrorDetail) (sign rune, bound, value int64, ok boo
 
 	bound = int64(limit)
 	value = int64(number)
-	return sign, bound, value, err == nil && isNumber && float64(bound) == limit && float64(value) == number
+	integers := float64(bound) == limit && float64(value) == number
+	return sign, bound, value, err == nil && isNumber && integers
 }
 
 // ruleText returns a readable version of huma's message about an invalid value. It includes the value only if it's a
 // number, because other values may be secrets.
 func ruleText(e *huma.ErrorDetail) string {
 	value, isNumber := e.Value.(float64)
-	text, bound, _ := strings.Cut(e.Message, "= ")
-	switch {
-	case isNumber && e.Message == validation.MsgExpectedInteger:
+	if isNumber && e.Message == validation.MsgExpectedInteger {
 		return e.Message + ", got " + FormatNumber(value)
-	case isNumber && strings.HasPrefix(e.Message, "expected number"):
+	}
+
+	// Reformat the bound in a message like "expected number <= 1e+06".
+	if isNumber && strings.HasPrefix(e.Message, "expected number") {
+		text, bound, _ := strings.Cut(e.Message, "= ")
 		if limit, err := strconv.ParseFloat(bound, 64); err == nil {
 			return text + "= " + FormatNumber(limit) + ", got " + FormatNumber(value)
 		}
@@ -112,7 +115,8 @@ func ruleText(e *huma.ErrorDetail) string {
 
 // typeError matches the message of a *json.UnmarshalTypeError, which mentions Go types that mean nothing to a client.
 // The submatches are the JSON type, the value (only for some numbers) and the field.
-var typeError = regexp.MustCompile(`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
+var typeError = regexp.MustCompile(
+	`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
 
 var jsonKinds = map[string]string{
 	"bool":   "a boolean",
@@ -125,12 +129,14 @@ var jsonKinds = map[string]string{
 // splitTypeError splits a message about a value of the wrong type into the field and the rule that it broke. It returns
 // any other message unchanged as the rule, with no field.
 func splitTypeError(message string) (field, rule string) {
-	m := typeError.FindStringSubmatch(message)
-	switch {
-	case m == nil:
+	match := typeError.FindStringSubmatch(message)
+	if match == nil {
 		return "", message
-	case m[2] != "":
-		return m[3], m[2] + " isn't an integer or is too large"
 	}
-	return m[3], jsonKinds[m[1]] + " isn't allowed here"
+
+	jsonType, number, field := match[1], match[2], match[3]
+	if number != "" {
+		return field, number + " isn't an integer or is too large"
+	}
+	return field, jsonKinds[jsonType] + " isn't allowed here"
 }

@@ -37,10 +37,11 @@ func (v *View) chooseWorkspace(ctx context.Context) error {
 	}
 
 	w, err := v.FindWorkspace(ref)
-	if err == nil {
-		v.Chosen = w.ID
+	if err != nil {
+		return err
 	}
-	return err
+	v.Chosen = w.ID
+	return nil
 }
 
 // WorkspaceChoice selects the workspace for a request to a Dialect whose paths don't include one.
@@ -70,7 +71,8 @@ func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	}
 
 	home := v.HomeWorkspaces(v.Caller.User)
-	if v.IsClusterAdmin() || slices.ContainsFunc(home, func(w *model.Workspace) bool { return w.IsDefault }) {
+	inDefault := slices.ContainsFunc(home, func(w *model.Workspace) bool { return w.IsDefault })
+	if v.IsClusterAdmin() || inDefault {
 		home = []*model.Workspace{v.DefaultWorkspace()}
 	}
 
@@ -96,32 +98,36 @@ const maxNamedWorkspaces = 10
 // CodeInvalid error if the caller has to choose one.
 func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	w, err := Find(v, func() *model.Workspace { return v.VisibleWorkspace(ref) })
-	switch {
-	case w != nil || err != nil:
+	if w != nil || err != nil {
 		return w, err
-	case ref != "" && v.Chosen != "":
-		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found: this URL is scoped to workspace %s", ref, v.Workspace(v.Chosen).Slug)
-	case ref != "" || v.Caller.Workspace != "":
+	}
+
+	if ref != "" && v.Chosen != "" {
+		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found: this URL is scoped to workspace %s",
+			ref, v.Workspace(v.Chosen).Slug)
+	}
+	if ref != "" || v.Caller.Workspace != "" {
 		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", cmp.Or(ref, v.Caller.Workspace)).
 			Advise("To list workspaces: `berth workspace ls`")
 	}
 
-	var slugs []string
+	// The request doesn't name a workspace, and there's no obvious one. List the caller's choices.
 	choices := v.implicitWorkspaces()
 	problem := "you belong to multiple workspaces"
 	if len(choices) == 0 {
-		choices = slices.DeleteFunc(slices.Collect(v.VisibleWorkspaces()), (*model.Workspace).IsArchived)
+		choices = slices.Collect(v.VisibleWorkspaces())
+		choices = slices.DeleteFunc(choices, (*model.Workspace).IsArchived)
 		problem = "you haven't chosen any of the workspaces you were added to"
 	}
+	if len(choices) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of any workspace").
+			Advise("Ask an admin to add you to one")
+	}
 
+	var slugs []string
 	for _, w := range choices {
 		slugs = append(slugs, w.Slug)
 	}
-
-	if len(slugs) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of any workspace").Advise("Ask an admin to add you to one")
-	}
-
 	if len(slugs) > maxNamedWorkspaces {
 		slugs = append(slugs[:maxNamedWorkspaces], "…")
 	}
@@ -135,7 +141,9 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(workspaceRef)
 	if model.CodeOf(err) == model.CodeInvalid {
-		err = model.Errorf(model.CodeNotFound, "no %s has ID %q, and looking it up by name requires a workspace: %s", kind, ref, model.ErrorOf(err).Message)
+		return w, model.Errorf(model.CodeNotFound,
+			"no %s has ID %q, and looking it up by name requires a workspace: %s",
+			kind, ref, model.ErrorOf(err).Message)
 	}
 	return w, err
 }
@@ -147,7 +155,8 @@ func (v *View) VisibleWorkspace(ref string) *model.Workspace {
 	if ref == "" {
 		found = v.implicitWorkspaces()
 	} else {
-		found = v.appendIfVisible(nil, cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref)))
+		w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref))
+		found = v.appendIfVisible(nil, w)
 	}
 
 	if len(found) != 1 {
