@@ -25,7 +25,7 @@ func (v *View) Enter(ctx context.Context, objectID string,
 	}
 
 	ctx, cancel := v.Gate.WithRights(ctx, func(current state.View, caller access.Principal) bool {
-		return mayRead(current, caller, objectID)
+		return canRead(current, caller, objectID)
 	})
 	return ctx, cancel, nil
 }
@@ -39,9 +39,9 @@ func (s *Service) ShutdownError(err error) error {
 	return err
 }
 
-// mayRead reports whether the caller can read the instance or volume with the given ID. It returns true if there is no
+// canRead reports whether the caller can read the instance or volume with the given ID. It returns true if there is no
 // such object.
-func mayRead(v state.View, caller access.Principal, objectID string) bool {
+func canRead(v state.View, caller access.Principal, objectID string) bool {
 	if inst := v.Instance(objectID); inst != nil {
 		return v.CheckOwner(caller.StateCaller(), inst) == nil
 	}

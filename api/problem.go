@@ -145,7 +145,7 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 		if p.Unknown != nil {
 			p.Unknown.Version = req.Version
 		}
-		p.nameFieldsForPeople()
+		p.humanizeFieldNames()
 		return p
 	}
 
@@ -156,10 +156,10 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 	return resp
 }
 
-// nameFieldsForPeople replaces a field path at the start of Detail, such as resources.cpu_milli, with plain words.
+// humanizeFieldNames replaces a field path at the start of Detail, such as resources.cpu_milli, with plain words.
 // Programs can still find the path in Fields. The only schema violation that's reworded is a number out of range. The
 // others keep the path, since only programs cause them.
-func (p *Problem) nameFieldsForPeople() {
+func (p *Problem) humanizeFieldNames() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")
 		if !ok {

@@ -30,7 +30,7 @@ func TestWhoMayReadMetrics(t *testing.T) {
 	inst := &model.Instance{Owner: "root"}
 	for caller, want := range map[Principal]bool{{}: true, {ReadOnly: true}: false, {MetricsOnly: true}: false} {
 		caller.Role = model.RoleClusterAdmin
-		if got := mayUseWebApp(apitest.NewCluster(t).View(), caller, inst); got != want {
+		if got := canUseWebApp(apitest.NewCluster(t).View(), caller, inst); got != want {
 			t.Errorf("%+v may use a page: %t", caller, got)
 		}
 	}

@@ -34,7 +34,7 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 		return true
 	}
 
-	if slices.Contains(serviceNames, withoutNumber(label)) || hasSignInWord(label) {
+	if slices.Contains(serviceNames, trimNumber(label)) || hasSignInWord(label) {
 		return true
 	}
 
@@ -72,8 +72,8 @@ func isSignInWord(word string) bool {
 	})
 }
 
-// withoutNumber strips a trailing number from label, so that www2 and www-2 both become www.
-func withoutNumber(label string) string { return strings.TrimRight(label, "0123456789-") }
+// trimNumber strips a trailing number from label, so that www2 and www-2 both become www.
+func trimNumber(label string) string { return strings.TrimRight(label, "0123456789-") }
 
 // isFirstLabel reports whether label is the first label of host, which may include a port.
 func isFirstLabel(label, host string) bool {

@@ -11,7 +11,7 @@ import (
 // Reasons for canceling a long-running request.
 var (
 	ErrShutdown    = model.Errorf(model.CodeUnavailable, "this server is shutting down").Advise("Try again in a moment")
-	errRightsEnded = model.Errorf(model.CodeDenied, "your access has expired or was revoked")
+	errAccessEnded = model.Errorf(model.CodeDenied, "your access has expired or was revoked")
 )
 
 // WithRights returns a context for a long-running request. The context is canceled when the server shuts down, when the
@@ -21,7 +21,7 @@ func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Princi
 	extraTopics ...state.Topic) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopShutdownHook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })
-	g.watchRights(ctx, func() { cancel(errRightsEnded) }, isAllowed, extraTopics...)
+	g.watchRights(ctx, func() { cancel(errAccessEnded) }, isAllowed, extraTopics...)
 
 	return ctx, func() {
 		stopShutdownHook()

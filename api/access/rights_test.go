@@ -51,7 +51,7 @@ func TestRightsEndInTime(t *testing.T) {
 				t.Fatalf("%s: the request has ended too early", name)
 			}
 			c.then(cluster)
-			if synctest.Wait(); errors.Is(context.Cause(ctx), errRightsEnded) != c.wantsEnd {
+			if synctest.Wait(); errors.Is(context.Cause(ctx), errAccessEnded) != c.wantsEnd {
 				t.Errorf("%s: %v", name, context.Cause(ctx))
 			}
 		})

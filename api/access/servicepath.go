@@ -33,7 +33,7 @@ func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
 	acceptKeyAsPassword(r)
 	r = r.WithContext(g.Authenticate(r))
 	if err := g.serveServicePath(w, r); err != nil {
-		g.refuseProgram(w, r, err)
+		g.refuseAPIClient(w, r, err)
 	}
 }
 

@@ -65,14 +65,14 @@ func isNavigation(r *http.Request) bool {
 		r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
-// mayVisit reports whether a caller can open an instance's web apps.
-func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
-	return v.HasPublicWebApps(inst) || mayUseWebApp(v, caller, inst)
+// canVisit reports whether a caller can open an instance's web apps.
+func canVisit(v state.View, caller Principal, inst *model.Instance) bool {
+	return v.HasPublicWebApps(inst) || canUseWebApp(v, caller, inst)
 }
 
-// mayUseWebApp reports whether a caller could open an instance's web apps even if they weren't public. Only these
+// canUseWebApp reports whether a caller could open an instance's web apps even if they weren't public. Only these
 // callers get the secrets in a web app's URL, such as Jupyter's token.
-func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
+func canUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	// Restricted credentials don't qualify, because most web apps can make changes or even open a terminal.
 	if caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "" {
 		return false
@@ -105,7 +105,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 
 	r = r.WithContext(withCredential(r.Context(), caller, s))
 	v := g.api.Cluster.View()
-	if inst == nil || !mayUsePort(v, caller, inst, port) {
+	if inst == nil || !canUsePort(v, caller, inst, port) {
 		return r, errNoWebApp
 	}
 
@@ -124,13 +124,13 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 	return r, g.countRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-// mayUsePort is like mayVisit, for a single port. The port that a service serves on follows the rules for calling the
+// canUsePort is like canVisit, for a single port. The port that a service serves on follows the rules for calling the
 // service instead.
-func mayUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
+func canUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
 	if inst.Spec.Serves(*port) {
 		return !caller.ReadOnly && v.MayCall(caller.StateCaller(), inst)
 	}
-	return mayVisit(v, caller, inst)
+	return canVisit(v, caller, inst)
 }
 
 // recordVisit audits a visit to someone else's instance. A shared service is meant to be called, so those calls aren't
@@ -182,7 +182,7 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
-	if inst == nil || !mayVisit(v, caller, inst) {
+	if inst == nil || !canVisit(v, caller, inst) {
 		g.refuseVisitor(w, r, n, errNoWebApp)
 		return
 	}
@@ -207,12 +207,12 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
-	if inst == nil || !mayVisit(v, caller, inst) {
+	if inst == nil || !canVisit(v, caller, inst) {
 		return errNoWebApp
 	}
 
 	// The redirect below can contain the web app's token, so a visit to another user's instance must be audited now.
-	if mayUseWebApp(v, caller, inst) {
+	if canUseWebApp(v, caller, inst) {
 		if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByWebApp); err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 	setCookie(w, r, webAppCookie, sealed, lifetime)
 
 	to := localPath(r.URL.Query().Get("to"))
-	if to == "/" && mayUseWebApp(v, caller, inst) {
+	if to == "/" && canUseWebApp(v, caller, inst) {
 		start, err := g.api.StartPath(v, caller, inst, port)
 		if err != nil {
 			return err

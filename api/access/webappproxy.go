@@ -92,7 +92,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	// Cancel the request if the visitor loses access.
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
-		return current != nil && mayVisit(v, caller, current)
+		return current != nil && canVisit(v, caller, current)
 	})
 	defer stop()
 	if inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0 {
@@ -132,7 +132,7 @@ func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc,
 	visitor, _ := ctx.Value(principalKey{}).(Principal) // zero for a visitor to a public web app
 	for {
 		v := g.api.Cluster.View()
-		if current := v.Instance(inst.ID); current != nil && !mayVisit(v, visitor, current) {
+		if current := v.Instance(inst.ID); current != nil && !canVisit(v, visitor, current) {
 			cancel()
 		}
 
@@ -162,7 +162,7 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	status := g.api.StatusOf(err)
 	switch {
 	case !wantsPage(r):
-		g.refuseProgram(w, r, err)
+		g.refuseAPIClient(w, r, err)
 	case errors.Is(err, errNoLogin):
 		query := url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}
 		redirect(w, r, g.berthOrigin(r)+openPath+"?"+query.Encode())
@@ -186,9 +186,9 @@ func isWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// refuseProgram sends an error as JSON. It sets X-Should-Retry to false if the request shouldn't be retried, because
+// refuseAPIClient sends an error as JSON. It sets X-Should-Retry to false if the request shouldn't be retried, because
 // OpenAI's clients would otherwise retry a 409 or a 502.
-func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) {
+func (g *Gate) refuseAPIClient(w http.ResponseWriter, r *http.Request, err error) {
 	_, final := errors.AsType[*FinalError](err)
 	code := model.CodeOf(err)
 	temporary := code == model.CodeUnavailable || code == model.CodeTooManyRequests
