@@ -33,7 +33,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
 	{"forget_volume", "I41"},         // a task of an array starts again with a new volume
 	{"stop_any_for_turn", "I28"},     // a waiting run stops a run that has not passed it
-	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
+	{"reclaim_beyond", "I27|I28"},    // a run preempts others beyond the guarantee of its workspace
 	{"grace_in_lease", "I45"},        // the stop grace shortens the failover time
 	{"silent_drain", "I46"},          // a drain causes no warning
 	{"keep_place", "I47"},            // the place of a restart is never given up
@@ -43,11 +43,11 @@ var plantedBugs = []struct{ name, invariants string }{
 var plantedEdits = []struct{ file, old, new string }{
 	{"gpu.go", "	switch {\n	case problems&fit.DeviceUnusable != 0:",
 		`if planted == "free_device" { problems &^= fit.DeviceFull | fit.DeviceRelated }; switch { case problems&fit.DeviceUnusable != 0:`},
-	{"workspace_limit_concurrency.go", "held func(RunScope) RunTotals) *model.Error {",
-		`held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
+	{"workspace_limit_concurrency.go", "for _, limit := range activeLimitsOf(in, w, user) {\n\t\tused :=",
+		`if planted == "concurrency" { return nil }; for _, limit := range activeLimitsOf(in, w, user) { used :=`},
 	{"run_counts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
 	{"auth_issuers.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
-	{"user_removal.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
+	{"user_removal.go", "if !live ||", `if planted == "removed_user_runs" || !live ||`},
 	{"fsm_snapshot.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
 		if planted == "idempotency" {
 			txn = txn.Fork()
@@ -58,7 +58,7 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"reservation_calendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"gpu_eviction_limit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
 	{"queue_preempt.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
-	{"queue_preempt.go", "s.Ground.Against(v, run) == 0:", `s.Ground.Against(v, run) == 0 && (planted != "stop_any_for_turn" || s.Ground != model.GroundTurn):`},
+	{"queue_preempt.go", "s.PreemptReason.Against(v, run) == 0 {", `s.PreemptReason.Against(v, run) == 0 && (planted != "stop_any_for_turn" || s.PreemptReason != model.PreemptOvertakers) {`},
 	{"gpu_fault_restart.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
 	{"billing/ledger_totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
@@ -74,10 +74,10 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/lease.go", "end := lifetime + grant",
 		`if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
 	{"billing/lease_extension.go", "if end <= grant.to {", `if end <= grant.to || planted == "grace_in_lease" {`},
-	{"fsm_apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
+	{"fsm_followup.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
 	{"instance.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
-	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
-		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
+	{"billing/lease.go", "r.span.to = max(affordable, m.GrantedMS)",
+		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to = max(affordable, m.GrantedMS)`},
 	{"billing/meter_steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
 	{"billing/budget_claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
 	{"billing/budget_funding.go", "f.spanOf(length)) < length", `f.spanOf(length)) < length && planted != "overcommit"`},

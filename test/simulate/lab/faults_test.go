@@ -13,16 +13,16 @@ var formerFaults = []struct{ name, violation, file, old, new string }{
 	{"far reservation", "idle GPUs, " + farReservation, "state/fit/calendar.go",
 		"if t.IsUnbroken {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsUnbroken {`},
 	{"no bound", "an overdue run is passed", "model/queue_overtaking.go",
-		"case r.IsOfSameJob(waiting) ||", `case planted == "no bound" || r.IsOfSameJob(waiting) ||`},
+		"if r.IsOfSameJob(waiting) ||", `if planted == "no bound" || r.IsOfSameJob(waiting) ||`},
 	{"own sweep", "own sweep blocks a notebook", "state/workspace_limit_concurrency.go",
-		`(!isOwnJob(r) || hasWaitingJobs || r.Array != "")`, `(!isOwnJob(r) || planted != "own sweep" && (hasWaitingJobs || r.Array != ""))`},
+		`(!isOwnJob(other) || hasWaitingJobs || other.Array != "")`, `(!isOwnJob(other) || planted != "own sweep" && (hasWaitingJobs || other.Array != ""))`},
 	{"fewest runs", "a guarantee takes too much", "scheduler/preempt_victims.go",
 		"c.work += work", `if planted == "fewest runs" { work = 1 }; c.work += work`},
 	{"no warning", "stopped without a warning", "state/run_warning.go",
 		`t.addEventOf("run.ends_soon", n, w.Reason, message)`, `if planted != "no warning" { t.addEventOf("run.ends_soon", n, w.Reason, message) }`},
 	{"endless retries", "too many retries", "state/run_restart.go",
 		"if policy.IsExceededBy(count) {", `if policy.IsExceededBy(count) && planted != "endless retries" {`},
-	{"removed user", "work of a removed person", "state/user_removal.go", "if !isLive ||", `if planted == "removed user" || !isLive ||`},
+	{"removed user", "work of a removed person", "state/user_removal.go", "if !live ||", `if planted == "removed user" || !live ||`},
 }
 
 // TestWeekNoticesFormerFaults puts one fault after another back.

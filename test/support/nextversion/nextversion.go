@@ -35,8 +35,8 @@ var insertions = []insertion{
 	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
 	{"model/cluster.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
 	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
-	{"state/cluster.go", "*cmp.Or(c.HoldsVersion, &n.HoldsVersion)", "; n.Motto = cmp.Or(c.Motto, n.Motto)"},
-	{"api/native/cluster.go", "change.HoldsVersion = b.HoldsVersion", "; change.Motto = b.Motto"},
+	{"state/cluster.go", "n.HoldsVersion = *c.HoldsVersion", `}; if c.Motto != "" { n.Motto = c.Motto`},
+	{"api/native/cluster.go", "req.HoldsVersion,", "Motto: req.Motto,"},
 	{"cmd/berth/tenancy/cluster.go", `so you can roll back")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
 
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
