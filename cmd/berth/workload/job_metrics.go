@@ -35,6 +35,7 @@ a single JSON object, or one object per line.`,
 			if err != nil {
 				return err
 			}
+
 			names := jobmetrics.Names(reports)
 			if err := sortByMetric(reports, order); err != nil {
 				return err
@@ -107,7 +108,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 }
 
 const (
-	// shownDigits is the number of significant digits of a metric in a table.
+	// shownDigits is how many significant digits a table shows for each metric.
 	shownDigits = 5
 	// narrowMetrics is the number of metrics that a table shows without -o wide.
 	narrowMetrics = 6
@@ -118,8 +119,8 @@ func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetri
 	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
 }
 
-// readSweepValues returns the values of each job of an array by the job's id, such as "lr=0.1 seed=2". For other jobs the
-// result is empty.
+// readSweepValues returns the sweep values of each task in an array, such as "lr=0.1 seed=2", keyed by task ID. The
+// result is empty if the job isn't an array.
 func readSweepValues(ctx context.Context, cl *client.Client, array string) map[string]string {
 	jobs, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array}) // an error means a single job
 	values := map[string]string{}
@@ -133,14 +134,15 @@ func readSweepValues(ctx context.Context, cl *client.Client, array string) map[s
 
 func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }
 
-// taskMetrics has the metrics for a list of the tasks of an array.
+// taskMetrics holds the metrics that berth ps shows next to an array's tasks.
 type taskMetrics struct {
-	names     []string // of the first answer, because --watch prints the titles only once
-	summaries map[string]jobmetrics.Summary
+	// names is set only by the first fetch, because --watch prints the column titles only once.
+	names     []string
+	summaries map[string]jobmetrics.Summary // keyed by task ID
 }
 
-// withMetrics returns a Fetcher that also reads the metrics, if the list is about an array. A caller who may not read
-// the metrics gets the list without these columns.
+// withMetrics wraps fetch so that it also reads the metrics when listing an array's tasks. A user who isn't allowed to
+// read the metrics gets the list without those columns.
 func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
 	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 		tasks, err := fetch(ctx, cl)
@@ -156,7 +158,6 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 		if l.metrics.summaries == nil {
 			l.metrics.names = jobmetrics.Names(reports)
 		}
-
 		l.metrics.summaries = jobmetrics.ByInstance(reports)
 		return tasks, err
 	}
@@ -177,7 +178,7 @@ func (m *taskMetrics) columns() (columns []output.Column[model.Instance]) {
 	return columns
 }
 
-// problemNotes returns why metrics of a job are missing or incomplete.
+// problemNotes returns a note that explains why a job's metrics are missing or incomplete, if they are.
 func (m *taskMetrics) problemNotes(job *model.Instance) []string {
 	if problem := m.summaries[job.ID].Problem; problem != "" {
 		return []string{job.Name + ": " + words.Sanitize(problem)}

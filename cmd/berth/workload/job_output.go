@@ -17,15 +17,18 @@ import (
 	"berth/model"
 )
 
-// jobOutput shows the output of a job while a command waits for the job. Each start or retry of the job is an attempt. An
-// attempt has one run, or in a gang one run for each member; these runs are followed at the same time. The command calls
-// show after changes of the job, finish after its end, and always close. In an array, each task has its own attempts.
+// jobOutput streams a job's output while a command waits for the job. The command calls show whenever the job changes
+// and finish once it has ended, and must always call close.
+//
+// Each start or retry of a job is an attempt. An attempt has one run, or one run per rank for a gang, in which case
+// the runs are followed concurrently. In an array, each task has its own attempts.
 type jobOutput struct {
 	a   *cli.App
 	cl  *client.Client
 	job *model.Instance
-	// firstAttempt is the number of the first attempt to show, and firstRange selects the lines of this attempt. For an
-	// array, any number above 0 stands for each task's latest attempt.
+
+	// firstAttempt is the number of the first attempt to show, and firstRange selects which of its lines to show. For
+	// an array, any number above 0 means each task's latest attempt.
 	firstAttempt int
 	firstRange   client.LogOptions
 	async        bool // show doesn't wait for the runs that it follows
@@ -39,7 +42,7 @@ type jobOutput struct {
 	// Only for arrays:
 	stopPolling   func()
 	changed       client.ListOptions // selects the runs that may have changed since the last poll
-	firstAttempts map[int]int        // by task
+	firstAttempts map[int]int        // keyed by task number
 	noteBacklog   sync.Once
 }
 
@@ -57,13 +60,13 @@ func hasOutput(job *model.Instance) bool {
 		slices.ContainsFunc(job.GangRanks, func(m model.RankSummary) bool { return m.Status != model.StatusPending })
 }
 
-// hasStarted reports whether the process of a run has started, even if the node has reported only its end. A service
-// writes output long before it's ready.
+// hasStarted reports whether a run's process has started, even if the node has only reported its exit. A run that is
+// still starting counts too, because a service writes output long before it's ready.
 func hasStarted(r *model.Run) bool {
 	return !r.Times.Running.IsZero() || r.ExitCode != nil || r.Phase == model.PhaseStarting
 }
 
-// startedRuns returns the runs of a job whose processes have started, by task, attempt and rank.
+// startedRuns returns a job's runs whose processes have started, sorted by task, attempt and rank.
 func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance, o client.ListOptions) ([]model.Run, error) {
 	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), o)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasStarted(&r) })
@@ -73,8 +76,8 @@ func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance, o 
 	return runs, err
 }
 
-// show writes the output of runs that haven't been shown. The ranks of a gang are always followed in the
-// background, because further ranks may start meanwhile.
+// show writes the output of runs that haven't been shown yet. The ranks of a gang are always followed in the
+// background, because more ranks may start in the meantime.
 func (o *jobOutput) show(ctx context.Context) {
 	if o.job.JobArray == nil {
 		o.followNewRuns(ctx)
@@ -83,8 +86,7 @@ func (o *jobOutput) show(ctx context.Context) {
 	}
 }
 
-// startPolling looks for an array's new runs on a timer, because the array doesn't change when a task's process starts. The
-// server reads all runs each time, so larger arrays are polled less often.
+// startPolling looks for an array's new runs on a timer, because the array doesn't change when a task's process starts.
 func (o *jobOutput) startPolling(ctx context.Context) {
 	polling, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
@@ -97,13 +99,14 @@ func (o *jobOutput) startPolling(ctx context.Context) {
 	})
 }
 
-// listRuns returns the started runs. For an array, it leaves out most of those that it has returned before.
+// listRuns returns the runs that have started. For an array, it omits most of the runs that earlier calls returned.
 func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 	if o.job.JobArray == nil {
 		return startedRuns(ctx, o.cl, o.job, client.ListOptions{})
 	}
 
-	array, err := o.cl.Instances.Get(ctx, o.job.ID) // first, so that no change falls between two lists
+	// Read the array's modify index before listing the runs, so that the next poll can't miss a change.
+	array, err := o.cl.Instances.Get(ctx, o.job.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -151,8 +154,10 @@ func (o *jobOutput) followNewRuns(ctx context.Context) {
 	}
 }
 
+// follow streams the output of one run. Unless o.async is set, it blocks until the output ends.
 func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	ctx, o.stopFollowing[r.ID] = context.WithCancel(ctx)
+
 	options := client.LogOptions{Run: r.ID, Timestamps: o.firstRange.Timestamps}
 	if r.Attempt == o.firstAttemptOf(r) {
 		options.Tail = o.firstRange.Tail
@@ -164,6 +169,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		return
 	}
 
+	// Announce a new attempt. Outside of an array, let the previous attempt's output finish first.
 	if o.job.JobArray != nil {
 		if r.Rank == 0 && r.Attempt > max(1, o.firstAttemptOf(r)) {
 			o.a.PrintNote("%s: starting attempt %d", model.TaskRef(o.job.Name, taskNumber(r)), r.Attempt)
@@ -237,7 +243,7 @@ func (o *jobOutput) drain() {
 	o.draining.Store(false)
 }
 
-// close stops following.
+// close stops polling and streaming, and waits for the background goroutines to exit.
 func (o *jobOutput) close() {
 	if o.stopPolling != nil {
 		o.stopPolling()
@@ -248,7 +254,7 @@ func (o *jobOutput) close() {
 	o.followers.wait()
 }
 
-// warn reports an error that hides output. The wait for the job continues.
+// warn prints a warning if err kept output from being shown. It doesn't interrupt the wait for the job.
 func (o *jobOutput) warn(ctx context.Context, what string, err error) {
 	if err != nil && ctx.Err() == nil {
 		o.a.PrintNote("warning: can't stream %s: %s", what, cli.ErrorText(err))

@@ -9,8 +9,9 @@ import (
 	"berth/model"
 )
 
-// confirmReruns asks before jobs that succeeded run again, over their own results. It doesn't ask if the intent is
-// clear: the job's inputs are stale, or the command also names another job of its pipeline.
+// confirmReruns asks for confirmation before rerunning jobs that succeeded, since that can overwrite their results. It
+// doesn't ask if the intent is clear: the job's inputs are stale, or the command also names another job in its
+// pipeline.
 func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []string) error {
 	if a.Yes {
 		return nil
@@ -24,8 +25,9 @@ func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 	var effects []string
 	for _, ref := range refs {
 		if graph.ids[ref] == "" {
-			continue // the start reports that it doesn't exist
+			continue // the job doesn't exist, which starting it will report
 		}
+
 		inPipeline := slices.ContainsFunc(refs, func(other string) bool {
 			return graph.dependsOn(ref, other) || graph.dependsOn(other, ref)
 		})
@@ -48,7 +50,8 @@ func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 	return a.ConfirmEffects(effects, "Rerun anyway?")
 }
 
-// hasCurrentResults reports whether a start would rerun a job, task or rank that succeeded with its latest inputs.
+// hasCurrentResults reports whether starting ref would rerun a job, task or rank that already succeeded with its latest
+// inputs.
 func hasCurrentResults(ctx context.Context, cl *client.Client, ref string) (bool, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {

@@ -65,11 +65,11 @@ a deleted gang, specify a rank, e.g. train-0.`,
 	return c
 }
 
-// findRunsWithResults returns the run with the given id. Without an id, it returns for each disk of the job the last run
-// that has begun to start there, the latest disk first.
+// findRunsWithResults returns the run with the given ID. If id is empty, it returns one run for each of the job's
+// volumes, newest first: the last run that got as far as starting on that volume.
 //
-// The API serves results by the id of a run, and a disk (volume) has the id of its first run. So for a disk whose runs
-// aren't listed, the result has a placeholder run with the id of the disk.
+// The API serves results by run ID, and a volume has the same ID as its first run. So a volume whose runs aren't
+// listed is represented by a placeholder run with the volume's ID.
 func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string) ([]model.Run, error) {
 	if id != "" {
 		run, err := cl.Runs.Get(ctx, id)
@@ -116,7 +116,8 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
 
-// findJobAndDisk returns the ids of a job and of its disk. A deleted job is found through its disk, which has its name.
+// findJobAndDisk returns the IDs of a job and its volume. A deleted job is found through its volume, which has the same
+// name.
 func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instance, disk string, err error) {
 	inst, err := cl.Instances.Get(ctx, job)
 	if err == nil {
@@ -128,10 +129,12 @@ func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanc
 	return "", "", err
 }
 
-// fetchResults copies the results of a job to a directory, or to standard output. runs is a result of
-// findRunsWithResults. An earlier disk that can't be read causes only a note, since its host may never return.
+// fetchResults downloads a job's results to a directory, or to stdout if to is "-". runs must come from
+// findRunsWithResults. Failing to read an earlier volume is only a warning, since its node may never come back.
 func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool) error {
 	latestErr := fetchResultsOfDisk(ctx, a, cl, &runs[0], to, allFiles)
+
+	// The results from each earlier volume go in their own subdirectory.
 	for _, run := range runs[1:] {
 		folder := model.ResultsFolder(run.Volume, run.Attempt)
 		if to == "-" {
@@ -144,7 +147,6 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 			list.AddNested(folder)
 			return nil
 		})
-
 		if err == nil {
 			err = fetchResultsOfDisk(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
 		}
@@ -159,7 +161,8 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 	return latestErr
 }
 
-// resultsSource identifies a run's results by its volume, which all attempts share. A volume has the ID of its first run.
+// resultsSource identifies a run's results by its volume, which all attempts share. A volume has the same ID as its
+// first run.
 func resultsSource(run *model.Run) string {
 	return cmp.Or(run.Volume, run.ID)
 }
@@ -179,11 +182,11 @@ func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run 
 	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
-// noteEndOfResults says until when the results on the disk of a run are kept.
+// noteEndOfResults tells the user how long the results on a run's volume are kept.
 func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run) {
 	volume, err := cl.Volumes.Get(ctx, run.Volume)
 	if err != nil {
-		return
+		return // the note is optional
 	}
 	text := volumeRetentionText(volume)
 	if job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance)); err == nil && (volume.Job != "" || !volume.Detached) {

@@ -15,8 +15,8 @@ import (
 	"berth/runtime/archive"
 )
 
-// fetchResultsOfJobs copies the results of each job of an array or a gang into a folder with the job's number,
-// and writes the table of the jobs. A job whose results can't be copied doesn't stop the copies of the other jobs.
+// fetchResultsOfJobs downloads the results of each task or rank of an array or gang into a numbered subdirectory, and
+// writes a summary table. If one download fails, the others still go ahead.
 func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool) error {
 	if to == "-" {
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
@@ -68,6 +68,7 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 		return parts, reports, err
 	}
 
+	// Each task is itself a gang.
 	for i := range parts {
 		ranks, ofRanks, err := listContainers(ctx, cl, &parts[i])
 		if err != nil {
@@ -79,7 +80,8 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 	return all, reports, nil
 }
 
-// fetchJobResults copies the results of one task into its folder below to. A task without results is no error.
+// fetchJobResults downloads the results of one task or rank into its subdirectory of to. Having no results isn't an
+// error.
 func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string, allFiles bool) (hasResults bool, err error) {
 	run := m.LatestRun
 
@@ -87,7 +89,7 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	unstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
 	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && unstarted
 
-	// A task that was given to another user has files without a run.
+	// A task that was transferred to another user has files but no run.
 	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
 	if hasNeverStarted && !mayHaveFiles {
 		return false, nil
@@ -106,8 +108,8 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 		return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber()), allFiles)
 	}
 
+	// A task's volume is deleted if it's empty when the task ends. That can happen during the copy, so retry once.
 	err = copyResults()
-	// The disk of a task without files is deleted after the task's end, perhaps during the copy. So try once more.
 	if model.CodeOf(err) == model.CodeConflict {
 		err = copyResults()
 	}
@@ -117,7 +119,7 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	return err == nil, err
 }
 
-// prepareResultsOfJobs claims a directory for the results of an array or gang, and writes the table of its parts.
+// prepareResultsOfJobs claims a directory for the results of an array or gang, and writes the summary table there.
 func prepareResultsOfJobs(a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report) error {
 	var table bytes.Buffer
 	if err := csv.NewWriter(&table).WriteAll(model.TaskTable(parts, reports)); err != nil {

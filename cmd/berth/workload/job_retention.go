@@ -16,7 +16,7 @@ import (
 	"berth/model"
 )
 
-// jobRetentionText says how long a job is kept with its files, logs and results; empty: the instance is no job.
+// jobRetentionText describes how long a job and its files, logs and results are kept. It returns "" if j isn't a job.
 func jobRetentionText(j *model.Instance) string {
 	switch {
 	case j.Kind != model.KindJob:
@@ -109,7 +109,6 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 			Jobs:    output.Map(part, func(j model.Instance) string { return j.ID }),
 			EndedBy: latest.EndedAt,
 		}
-
 		if err := cl.PruneJobs(ctx, latest.Workspace, request); err != nil {
 			return fmt.Errorf("deleted only %d of %s: %w", deleted, count, err)
 		}
@@ -120,7 +119,7 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	return nil
 }
 
-// selectJobs returns the ended jobs that the flags select.
+// selectJobs returns the finished jobs that match the flags.
 func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selected []model.Instance, err error) {
 	all, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
 	for i := range all {

@@ -12,11 +12,16 @@ import (
 
 // dependencyGraph loads jobs and their direct and indirect dependencies. A task or rank stands for its whole job.
 type dependencyGraph struct {
-	cl       *client.Client
-	ids      map[string]string          // by name or ID; empty: not found
-	upstream map[string]map[string]bool // by ID
+	cl *client.Client
+
+	// ids maps a name or ID to the job's ID. It has no entry for a job that wasn't found.
+	ids map[string]string
+
+	// upstream maps a job's ID to the IDs of all the jobs that it depends on, directly or not.
+	upstream map[string]map[string]bool
 }
 
+// load adds a job and its dependencies to the graph. It returns the job's ID, or "" if there is no such job.
 func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err error) {
 	if id, loaded := g.ids[ref]; loaded || ref == "" {
 		return id, nil
@@ -77,13 +82,14 @@ func startInOrder(ctx context.Context, cl *client.Client, refs []string, start f
 		return err
 	}
 
-	// A job has more upstream jobs than any of its dependencies.
+	// A job has more upstream jobs than any of its dependencies, so sorting by that count puts dependencies first.
 	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int { return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]]) })
 	var failed []string
 	return cli.ForEach(ctx, refs, func(ref string) error {
 		if at := slices.IndexFunc(failed, func(other string) bool { return g.dependsOn(ref, other) }); at >= 0 {
 			return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, failed[at])
 		}
+
 		err := start(ref)
 		if err != nil {
 			failed = append(failed, ref)

@@ -23,6 +23,7 @@ func attemptText(j *model.Instance) string {
 	if j.JobArray != nil {
 		return ""
 	}
+
 	text := strconv.Itoa(j.Attempts)
 	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 && j.TimeoutRestarts == 0 {
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
@@ -67,7 +68,7 @@ func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	}
 }
 
-// notBeforeText returns the earliest start of a pending retry.
+// notBeforeText returns the earliest time at which a pending retry can start.
 func notBeforeText(r *model.Run) string {
 	if r.Phase != model.PhasePending {
 		return ""

@@ -13,17 +13,16 @@ import (
 	"berth/model"
 )
 
-// jobWaitFlags are the flags of commands that wait for the end of a job.
+// jobWaitFlags are the flags of commands that wait for a job to finish.
 type jobWaitFlags struct {
 	logs    bool
 	timeout time.Duration
 }
 
-// maxJobWait stands for no timeout: only the context ends the wait.
+// maxJobWait is effectively no timeout, so that only the context limits the wait.
 const maxJobWait = 10 * 365 * 24 * time.Hour
 
-// waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
-// error.
+// waitForJob waits for a job to finish and prints the result. It returns a nonzero exit code as an error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
 	const advice = "The job continues in the background. To keep waiting: `berth wait %s`"
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
@@ -72,7 +71,8 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	return printJobEnd(ctx, a, cl, j, w.logs)
 }
 
-// printJobEnd prints how a job ended. If the job's output was shown, the sentence goes to standard error.
+// printJobEnd prints how a job ended, and returns its jobExitError. If the job's output was shown, the message goes to
+// stderr.
 func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.Instance, outputShown bool) error {
 	end := jobExitError(j)
 	if _, hasExitCode := errors.AsType[*cli.ProcessExitError](end); end != nil && !hasExitCode {
@@ -81,6 +81,7 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 		}
 		return end
 	}
+
 	if outputShown {
 		a.PrintNote("%s", stateText(j))
 		return end
@@ -92,8 +93,8 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 	return cmp.Or(a.PrintResult(j, j.Ref(), "%s", stateText(j)), end)
 }
 
-// jobExitError returns nil for a successful job. Otherwise the error has the job's exit code, or
-// says why there is no exit code.
+// jobExitError returns nil for a successful job. Otherwise the error carries the job's exit code, or explains why there
+// isn't one.
 func jobExitError(j *model.Instance) error {
 	r := j.LatestRun
 	isArrayTask := j.Array != ""

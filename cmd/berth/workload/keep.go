@@ -97,11 +97,11 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 	return nil
 }
 
-// keptLines say when berth will now stop or delete an instance. Each line continues after the instance's name.
+// keptLines describes when berth will now stop or delete an instance. Each line is meant to follow the instance's name.
 func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lines []string) {
 	run, err := n.Run(i.Run)
 	if i.Run == "" || err != nil || run.Phase.IsTerminal() {
-		run = &model.Run{}
+		run = &model.Run{} // without an active run, there's no idle timeout or max duration to report
 	}
 
 	switch {

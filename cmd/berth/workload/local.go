@@ -15,11 +15,11 @@ import (
 	"berth/model"
 )
 
-// A worker, or a server without a leader, can't answer for the cluster. On its control socket, ps and logs use the node's
-// own view.
+// A worker, or a server without a leader, can't answer for the whole cluster. When berth ps and berth logs talk to such
+// a node's control socket, they fall back to what the node knows by itself, called its local view.
 
-// listWithLocalView calls listCluster if the node has the cluster's state, and lists the node's runs if it can't answer for
-// the cluster.
+// listWithLocalView calls listCluster if the node has the cluster's state. If the node can't answer for the cluster, it
+// lists the node's own runs, either instead or in addition.
 func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error) error {
 	view, err := cl.LocalView(c.Context())
 	filtered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
@@ -72,11 +72,12 @@ func printLocalLogs(ctx context.Context, a *cli.App, cl *client.Client, view mod
 			return err
 		}
 	}
+
 	a.PrintNote("note: showing only the logs on %s (%s)", view.Node, view.Why)
 	return cl.LocalLogs(ctx, o, a.Stdout)
 }
 
-// findLocalRun returns the ID of the latest run of the instance NAME or OWNER/NAME.
+// findLocalRun returns the ID of an instance's latest run on this node. ref is NAME or OWNER/NAME.
 func findLocalRun(view model.LocalView, ref string) (string, error) {
 	var found model.LocalRun
 	for _, r := range view.Runs {

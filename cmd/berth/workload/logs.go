@@ -40,7 +40,7 @@ For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or
 				return cli.Usagef("--previous and --run can't be combined")
 			}
 			if age, err := quantity.ParseDuration(o.Since); err == nil {
-				o.Since = age.String() // the API has no days
+				o.Since = age.String() // the API doesn't accept days as a unit
 			}
 			err := printLogs(c.Context(), a, cl, args[0], o)
 			if o.Follow && c.Context().Err() != nil && errors.Is(err, c.Context().Err()) {
@@ -49,6 +49,7 @@ For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or
 			return err
 		}),
 	}
+
 	f := c.Flags()
 	f.BoolVarP(&o.Follow, "follow", "f", false, "stream the logs until the instance or job ends")
 	f.IntVar(&tail, "tail", 0, "number of lines to show from the end (default: all)")
@@ -95,8 +96,8 @@ func isUnfinished(inst *model.Instance) bool {
 	return inst.Status == model.StatusPending || inst.Status == model.StatusRunning
 }
 
-// followLogs writes the output of inst from its latest attempt on, until job has ended for good. job is inst itself, or
-// the gang of a rank.
+// followLogs streams the output of inst, starting with its latest attempt, until job has ended for good. job is inst
+// itself, or its gang if inst is a rank.
 func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *model.Instance, o client.LogOptions) error {
 	// Fail now rather than after the wait. The server checks the request before it looks for the run.
 	err := cl.Logs(ctx, inst.ID, client.LogOptions{Run: "none", Since: o.Since}, io.Discard)

@@ -26,13 +26,13 @@ func newRankedLines(a *cli.App, job *model.Instance) *output.RankedLines {
 // partNumber returns the number of a run's task or rank within job, such as "3" or "3-1".
 func partNumber(job *model.Instance, r *model.Run) string { return r.Instance[len(job.ID)+1:] }
 
-// taskNumber returns 0 for a run that isn't part of an array.
+// taskNumber returns the number of a run's task, or 0 if the run isn't part of an array.
 func taskNumber(r *model.Run) int {
 	_, number, _ := model.SplitTaskRef(r.Instance)
 	return number
 }
 
-// latestAttempts returns the latest attempt for each taskNumber.
+// latestAttempts returns the latest attempt of each task, keyed by task number.
 func latestAttempts(job *model.Instance, runs []model.Run) map[int]int {
 	latest := map[int]int{}
 	for i := range runs {
@@ -42,8 +42,8 @@ func latestAttempts(job *model.Instance, runs []model.Run) map[int]int {
 	return latest
 }
 
-// printMergedLogs is berth logs for a gang or an array. It merges the lines of one attempt of each task by time. A large
-// array is printed in batches of tasks.
+// printMergedLogs implements berth logs for a gang or an array. It takes one attempt of each task and interleaves their
+// lines by time. A large array is printed in batches of tasks.
 func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, o client.LogOptions) error {
 	runs, err := selectRuns(ctx, cl, job, o)
 	if err != nil {
@@ -82,6 +82,7 @@ func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o c
 		return nil, err
 	}
 
+	// Choose which attempt to show for each task.
 	attempts := latestAttempts(job, runs)
 	if o.Previous {
 		for task := range attempts {
@@ -105,6 +106,7 @@ func noOutputError(job *model.Instance, wantsPrevious bool) error {
 	if wantsPrevious {
 		return model.Errorf(model.CodeConflict, "%s %s has no logs from a previous attempt", job.Shape(), job.Name)
 	}
+
 	err := model.Errorf(model.CodeConflict, "no logs: %s %s", job.Shape(), stateText(job))
 	if isUnfinished(job) {
 		err = err.Advise("To wait for output: `berth logs -f %s`", job.Name)

@@ -13,14 +13,16 @@ import (
 	"berth/model/process"
 )
 
-// startProvenance compares an upload with git in the background. The returned function waits, and calls addProvenance.
+// startProvenance starts comparing an upload with its git checkout in the background. The returned function waits for
+// the result and passes it to addProvenance.
 func startProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanceRequest) (finish func()) {
 	compare := sync.OnceValues(files.CompareWithGit)
 	go compare() //nolint:errcheck // addProvenance gets the same result
 	return func() { addProvenance(a, files, compare, r) }
 }
 
-// addProvenance records an upload's commit in the request, and warns about what a full git checkout has and the upload lacks.
+// addProvenance records an upload's commit in the request, and warns about anything that a full git checkout would
+// contain but the upload doesn't.
 func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.Checkout, error), r *model.CreateInstanceRequest) {
 	c, err := compare()
 	if err != nil {
@@ -59,7 +61,7 @@ func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.C
 	}
 }
 
-// provenanceSections describe the code of an instance or a run. p may be nil.
+// provenanceSections describes the commit and upload that an instance's or run's code came from. p may be nil.
 func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Section {
 	if p == nil {
 		return nil

@@ -15,12 +15,12 @@ import (
 // listFlags select instances, jobs, runs or volumes for a list.
 type listFlags struct {
 	client.ListOptions
-	status  string // as JobStatus returns it
+	status  string // in the form that Instance.JobStatus returns
 	metrics taskMetrics
-	isCut   bool // the list lacks the jobs that have waited longest
+	isCut   bool // whether the oldest pending jobs were left out of the list
 }
 
-// addAllWorkspacesFlag adds the flag -A.
+// addAllWorkspacesFlag adds the -A flag to c.
 func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
 	isSet := c.Flags().BoolP("all-workspaces", "A", false, "list across all workspaces")
 	c.PreRun = func(*cobra.Command, []string) {
@@ -37,7 +37,7 @@ func (l *listFlags) fetch(ctx context.Context, cl *client.Client) ([]model.Insta
 	return cli.ListAll(ctx, cl.Instances, o)
 }
 
-// fetchRuns returns all runs that the flags select. The status of a run is its phase.
+// fetchRuns returns all runs that the flags select. For runs, --status filters by phase.
 func (l *listFlags) fetchRuns(ctx context.Context, cl *client.Client) ([]model.Run, error) {
 	o := l.ListOptions
 	o.Phase = strings.ToLower(l.status)
@@ -66,6 +66,7 @@ runs (work that a client reports from outside the cluster).`,
   berth ps -a -o json | jq '.[].name'`,
 	}
 	w := cli.AddWatchFlags(c)
+
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 		if l.Current = !all && l.status == ""; l.Current && l.Array == "" && mayCutList(a, c) {
 			return l.fetchTable(ctx, a, c, cl)
@@ -84,6 +85,7 @@ runs (work that a client reports from outside the cluster).`,
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 		return listWithLocalView(c, a, cl, w, func() error { return list(cl) })
 	})
+
 	statuses := []string{"PENDING", "RUNNING", "SLEEPING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
 	l.addAllWorkspacesFlag(c)
 	f := c.Flags()

@@ -22,6 +22,7 @@ func queueCommand(a *cli.App) *cobra.Command {
 		}
 		return cli.Queue.All()(ctx, cl)
 	}
+
 	c = cli.ListCommand(a, cobra.Command{
 		Use:   "queue",
 		Short: "List queued runs and their expected start times",
@@ -71,7 +72,7 @@ func startCell(e *model.QueueEntry) string {
 	return output.Remaining(e.StartsAt)
 }
 
-// expectedStartText returns the expected start of a run, or why the start is unknown.
+// expectedStartText describes when a run is expected to start, or why that's unknown.
 func expectedStartText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown (" + e.UnknownBecause + ")"

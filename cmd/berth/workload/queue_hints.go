@@ -12,11 +12,11 @@ import (
 	"berth/model"
 )
 
-// Commands such as get, start and ps tell the user when a waiting run will start, and what would help. The server
-// computes this as a model.QueueEntry. The position 0 means that something else, such as a limit, keeps the run out of the
-// queue.
+// Commands such as get, start and ps tell the user when a queued run will start, and how to start it sooner. The server
+// reports this as a model.QueueEntry. Position 0 means that something else, such as a limit, is keeping the run out of
+// the queue.
 
-// queueSections describe the wait of a run for berth get. e may be nil.
+// queueSections describes a run's place in the queue for berth get. e may be nil.
 func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	if e == nil || e.Position == 0 {
 		return nil
@@ -42,10 +42,11 @@ func blockerCells(b model.Blocker) []string {
 	if b.Idle != "" {
 		end += "; " + b.Idle
 	}
+
 	return []string{who, b.Holds + " on " + b.Node, end}
 }
 
-// adviceLines say what would make a run start sooner, each with a command.
+// adviceLines returns commands that would make a run start sooner, one per line.
 func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 	name := cmp.Or(e.Array, e.Name)
 	for _, advice := range e.Advice {
@@ -53,13 +54,14 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 		if !advice.StartsAt.IsZero() {
 			when = output.Remaining(advice.StartsAt)
 		}
+
 		text := fmt.Sprintf("To start %s: berth set %s %s", when, name, advice.Flags)
 		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, n.WithID(e.Instance, text))))
 	}
 	return lines
 }
 
-// printQueueLines prints the queueLines of an instance below its status.
+// printQueueLines prints an instance's queueLines and termLines, indented under its status.
 func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
 	if a.IsForPeople() {
 		for _, line := range append(queueLines(ctx, cl, i), termLines(i)...) {
@@ -68,7 +70,8 @@ func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *mode
 	}
 }
 
-// queueLines say when a waiting instance is expected to start, and what would help. There are no lines for other instances.
+// queueLines describes when an instance is expected to start, and how to start it sooner. It returns nil if the
+// instance isn't queued.
 func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []string {
 	if !isQueued(i) {
 		return nil
@@ -76,7 +79,7 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 
 	why, err := cl.ExplainInstance(ctx, i.ID)
 	if err != nil || why.Queue == nil || why.Queue.Position == 0 {
-		return nil // error ignored: the lines are only an addition
+		return nil // these lines are optional, so an error isn't worth reporting
 	}
 
 	e := why.Queue
@@ -86,25 +89,27 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 	}
 
 	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, when)
-	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
+	if e.MaxRate > 0 && e.Array == "" { // an array's price is printed on its own line
 		start += ", up to " + words.Money(e.MaxRate) + "/h"
 	}
 	return append([]string{start}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
 }
 
-// maxWaitNotes is the number of waiting instances whose expected start a list of instances shows. A list shows only
-// a few notes, and the warnings of other instances need room.
+// maxWaitNotes is how many queued instances get a note with their expected start below a list. A list shows only a few
+// notes, and some must be left for warnings about other instances.
 const maxWaitNotes = 2
 
-// waitNotes makes the notes about waiting instances below one list.
+// waitNotes generates the notes about queued instances that appear below a list.
 type waitNotes struct {
 	resolver *cli.NameResolver
-	count    int  // notes until now
-	isOff    bool // the list lacks the head of the queue, so a forecast would be in vain
+	count    int // number of notes so far
+
+	// isOff suppresses the notes. It's set when the list omits the front of the queue, so estimates wouldn't help.
+	isOff bool
 }
 
-// next returns the note for the next instance of the list. The first maxWaitNotes waiting instances get their position
-// and expected start, one more gets a hint at berth queue, and all others get no note.
+// next returns the note for the next instance in the list. The first maxWaitNotes queued instances get their position
+// and expected start, the one after that gets a pointer to berth queue, and the rest get nothing.
 func (w *waitNotes) next(i *model.Instance) []string {
 	isLiveArray := i.JobArray != nil && i.IsCurrent() // its members may wait
 	mayWait := isQueued(i) || isLiveArray
@@ -124,7 +129,7 @@ func (w *waitNotes) next(i *model.Instance) []string {
 	return []string{fmt.Sprintf("%s: queue position %d, expected start %s", e.Name, e.Position, startCell(e))}
 }
 
-// isQueued reports whether the scheduler has tried to place the run of an instance, and the run still waits. A run has
+// isQueued reports whether an instance's run is still pending after the scheduler has tried to place it. A run has
 // ReasonWaitingForPlacement only before the first try.
 func isQueued(i *model.Instance) bool {
 	return i.LatestRun != nil && i.LatestRun.Phase == model.PhasePending && i.Reason != model.ReasonWaitingForPlacement

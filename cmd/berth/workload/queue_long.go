@@ -11,16 +11,18 @@ import (
 	"berth/model"
 )
 
-// tableRows is the number of waiting jobs in a table, because nobody reads thousands of them. A note below the table says
-// how many are left out.
+// tableRows is the most pending jobs that a table shows, because nobody reads thousands of them. A note below the table
+// says how many were left out.
 const tableRows = 100
 
-// mayCutList reports whether a command prints one table. Formats for programs and --watch get all rows.
+// mayCutList reports whether the command prints a single table for a person to read, which can be truncated.
+// Machine-readable formats and --watch get every row.
 func mayCutList(a *cli.App, c *cobra.Command) bool {
-	watched, _ := c.Flags().GetBool("watch")
+	watched, _ := c.Flags().GetBool("watch") // false if the command has no such flag
 	return a.IsForPeople() && !watched
 }
 
+// noteOmitted arranges for a note to be printed after the table if count rows were left out of it.
 func noteOmitted(a *cli.App, c *cobra.Command, count int, noun, advice string) {
 	if count > 0 {
 		c.PostRun = func(*cobra.Command, []string) {
@@ -30,7 +32,7 @@ func noteOmitted(a *cli.App, c *cobra.Command, count int, noun, advice string) {
 	}
 }
 
-// fetchTable returns the rows of berth ps.
+// fetchTable returns the rows for berth ps, with at most tableRows pending jobs.
 func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client) ([]model.Instance, error) {
 	o := l.ListOptions
 	o.MaxWaiting = tableRows
@@ -46,6 +48,7 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 		return items, err
 	}
 
+	// The list may have been truncated, so ask for the total number of pending jobs.
 	o.MaxWaiting = 0
 	o.Limit = 1
 	o.Kind = string(model.KindJob)
@@ -65,7 +68,7 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 	return items, nil
 }
 
-// fetchQueueTable returns the rows of berth queue.
+// fetchQueueTable returns the first tableRows rows for berth queue.
 func fetchQueueTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client) ([]model.QueueEntry, error) {
 	page, err := cl.Queue.List(ctx, client.ListOptions{Limit: tableRows})
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// addRepository says in the request which repository its code comes from, and which one its name belongs to. berth.yaml
-// can't choose either.
+// addRepository records in the request which repository the code comes from, and which project the instance's name is
+// scoped to. berth.yaml can't override either.
 func (n *createFlags) addRepository(env local.Env) error {
 	var code, home *folder.Folder
 	if n.file != nil {
@@ -19,6 +19,7 @@ func (n *createFlags) addRepository(env local.Env) error {
 		home = folder.FindProject(env, ".")
 	}
 
+	// A directory given on the command line is where the code comes from, whatever berth.yaml says.
 	if n.upload.dir != "" && !n.upload.isFromFile() {
 		_, err := n.upload.nameOnDisk(env)
 		if err != nil {

@@ -24,7 +24,7 @@ type runFlags struct {
 	like string
 }
 
-// defaultJobTemplate is the template of a job without --template.
+// defaultJobTemplate is the template that a job uses if --template isn't given.
 const defaultJobTemplate = "job"
 
 const runHelp = `Run a command as a job as soon as GPUs are free. berth streams the logs and exits with the
@@ -99,12 +99,12 @@ func (r *runFlags) completeTasks(env local.Env) cobra.CompletionFunc {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		file, _ := readBerthFile(env, r.typedFile) // error ignored: an invalid file has no tasks
+		file, _ := readBerthFile(env, r.typedFile) // an invalid file just has no tasks to complete
 		return file.taskNames(), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// checkJobName refuses the arguments of docker run and of sbatch in place of a name.
+// checkJobName catches users who pass docker run or sbatch arguments where the job's name belongs.
 func checkJobName(env local.Env, names, command []string) error {
 	if err := refuseScriptAsName(env, names, command); err != nil || len(names) == 0 {
 		return err
@@ -127,6 +127,8 @@ func checkJobName(env local.Env, names, command []string) error {
 	return nil
 }
 
+// run builds a job from the flags and berth.yaml, and submits it. name is a task in berth.yaml, a name for the job, or
+// empty.
 func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) (err error) {
 	if err := r.readFile(a.Env); err != nil {
 		return err
@@ -170,6 +172,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		return err
 	}
 
+	// Warn about likely mistakes.
 	noteSlurmScripts(a, startDir, command, r.request.JobArray != nil)
 	noteForeignVariables(a, shellLine(command), r.request.Env)
 	noteUnusedValues(a, &r.request, command)
@@ -177,7 +180,6 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := cmp.Or(r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
 		return err
 	}
-
 	if r.upload.isFromFile() {
 		if _, err := r.upload.nameOnDisk(a.Env); err != nil {
 			return r.blameUpload(err)
@@ -201,7 +203,7 @@ func (r *runFlags) randomName() string {
 	return model.Slugify(base[:min(len(base), model.MaxInstanceName-10)] + "-" + rand.Text()[:4])
 }
 
-// chooseTemplate sets the template of a request without one, and refuses a job that has nothing to run.
+// chooseTemplate sets the default template if the request has none. It fails if the job has nothing to run.
 func (r *runFlags) chooseTemplate(name string, command []string) error {
 	request := &r.request
 	hasOwnTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
@@ -218,25 +220,30 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 	return nil
 }
 
-// mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
+// mergeGroups merges the array settings from berth.yaml and the flags into the request, and validates the array and
+// gang settings.
 func (r *runFlags) mergeGroups() error {
 	if r.request.HasLauncher && r.request.Ranks == 0 {
 		return r.blame(cli.Usagef("--launcher requires --gang"), "launcher")
 	}
+
 	r.fromFile.array.mergeInto(&r.request)
 	r.array.mergeInto(&r.request)
 	err := checkArray(r.request.JobArray)
+
+	// Blame berth.yaml only if its settings are invalid even without the flags.
 	if checkArray(r.fromFile.array.applyTo(nil)) != nil {
 		return r.blame(err, "array", "sweep")
 	}
 	return err
 }
 
-// checkTemplate refuses to run the program of an interactive template, such as a notebook, as a job.
+// checkTemplate refuses to run an interactive template's program, such as a notebook, as a job.
 func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command []string) error {
 	if len(command) > 0 {
 		return nil
 	}
+
 	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
 	if err == nil && t.Kind != model.KindJob {
 		return cli.Usagef("template %s is for instances, not jobs", t.Name).Advise("Add a command after --, or use `berth up`")
@@ -244,7 +251,8 @@ func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command
 	return err
 }
 
-// checkAwaitedTasks refuses a task that waits for another task which hasn't run from this repository's file.
+// checkAwaitedTasks fails if the job depends on a task that hasn't been run from this repository's berth.yaml. It also
+// replaces task names in the request's dependencies with the names of their jobs.
 func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) error {
 	scope := r.request.LocalFolder.Scope
 	for i, d := range r.request.After {
@@ -265,8 +273,9 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 	return nil
 }
 
-// submit creates and follows the job. A dry run comes before a question, a setup or an upload that would be in vain.
+// submit creates the job and follows it.
 func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
+	// Do a dry run first, so that a prompt, setup or upload isn't wasted on a request that the server will refuse.
 	if r.dryRun || r.file != nil || r.upload.dir != "" {
 		planned, err := r.tryRequest(ctx, cl, r.request, r.dryRun)
 		if err != nil {
@@ -284,7 +293,8 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 		}
 	}
 
-	if r.file != nil { // look up the image only after its approval, but before the upload
+	// Look up the image only after the user has approved it, but before the upload.
+	if r.file != nil {
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err == nil {
 			err = r.useSetup(ctx, a, cl, &planned.Plan.Spec)
@@ -329,7 +339,6 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	} else if a.IsForPeople() {
 		printPrice(a, job.Price)
 	}
-
 	printQueueLines(ctx, a, cl, job)
 	printGangLines(a, job)
 	return err

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// rateText returns the price of an hour of a run, or "" if the run is free.
+// rateText returns a run's hourly price, or "" if the run is free.
 func rateText(r *model.Run) string {
 	if r.Rate == 0 {
 		return ""
@@ -16,7 +16,7 @@ func rateText(r *model.Run) string {
 	return words.Money(r.Rate) + "/h"
 }
 
-// priceText returns the price of an hour and until when the budget lasts at this price, or "" for a free run.
+// priceText returns the hourly price and how long the budget will last at that price, or "" for a free run.
 func priceText(p *model.RunPrice) string { return priceMessage(p).Message }
 
 // priceMessage is priceText with the advice kept separate.
@@ -24,6 +24,7 @@ func priceMessage(p *model.RunPrice) message.Text {
 	if p == nil {
 		return message.Text{}
 	}
+
 	text := words.Money(p.Rate) + "/h"
 	if p.Note != "" {
 		text += " (" + p.Note + ")"
@@ -44,11 +45,12 @@ func printPrice(a *cli.App, p *model.RunPrice) {
 	}
 }
 
+// hasBudgetEnd reports whether a budget is expected to run out and stop the instance.
 func hasBudgetEnd(inst *model.Instance) bool {
 	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
 }
 
-// notePrice prints the price of the run of an instance, unless the run is free.
+// notePrice prints the price of an instance's run, unless the run is free.
 func notePrice(a *cli.App, inst *model.Instance) {
 	if inst.Price != nil {
 		for _, line := range priceMessage(inst.Price).Prefix("%s: ", inst.Name).Lines() {
@@ -57,7 +59,7 @@ func notePrice(a *cli.App, inst *model.Instance) {
 	}
 }
 
-// costText returns the cost of a run up to now, or "" if the run is free.
+// costText returns what a run has cost so far, or "" if the run is free.
 func costText(r *model.Run) string {
 	if r.Rate == 0 && r.Cost == 0 {
 		return ""
@@ -65,7 +67,7 @@ func costText(r *model.Run) string {
 	return words.Money(r.Cost)
 }
 
-// moneySections describe the cost of a run and until when it is paid.
+// moneySections describes what a run costs and how long it's paid for.
 func moneySections(r *model.Run) []output.Section {
 	sections := []output.Section{
 		{Label: "Rate", Text: rateText(r)},
@@ -98,7 +100,7 @@ func moneySections(r *model.Run) []output.Section {
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }
 
-// unusedSections describe the time in which the GPUs of a run were broken or idle.
+// unusedSections describes how long a run's GPUs went unused because they were broken or idle, or the start was slow.
 func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
 		sections = append(sections, output.Section{

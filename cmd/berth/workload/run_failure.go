@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// failureSections show the last output of a failed run. name is the name of the run's instance.
+// failureSections shows the last output of a failed run. name is the name of the run's instance.
 func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Section {
 	lines := n.LastOutput(r)
 	if len(lines) == 0 {
@@ -29,9 +29,10 @@ func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref str
 	if len(lines) == 0 {
 		return
 	}
+
 	a.PrintNote("Last output from %s (full logs: berth logs %s):", inst.Name, inst.Name)
 	for _, line := range lines {
-		a.Console.PrintNote("  %s", line) // as the program has written the line
+		a.Console.PrintNote("  %s", line) // print the line as the program wrote it
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 	"berth/model/setupcache"
 )
 
-// inherit fills in what neither the flags nor berth.yaml set from the instance that berth runs in, if any.
+// inherit applies when berth itself runs inside an instance. It copies that instance's settings into the request,
+// except for those that the flags or berth.yaml have set.
 func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) error {
 	if !cl.IsInside() {
 		return nil
@@ -38,14 +39,14 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 			parent.Name, parent.Name)
 	}
 
-	// These count as typed, so berth.yaml needs approval to choose the code that gets them.
+	// Treat inherited secrets and shares as if they were given on the command line, so that berth.yaml needs the user's
+	// approval to choose the code that gets them.
 	if len(request.Secrets) == 0 {
 		request.Secrets = slices.DeleteFunc(parent.Secrets, func(s model.SecretRef) bool {
 			return slices.ContainsFunc(request.Env, func(v process.EnvVar) bool { return v.Name == s.EnvName() })
 		})
 		r.typed.Secrets = request.Secrets
 	}
-
 	if len(request.Shares) == 0 {
 		request.Shares, r.typed.Shares = parent.Shares, parent.Shares
 	}
@@ -57,17 +58,16 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	return r.addRepository(a.Env)
 }
 
-// noteMissingFiles warns about files that a notebook has and its job won't.
+// noteMissingFiles warns when a job that's started from inside an instance won't see the same files as the instance.
 func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []string) {
 	if !cl.IsInside() || r.upload.dir == "" {
 		return
 	}
 
 	files, _, err := r.upload.selectFiles(a.Env)
-	if err != nil { // the upload reports it
-		return
+	if err != nil {
+		return // the upload will report it
 	}
-
 	source := files.Sources[0]
 	defer source.Root.Close()
 
@@ -79,7 +79,7 @@ func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []str
 	}
 }
 
-// noteActiveJobs says that the jobs of a stopped or deleted instance keep running.
+// noteActiveJobs reminds the user that jobs started from a stopped or deleted instance keep running.
 func noteActiveJobs(a *cli.App, inst *model.Instance) {
 	if jobs := inst.ActiveJobs; len(jobs) > 0 && inst.Desired != model.DesiredRunning {
 		a.PrintNote("%s still has %s. To cancel: berth stop %s", inst.Name, words.Count(len(jobs), "active job"), strings.Join(jobs, " "))

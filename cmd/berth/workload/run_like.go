@@ -14,7 +14,7 @@ import (
 	"berth/model"
 )
 
-// runLike is berth run --like: the server makes the new job from an existing job, and berth.yaml isn't read.
+// runLike implements berth run --like. The server creates the new job from an existing one, so berth.yaml isn't read.
 func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string) error {
 	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
@@ -27,7 +27,6 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 			others = append(others, "--"+flag.Name)
 		}
 	})
-
 	if len(others) > 0 {
 		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
 			Advise("With --like, you can only change the command, resources and array or sweep settings")
@@ -49,6 +48,8 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 
 	spec := &cmp.Or(old.JobArray, &model.Array{}).ArraySpec
 	request.JobArray = r.array.applyTo(spec)
+
+	// The old command can't contain a placeholder for a new sweep parameter.
 	for _, p := range r.array.sweep {
 		if len(command) == 0 && !slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }) {
 			a.PrintNote("warning: %s has no parameter %s, so tasks will repeat the same work unless they read $%s",
@@ -59,10 +60,10 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 	job, err := r.canceler.track(ctx, func(ctx context.Context) (*model.Instance, error) {
 		return cl.Instances.DoWith(ctx, old.ID, "again", request)
 	})
-
 	if err != nil {
 		return err
 	}
+
 	if r.dryRun {
 		return printPlacementPlan(ctx, a, cl, job)
 	}

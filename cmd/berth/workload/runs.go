@@ -120,7 +120,7 @@ func deviceRows(n *cli.NameResolver, r *model.Run) [][]string {
 
 var runIDs = cli.Runs.All().Names(func(r *model.Run) string { return r.ID })
 
-// logSections say until when the log of an ended run exists.
+// logSections describes how long a finished run's log is kept, or when it expired.
 func logSections(r *model.Run) []output.Section {
 	text := ""
 	switch {

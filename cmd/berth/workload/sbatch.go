@@ -16,19 +16,21 @@ import (
 var (
 	// sbatchLine matches a line with options for Slurm's sbatch, up to a comment.
 	sbatchLine = regexp.MustCompile(`(?m)^#SBATCH(\s[^#\n]*)`)
-	// slurmVariable matches the use of a variable of Slurm in a script for a shell.
+	// slurmVariable matches a reference to a Slurm variable in a shell script.
 	slurmVariable = regexp.MustCompile(`\$\{?(SLURM_[A-Z_]{1,40})`)
-	sbatchOption  = regexp.MustCompile(`\s(--[a-z][a-z-]{0,30}|-[a-zA-Z])`)
+	// sbatchOption matches the name of a long or short option on an #SBATCH line.
+	sbatchOption = regexp.MustCompile(`\s(--[a-z][a-z-]{0,30}|-[a-zA-Z])`)
 )
 
-// Limits of the search for #SBATCH lines.
+// These constants limit the search for #SBATCH lines.
 const (
-	maxScriptWords = 16       // words of a command that are tried as names of scripts
-	maxScriptHead  = 64 << 10 // bytes at the beginning of a script
+	maxScriptWords = 16       // how many words of a command are tried as script names
+	maxScriptHead  = 64 << 10 // how many bytes are read from each script
 )
 
-// noteSlurmScripts tells the user what has no effect in a command, or in the local scripts that the command names:
-// #SBATCH lines and variables of Slurm. dir is the directory in whose copy the command starts; empty: none.
+// noteSlurmScripts warns about #SBATCH lines and Slurm variables, which have no effect in berth. It looks in the
+// command and in any local scripts that the command names. dir is the local counterpart of the directory that the
+// command starts in, or empty if there is none.
 func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 	note := func(source, text string) {
 		noteSbatchOptions(a, source, text)
@@ -37,6 +39,7 @@ func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 
 	line := strings.Join(command, "\n")
 	note("the command", line)
+
 	words := strings.Fields(line)
 	for _, word := range words[:min(len(words), maxScriptWords)] {
 		if filepath.IsLocal(word) {
@@ -45,7 +48,7 @@ func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 	}
 }
 
-// noteSlurmVariables names the variables of Slurm that a text uses, and that are empty in the job.
+// noteSlurmVariables warns about Slurm variables that text uses but that won't be set in the job.
 func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 	var names []string
 	for _, m := range slurmVariable.FindAllStringSubmatch(text, -1) {
@@ -54,26 +57,31 @@ func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 			names = append(names, m[1])
 		}
 	}
+
 	if len(names) > 0 {
 		a.PrintNote("warning: %s uses Slurm variables that won't be set: %s", source, strings.Join(names, ", "))
 		a.PrintNote("--array sets %s and %s. For the rest, see docs/getting-started/slurm.md", model.SlurmIndexVariable, model.SlurmSizeVariable)
 	}
 }
 
-// readScriptHead returns the beginning of a regular file, or "".
+// readScriptHead returns the beginning of a file, or "" if it isn't a readable regular file.
 func readScriptHead(env local.Env, path string) string {
-	if info, err := os.Stat(env.Path(path)); err != nil || !info.Mode().IsRegular() { // the opening of a named pipe would block
+	// Check the type first, because opening a named pipe would block.
+	if info, err := os.Stat(env.Path(path)); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
+
 	file, err := os.Open(env.Path(path)) // #nosec G304 -- the user has named the file
 	if err != nil {
 		return ""
 	}
 	defer file.Close()
-	head, _ := io.ReadAll(io.LimitReader(file, maxScriptHead)) // error ignored: the text is only for a note
+
+	head, _ := io.ReadAll(io.LimitReader(file, maxScriptHead)) // a partial read is good enough for a warning
 	return string(head)
 }
 
+// noteSbatchOptions warns that the #SBATCH lines in text are ignored, and suggests a replacement for each option.
 func noteSbatchOptions(a *cli.App, source, text string) {
 	var options []string
 	for _, line := range sbatchLine.FindAllStringSubmatch(text, -1) {
@@ -97,7 +105,7 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 	}
 }
 
-// refuseScriptAsName refuses a script in place of a job's name, which is a habit from sbatch.
+// refuseScriptAsName rejects a script given in place of the job's name, which is a habit from sbatch.
 func refuseScriptAsName(env local.Env, args, command []string) error {
 	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(env, args[0]) == "" {
 		return nil

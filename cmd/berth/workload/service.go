@@ -11,12 +11,14 @@ import (
 	"berth/model"
 )
 
-// completeURLs fills in the client's address where berthd only knows a path. info may be nil.
+// completeURLs makes a service's URLs absolute when berthd only knows their paths, using the address that the client
+// connects to. info may be nil.
 func completeURLs(cl *client.Client, info *model.ServiceInfo) *model.ServiceInfo {
 	origin, _, _ := strings.Cut(cl.Address(), "/w/")
 	if info == nil || !strings.HasPrefix(info.URL, "/") || !strings.HasPrefix(origin, "http") {
 		return info
 	}
+
 	full := &model.ServiceInfo{URL: origin + info.URL}
 	if info.ModelsURL != "" {
 		full.ModelsURL = origin + info.ModelsURL
@@ -24,7 +26,7 @@ func completeURLs(cl *client.Client, info *model.ServiceInfo) *model.ServiceInfo
 	return full
 }
 
-// serviceRows returns the labels and URLs for API clients. info may be nil.
+// serviceRows returns the labeled URLs at which API clients can reach a service. info may be nil.
 func serviceRows(inst *model.Instance, info *model.ServiceInfo) (rows [][]string) {
 	if info != nil {
 		rows = append(rows, []string{"URL", info.URL})
@@ -35,7 +37,7 @@ func serviceRows(inst *model.Instance, info *model.ServiceInfo) (rows [][]string
 	return rows
 }
 
-// serviceLines says how to call a service.
+// serviceLines returns instructions for calling a service.
 func serviceLines(cl *client.Client, inst *model.Instance, access *model.InstanceEndpoints) (lines []string) {
 	for _, row := range serviceRows(inst, completeURLs(cl, access.Service)) {
 		lines = append(lines, strings.Join(row, ": "))
@@ -49,8 +51,8 @@ func serviceLines(cl *client.Client, inst *model.Instance, access *model.Instanc
 	return append(lines, "To create a key for calling it: berth key create --services-only")
 }
 
-// noteSilentPorts keeps "running" from being mistaken for "ready". Only a service is waited for, because the ports of a
-// dev box may stay unused for days.
+// noteSilentPorts points out web app ports that nothing is listening on yet, so that "running" isn't mistaken for
+// "ready". berth only waits for the port of a service, because a dev box's ports may stay unused for days.
 func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, ports []model.Port) {
 	for _, p := range ports {
 		number, err := strconv.Atoi(p.Number)

@@ -12,7 +12,8 @@ import (
 	"berth/model"
 )
 
-// ShareCommand makes the commands for shares: directories of a node, such as datasets, that many instances can mount.
+// ShareCommand returns the berth share command. A share is a directory on a node, such as a dataset, that many
+// instances can mount.
 func ShareCommand(a *cli.App) *cobra.Command {
 	return a.Group("share", "List shared directories, such as datasets", []string{"shares"}, nil, shareListCommand(a))
 }
@@ -68,7 +69,7 @@ func shareListCommand(a *cli.App) *cobra.Command {
 
 var shareNames = cli.Shares.All().Names(func(s *model.ShareOnNode) string { return s.Name })
 
-// shareRows returns the shares of a run with their directories in the container.
+// shareRows returns a run's shares and where each is mounted in the container.
 func shareRows(r *model.Run) [][]string {
 	return output.Map(r.Spec.Shares, func(m model.ShareMount) []string { return []string{m.Name, m.Target} })
 }

@@ -7,7 +7,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// enablePipefail does nothing in a shell that lacks the option.
+// enablePipefail is shell code that turns on pipefail. It does nothing in a shell that lacks the option.
 const enablePipefail = "command set -o pipefail 2>/dev/null || true; "
 
 var (
@@ -19,15 +19,17 @@ var (
 	partialReader = regexp.MustCompile(`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
 )
 
-// strictScript exposes the failures that set -e ignores: that of a in "a && b" and in "a | b". Line numbers don't change.
+// strictScript rewrites a script so that it also stops on failures that set -e ignores: those of the first command in
+// "a && b" and in "a | b". Line numbers don't change.
 func strictScript(script string) string {
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
 	if err != nil {
-		return script // the shell reports it
+		return script // the shell will report the syntax error
 	}
 
 	e := &scriptEditor{script: script, inserts: make([]string, len(script)+1)}
 	syntax.Walk(file, e.visit)
+
 	var out strings.Builder
 	if e.needsPipefail {
 		out.WriteString(enablePipefail)
@@ -39,12 +41,14 @@ func strictScript(script string) string {
 	return out.String()
 }
 
+// scriptEditor walks a script's syntax tree and collects the text that strictScript inserts.
 type scriptEditor struct {
 	script        string
-	inserts       []string // by offset
+	inserts       []string // inserts[i] goes before byte i of the script
 	needsPipefail bool
 }
 
+// text returns the source code of n, which may be nil.
 func (e *scriptEditor) text(n syntax.Node) string {
 	if n == nil {
 		return ""
@@ -82,8 +86,9 @@ func (e *scriptEditor) visit(node syntax.Node) bool {
 	return true
 }
 
-// checkLists repeats the status of each "a && b" as a command of its own. That goes in front of whatever follows, which
-// keeps it out of comments and heredocs. end is the keyword that closes the statements, if any.
+// checkLists adds "(exit $?)" after each "a && b", so that set -e sees its status. The text is inserted right before
+// whatever comes next, which keeps it out of comments and heredocs. end is the position of the keyword that closes the
+// statements, if there is one.
 func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 	for i, s := range statements {
 		list, ok := s.Cmd.(*syntax.BinaryCmd)
@@ -106,6 +111,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 	}
 }
 
+// isCondition reports whether s may fail as the answer to a test, rather than because of an error.
 func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 	if pair, ok := s.Cmd.(*syntax.BinaryCmd); ok && !s.Negated {
 		return e.isCondition(pair.Y) || pair.Op == syntax.AndStmt && e.isCondition(pair.X)
@@ -113,16 +119,20 @@ func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 	return condition.MatchString(e.text(s))
 }
 
+// checkPipe turns on pipefail for a pipe, unless its writer is expected to fail when the reader exits. In that case it
+// makes the script ignore the writer's status.
 func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
 	_, isSimple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
 	if endless := isSimple && endlessWriter.MatchString(e.text(pipe.X.Cmd)); !endless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
 		e.needsPipefail = true
 		return
 	}
+
+	// Ignore any status, not just 141 (SIGPIPE), because Python exits with 1 or 120 on a broken pipe.
 	start := pipe.X.Pos().Offset()
 	if e.script[start] == '!' { // negates the whole pipeline
 		start++
 	}
 	e.inserts[start] += " { "
-	e.inserts[pipe.OpPos.Offset()] += " || true; } " // not only 141: Python exits with 1 or 120 on a broken pipe
+	e.inserts[pipe.OpPos.Offset()] += " || true; } "
 }

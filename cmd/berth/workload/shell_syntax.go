@@ -12,6 +12,7 @@ var (
 	shellText = regexp.MustCompile(`(?s)\\.|'[^']*'|"(?:\\.|[^"\\])*"|\x60[^\x60]*\x60|(?:^|[\s;])#[^\n]*`)
 	// shellFunction matches a function definition in a masked script.
 	shellFunction = regexp.MustCompile(`(\(_*\)|\bfunction\s+\S+)\s*\{_*\}`)
+	// shellArgument matches a reference to a script's arguments.
 	shellArgument = regexp.MustCompile(`\$\{?[@*1-9]`)
 )
 

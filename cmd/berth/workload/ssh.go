@@ -16,7 +16,7 @@ import (
 	"berth/model/process"
 )
 
-// sshDomain is the end of the host names of instances for OpenSSH's client, such as nb.berth.
+// sshDomain is the suffix of the host names that ssh uses for instances, as in nb.berth.
 const sshDomain = ".berth"
 
 // sshCommand runs ssh with berth ssh-proxy as its ProxyCommand. The proxy reaches the container through berthd.
@@ -35,34 +35,41 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
   berth ssh -A -L 8080:localhost:8080 nb`,
 		ValidArgsFunction: a.CompleteOne(cli.InstanceNames),
 	}
+
 	f := c.Flags()
 	f.SetInterspersed(false)
 	f.BoolVar(&start, "start", false, "start the instance if it's stopped")
 	sshArgs := addSSHFlags(f)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return cli.Usagef("missing INSTANCE").Advise("To list instances: `berth ps`")
 		}
+
 		run := a.Env.Command(c.Context(), "ssh")
 		if run.Err != nil {
 			return cli.Usagef("ssh not found in PATH").Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
 		}
+
 		var proxyFlags []string
 		if start {
-			proxyFlags = []string{"--start", "--after-idle-stop"} // a person has asked for this start
+			proxyFlags = []string{"--start", "--after-idle-stop"} // this is a person, not an editor reconnecting
 		}
 		options, err := sshOptions(a, proxyFlags)
 		if err != nil {
 			return err
 		}
+
 		for _, o := range options {
 			run.Args = append(run.Args, "-o", o.name+"="+o.value)
 		}
 		run.Args = append(append(run.Args, sshArgs()...), args[0]+sshDomain)
 		run.Args = append(run.Args, args[1:]...)
+
 		run.Stdin = a.Stdin
 		run.Stdout = a.StdoutFile
 		run.Stderr = a.Stderr
+
 		err = run.Run()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 			return &cli.ProcessExitError{Code: exit.ExitCode()}
@@ -72,8 +79,8 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 	return c
 }
 
-// addSSHFlags adds flags of ssh, with the same letters as in ssh. The returned function returns the flags that
-// the user has set, as arguments for ssh.
+// addSSHFlags adds the flags that are passed through to ssh, under the same letters. The returned function converts the
+// ones that the user set into arguments for ssh.
 func addSSHFlags(f *pflag.FlagSet) func() []string {
 	own := pflag.NewFlagSet("ssh", pflag.ContinueOnError)
 	own.BoolP("forward-agent", "A", false, "forward your SSH agent, e.g. for git push")
@@ -84,6 +91,7 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 	own.StringArrayP("remote-forward", "R", nil, "forward an instance port to this machine (PORT:HOST:PORT)")
 	own.StringArrayP("dynamic-forward", "D", nil, "open a SOCKS proxy to the instance on this local port")
 	f.AddFlagSet(own)
+
 	return func() (args []string) {
 		own.VisitAll(func(flag *pflag.Flag) {
 			if list, isList := flag.Value.(pflag.SliceValue); isList {
@@ -98,10 +106,13 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 	}
 }
 
-// sshStart says whether a connection starts a stopped instance.
+// sshStart controls whether connecting starts a stopped instance.
 type sshStart struct {
-	enabled       bool
-	afterIdleStop bool // even if the connection may come from an editor that reconnects by itself
+	enabled bool
+
+	// afterIdleStop starts the instance even right after an idle stop, when the connection might come from an editor
+	// that reconnects automatically.
+	afterIdleStop bool
 }
 
 func sshProxyCommand(a *cli.App) *cobra.Command {
@@ -111,7 +122,10 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 		Short:  "Proxy an SSH connection over stdin and stdout (for ProxyCommand)",
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
-			host := strings.Trim(args[0], "'") // the ssh of Windows uses no shell, which would remove the quotes
+			// On Windows, ssh runs ProxyCommand without a shell, so the quotes are still there.
+			host := strings.Trim(args[0], "'")
+
+			// The host is [OWNER/]NAME[.WORKSPACE].berth.
 			owner, name := model.SplitOwnedRef(strings.TrimSuffix(host, sshDomain))
 			name, workspace, _ := strings.Cut(name, ".")
 			if owner != "" {
@@ -142,8 +156,7 @@ func startAfterStop(ctx context.Context, a *cli.App, cl *client.Client, inst *mo
 	return cl.StartInstance(ctx, inst.ID)
 }
 
-// connectSSH starts an SSH server in the container of an instance and connects the server with the standard
-// streams.
+// connectSSH starts an SSH server in an instance's container and connects it to stdin and stdout.
 func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string, start sshStart) error {
 	seed, err := sshHostSeed(a.Env)
 	if err != nil {
@@ -169,13 +182,14 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 			return err
 		}
 	}
+
 	// The server reads the seed of its host key from the first line. The SSH protocol follows.
 	code, err := cl.Exec(ctx, inst.ID, process.ExecSpec{SSH: true}, process.ExecStreams{
 		Stdin:  io.MultiReader(strings.NewReader(seed+"\n"), a.Stdin),
 		Stdout: a.Stdout,
 		Stderr: a.Stderr,
 	})
-	if ctx.Err() != nil { // ssh ends this command with SIGHUP after each connection
+	if ctx.Err() != nil { // ssh sends this command SIGHUP at the end of every connection
 		return nil
 	}
 	if err == nil && code != 0 {

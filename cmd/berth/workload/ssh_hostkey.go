@@ -15,8 +15,8 @@ import (
 	"berth/internal/message"
 )
 
-// sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH
-// server in the instance, so all instances have the same host key for this user. The first call creates the seed.
+// sshHostSeed returns the hex-encoded Ed25519 seed of the SSH host key, creating it on first use. The client sends the
+// seed to the SSH server in the instance, so this user sees the same host key on every instance.
 func sshHostSeed(env local.Env) (string, error) {
 	file, err := sshFile(env, "ssh_host_key")
 	if err != nil {
@@ -28,15 +28,13 @@ func sshHostSeed(env local.Env) (string, error) {
 		_, _ = rand.Read(seed) // never fails
 		return hex.EncodeToString(seed)
 	})
-
 	if err != nil {
 		return "", fmt.Errorf("create SSH host key: %w", err)
 	}
 	return text, nil
 }
 
-// writeKnownHosts writes the file of known hosts for ssh, with the host key of all instances, and returns the
-// path of the file.
+// writeKnownHosts writes a known_hosts file with the host key that all instances share, and returns its path.
 func writeKnownHosts(env local.Env) (file string, err error) {
 	text, err := sshHostSeed(env)
 	if err != nil {
@@ -52,15 +50,17 @@ func writeKnownHosts(env local.Env) (file string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	if file, err = sshFile(env, "ssh_known_hosts"); err != nil {
 		return "", err
 	}
 	return file, output.WritePrivate(file, fmt.Appendf(nil, "%s %s", sshHostAlias, ssh.MarshalAuthorizedKey(key)))
 }
 
-// sshHostAlias is the name of all instances in the file of known hosts.
+// sshHostAlias is the name that all instances share in the known_hosts file.
 const sshHostAlias = "berth"
 
+// sshFile returns the path of a file in berth's config directory.
 func sshFile(env local.Env, name string) (string, error) {
 	dir, err := cli.ConfigDir(env)
 	return filepath.Join(dir, name), err

@@ -13,16 +13,17 @@ import (
 	"berth/model"
 )
 
-// An editor reconnects by itself when its instance stops. If that started the instance, a forgotten window would undo every
-// idle stop. An editor keeps trying, while a person comes back after a pause, so the pause tells them apart.
+// An editor reconnects automatically when its instance stops. If that started the instance, a forgotten window would
+// undo every idle stop. An editor keeps trying, while a person comes back after a pause, so the pause tells them apart.
 //
 // Each machine remembers its own attempts. That way, a window on your desktop doesn't lock out your laptop.
 
-// quietTimeAfterIdleStop is how long no connection may have come since an idle stop for the next one to start the instance.
+// quietTimeAfterIdleStop is how long an instance that was stopped for being idle must go without connection attempts
+// before connecting starts it again.
 const quietTimeAfterIdleStop = 15 * time.Minute
 
-// checkNotReconnecting refuses to start a stopped instance for a connection that follows its idle stop, or an earlier
-// refusal, too closely. name is what the user calls the instance.
+// checkNotReconnecting returns an error, and records the attempt, if this connection comes too soon after the
+// instance's idle stop or after the previous attempt. name is the instance's name as the user typed it.
 func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance, name string) error {
 	if inst.Run == "" {
 		return nil
@@ -39,6 +40,7 @@ func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client,
 	if err != nil {
 		return err
 	}
+
 	now := time.Now()
 	isLongAgo := func(at time.Time) bool { return now.Sub(at) >= quietTimeAfterIdleStop }
 	if run.Phase.IsTerminal() && isLongAgo(run.Times.Ended) && isLongAgo(readLastAttempt(env, file)) {
@@ -54,7 +56,7 @@ func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client,
 		Advise("To start it now: `berth start %s`", name)
 }
 
-// readLastAttempt returns the time in a file, or the zero time if the file is missing or damaged.
+// readLastAttempt returns the time recorded in file, or the zero time if the file is missing or corrupt.
 func readLastAttempt(env local.Env, file string) time.Time {
 	text, _ := os.ReadFile(env.Path(file))
 	at, _ := time.Parse(time.RFC3339Nano, string(text))

@@ -11,7 +11,7 @@ type streamPool struct {
 	backlog []func()
 }
 
-// add never blocks.
+// add runs stream in the background, or queues it if all slots are taken. It never blocks.
 func (p *streamPool) add(stream func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -29,10 +29,11 @@ func (p *streamPool) add(stream func()) {
 	})
 }
 
-// next returns nil, and frees the caller's slot, if the backlog is empty.
+// next takes the oldest function from the backlog. If the backlog is empty, it frees the caller's slot and returns nil.
 func (p *streamPool) next() (stream func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if len(p.backlog) == 0 {
 		p.active--
 		return nil
@@ -42,4 +43,5 @@ func (p *streamPool) next() (stream func()) {
 	return stream
 }
 
+// wait blocks until all of the functions have returned.
 func (p *streamPool) wait() { p.workers.Wait() }

@@ -10,12 +10,15 @@ import (
 	"berth/cmd/berth/local"
 )
 
-// subdirectory returns the current directory's path below the directory that berth.yaml uploads, or "" if it isn't below.
+// subdirectory returns the current directory's path relative to the directory that berth.yaml uploads, or "" if it
+// isn't a subdirectory of it.
 func (u *uploadFlags) subdirectory(env local.Env) string {
 	if !u.isFromFile() {
 		return ""
 	}
-	root, _ := resolvePath(env, u.dir) // after an error, Rel fails
+
+	// If either path can't be resolved, Rel fails too.
+	root, _ := resolvePath(env, u.dir)
 	here, _ := resolvePath(env, ".")
 	below, err := filepath.Rel(root, here)
 	if err != nil || below == "." || !filepath.IsLocal(below) {
@@ -24,8 +27,8 @@ func (u *uploadFlags) subdirectory(env local.Env) string {
 	return filepath.ToSlash(below)
 }
 
-// useSubdirectory makes a typed command start in the uploaded copy of the current directory. The spec's WorkDir must remain
-// the upload's root, where syncs and the setup's files go.
+// useSubdirectory makes a command given on the command line start in the uploaded copy of the current directory. It
+// doesn't change the spec's WorkDir, which must remain the upload's root because syncs and the setup's files go there.
 func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	dir := n.upload.subdirectory(a.Env)
 	if dir == "" || len(command) == 0 {
@@ -43,7 +46,8 @@ func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	return nil
 }
 
-// checkArguments refuses paths that would mean another file to a command that starts at the upload's root.
+// checkArguments rejects arguments that name a file relative to the current directory, because they would refer to a
+// different file in a command that starts at the upload's root.
 func (u *uploadFlags) checkArguments(env local.Env, arguments []string) error {
 	dir := u.subdirectory(env)
 	if dir == "" {
@@ -51,7 +55,7 @@ func (u *uploadFlags) checkArguments(env local.Env, arguments []string) error {
 	}
 
 	for _, argument := range arguments {
-		_, value, _ := strings.Cut(argument, "=")
+		_, value, _ := strings.Cut(argument, "=") // the path may be in --flag=value
 		for _, name := range []string{argument, value} {
 			if _, err := os.Lstat(env.Path(name)); err == nil && name != "" && !filepath.IsAbs(name) {
 				return cli.Usagef("ambiguous path %s: the command starts in %s, not in the current directory", name, u.dir).

@@ -64,6 +64,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 				policy = archive.Force
 			}
 
+			// Even a sync that fails may have changed some files, and made the setup stale.
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
 			if err == nil && len(done.Updated)+len(done.Deleted)+len(done.Conflicts) == 0 {
 				a.PrintNote("No local changes to sync to %s", inst.Name)
@@ -90,6 +91,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// findInstanceToSync returns the instance named in args, or else the one that belongs to the current directory.
 func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, args []string) (*model.Instance, error) {
 	if len(args) > 0 {
 		return cl.Instances.Get(ctx, args[0])
@@ -118,8 +120,8 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 	return &own[0], nil
 }
 
-// sync sends local changes to an instance and prints them, except for conflicts. It reads only what was uploaded to the
-// instance before or is on the command line, so it needs no approval.
+// sync sends local changes to an instance and prints them, except for conflicts. It needs no approval, because it only
+// reads directories that were already uploaded to the instance or are named on the command line.
 func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, id string, policy archive.Policy) (done archive.Outcome, err error) {
 	inst, err := cl.Instances.Get(ctx, id) // lists don't have StartDir
 	if err != nil {
@@ -131,6 +133,7 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 		from.dir = u.dir
 	}
 
+	// Default to the directory that was last uploaded or synced from this machine. Its name needs no check.
 	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
 		from.dir = cmp.Or(from.dir, origin.Dir)
 		from.followedByFile = origin.Followed
@@ -151,28 +154,31 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 
 	slices.Sort(followed)
 	saveOrigin(a, inst, &folder.Origin{Dir: files.Sources[0].Path, Followed: slices.Compact(followed)})
+
 	t := newTransfer(a)
 	done, err = t.sync(ctx, cl, inst, files, policy)
 	t.printNotes()
+
 	report := func(format string, names []string) {
 		if len(names) > 0 {
 			a.PrintNote(format, words.Count(len(names), "file"), inst.Name, summarizeNames(names))
 		}
 	}
-
 	report("Synced %s to %s: %s", done.Updated)
 	report("Deleted %s from %s: %s", done.Deleted)
 	report("Kept %s created in %s: %s", done.Kept)
+
 	if err == nil && t.fileIncomplete {
 		err = errors.New("sync is incomplete: some local files are unreadable or changing")
 	}
 	return done, err
 }
 
+// checkSync returns an error if u.dir can't be synced to inst.
 func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance) error {
 	var run *model.Run
 	if inst.Run != "" {
-		run, _ = cl.Runs.Get(ctx, inst.Run) // old runs are deleted
+		run, _ = cl.Runs.Get(ctx, inst.Run) // an old run may have been deleted
 	}
 
 	switch {
@@ -203,6 +209,7 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 		return done, err
 	}
 
+	// Hash the local files.
 	var current archive.Manifest
 	err = pipe(func(w io.Writer) error { return t.packCode(w, nil, files) }, func(r io.Reader) (err error) {
 		current, err = archive.HashEntries(r)
@@ -213,9 +220,10 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 		return done, err
 	}
 
+	// Excluded and unreadable files look as if they were deleted locally, but the instance must keep its copies.
 	changes := archive.Diff(before, current, policy)
 	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
-	if t.fileIncomplete { // an unreadable file looks like a deleted one
+	if t.fileIncomplete {
 		changes.Deleted = nil
 	}
 
@@ -232,6 +240,7 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 		return done, err
 	}
 
+	// The new base shows which changes the instance accepted.
 	after, err := readSyncBase(ctx, cl, inst)
 	if err != nil {
 		return done, err
@@ -239,7 +248,7 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 	return changes.Outcome(before, after), nil
 }
 
-// readSyncBase returns the versions that an instance last received.
+// readSyncBase returns an instance's sync base: the manifest of the file versions that it last received.
 func readSyncBase(ctx context.Context, cl *client.Client, inst *model.Instance) (base archive.Manifest, err error) {
 	err = pipe(func(w io.Writer) error { return cl.CopyFrom(ctx, inst.ID, archive.BasePath(inst.StartDir), w) }, func(r io.Reader) error {
 		file := tar.NewReader(r)
@@ -255,6 +264,7 @@ func readSyncBase(ctx context.Context, cl *client.Client, inst *model.Instance) 
 	return base, err
 }
 
+// conflictError reports the files that a sync skipped because of conflicts. It returns nil if there are none.
 func conflictError(instance string, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -263,6 +273,7 @@ func conflictError(instance string, names []string) error {
 		Advise("To keep the instance's version, download it with `berth cp %s:FILE FILE`. To discard it: `berth sync %s --force`", instance, instance)
 }
 
+// saveOrigin remembers which local directory to sync to inst from now on. origin may be nil.
 func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
 	if origin == nil {
 		return
@@ -272,11 +283,13 @@ func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
 	}
 }
 
-// noteStaleSetup goes by file names. An exact answer needs berth.yaml, which a sync doesn't read.
+// noteStaleSetup warns if a sync changed files that the instance's setup may depend on. It guesses from the file names,
+// because an exact answer would need berth.yaml, which a sync doesn't read.
 func noteStaleSetup(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, changed []string) {
 	if !slices.ContainsFunc(append(setupcache.ProjectFiles(), berthFileName), func(name string) bool { return slices.Contains(changed, name) }) {
 		return
 	}
+
 	if run, err := cl.Runs.Get(ctx, inst.Run); err == nil && setupcache.IsImage(run.Spec.Image) {
 		a.PrintNote("The setup may be out of date. To update it and keep your files: berth up %s --recreate", inst.Name)
 	}

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 )
 
+// TemplateCommand returns the berth template command.
 func TemplateCommand(a *cli.App) *cobra.Command {
 	return a.Group("template", "Manage instance and job templates", []string{"templates", "tmpl"}, templateNames,
 		templateListCommand(a), templateGetCommand(a), templateCreateCommand(a), templateRemoveCommand(a))
@@ -46,7 +47,7 @@ func variableText(v model.Variable) string {
 	return v.Name
 }
 
-// initText says what PID 1 is, for the field Init of a template; empty: the default.
+// initText describes who provides PID 1, given a template's Init field. It returns "" if the field isn't set.
 func initText(hasBerthInit *bool) string {
 	switch {
 	case hasBerthInit == nil:
@@ -127,6 +128,7 @@ environment, because anyone on the node can see a process's arguments.`,
 			if file == "" {
 				return cli.Usagef("-f FILE is required").Advise("Run `%s --help` for usage", c.CommandPath())
 			}
+
 			var t model.Template
 			if err := a.ReadRequest(file, &t); err != nil {
 				return err
@@ -154,8 +156,8 @@ environment, because anyone on the node can see a process's arguments.`,
 	return c
 }
 
-// secretArgument returns NAME if the command of a template has an argument such as --option $NAME, and the environment
-// variable NAME contains a secret. Otherwise it returns "".
+// secretArgument looks for an argument such as --option $NAME in a template's command, where the environment variable
+// NAME contains a secret. It returns NAME, or "" if there is no such argument.
 func secretArgument(t *model.Template) string {
 	for _, variable := range t.Variables {
 		for _, env := range t.Env {

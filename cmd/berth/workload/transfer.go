@@ -15,7 +15,7 @@ import (
 	"berth/runtime/archive"
 )
 
-// transfer shows the progress and the result of one copy. Bytes that are written to a transfer count as progress.
+// transfer reports the progress and result of one copy. Bytes written to a transfer count as progress.
 type transfer struct {
 	a          *cli.App
 	progress   *output.Progress
@@ -55,7 +55,7 @@ func (t *transfer) addNote(note string, fileIncomplete bool) {
 	t.fileIncomplete = t.fileIncomplete || fileIncomplete
 }
 
-// skip notes an entry of an archive that isn't copied.
+// skip records that an archive entry wasn't copied.
 func (t *transfer) skip(entry *tar.Header, reason string) {
 	t.addNote(fmt.Sprintf("skipped %.200q: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
 }
@@ -74,7 +74,7 @@ func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
 	return err
 }
 
-// packCode writes the archive of an upload. sync may be nil.
+// packCode writes the archive for an upload, or for a sync if sync isn't nil.
 func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selection) (err error) {
 	t.done, err = archive.PackCode(w, func(err error) {
 		t.sawEdit = t.sawEdit || errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist)
@@ -102,7 +102,7 @@ func (t *transfer) noteWarnings(files *folder.Selection) {
 	}
 }
 
-// printNotes replaces the progress by the notes.
+// printNotes clears the progress line and prints the notes.
 func (t *transfer) printNotes() {
 	t.progress.Clear()
 	for _, note := range t.notes {
@@ -120,12 +120,13 @@ func (t *transfer) printNotes() {
 	}
 }
 
-// finish prints the notes, then the result of the copy. err is the error of the copy.
+// finish prints the notes, followed by a summary unless the copy failed with err.
 func (t *transfer) finish(err error, destination string) error {
 	t.printNotes()
 	if err != nil {
 		return err
 	}
+
 	t.a.PrintLine("Copied %s (%s) to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
 	if t.fileIncomplete {
 		return errors.New("some files were skipped or only partially copied")
@@ -133,7 +134,8 @@ func (t *transfer) finish(err error, destination string) error {
 	return nil
 }
 
-// pipe passes the output of write to read while both run. If both fail, the result is the error that has caused the other.
+// pipe runs write and read concurrently, and feeds the output of write to read. If both fail, it returns the error that
+// caused the other.
 func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 	source, sink := io.Pipe()
 	written := make(chan error, 1)

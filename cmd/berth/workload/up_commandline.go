@@ -12,10 +12,8 @@ import (
 	"berth/model/redact"
 )
 
-// Messages of berth up suggest a next command, such as the same call with --recreate.
-
-// upLine returns the command line of this call with a name and additional flags. The typed flags and the typed command
-// are repeated, because without them the suggested command would request an instance with other settings.
+// upLine returns the current berth up command line with the given name and extra flags, for use in a suggestion. It
+// repeats the flags and command that the user typed, since the suggestion would otherwise ask for different settings.
 func (u *upFlags) upLine(name string, flags ...string) string {
 	words := slices.Concat([]string{"up"}, strings.Fields(name), flags)
 	for _, typed := range u.typedFlags {
@@ -33,8 +31,8 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 	return "berth " + strings.Join(output.Map(words, cli.LocalQuote), " ")
 }
 
-// typedFlags returns the flags of this call for upLine, each flag as a list of words. The value of an --env that
-// looks like a secret is left out, because messages end up in logs.
+// typedFlags returns the flags on the command line for upLine, each as a list of words. It omits the value of an --env
+// that looks like a secret, because messages end up in logs.
 func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		if flag.Name == "env" && redact.IsSecretVariable(value) {

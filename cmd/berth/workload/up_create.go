@@ -12,10 +12,11 @@ import (
 	"berth/model"
 )
 
-// With --recreate, berth up deletes the old instance and gives its volume to the new one. Checks, the user's confirmation,
-// the setup and the upload come before the deletion, so that their failure leaves the old instance as it is.
+// With --recreate, berth up deletes the old instance and gives its volume to the new one. The checks, the confirmation,
+// the setup and the upload all happen before the deletion, so the old instance is untouched if any of them fails.
 
-// create creates the instance and waits until it runs. If old isn't nil, the new instance replaces old and gets its volume.
+// create creates the instance and waits until it's running. If old isn't nil, the new instance replaces it and takes
+// over its volume.
 func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	if err := u.takeOver(ctx, cl, old); err != nil {
 		return err
@@ -41,7 +42,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 
 	if old != nil {
-		// Somebody may have deleted the instance since the user has confirmed. Its files are still in the volume.
+		// Somebody may have deleted the instance since the user confirmed. Its files are still on the volume.
 		if _, err := cl.DeleteInstance(ctx, old.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}
@@ -49,6 +50,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 
 	inst, err := u.createWithFreeName(ctx, a, cl)
 	if err != nil && old != nil && u.request.Volume != "" {
+		// The old instance is gone, so tell the user how to get their files back.
 		failure := message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",
 			u.request.Volume, u.upLine(u.typed.Name, "--volume", u.request.Volume))
 		if kept := u.keptText(); kept != "" {
@@ -64,7 +66,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	return u.await(ctx, a, cl, inst)
 }
 
-// takeOver gives the request its folder, and the name and the volume of old, which may be nil.
+// takeOver ties the request to berth.yaml's directory, if any. If old isn't nil, it also takes old's name and volume.
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	if u.file != nil {
 		f := &u.request.LocalFolder
@@ -87,7 +89,7 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	return nil
 }
 
-// prepare asks the user, runs the setup and uploads the files.
+// prepare checks the plan, asks the user for confirmation, runs the setup and uploads the files.
 func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
 	plan := planned.Plan
 	if err := refuseImpossible(planned); err != nil && old != nil {
@@ -111,7 +113,8 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 
-	if old != nil { // the image must exist before old is deleted
+	// Make sure that the image exists before deleting the old instance or uploading anything.
+	if old != nil {
 		if _, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */); err != nil {
 			return err
 		}
@@ -127,8 +130,8 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	return u.sendFiles(ctx, a, cl, old)
 }
 
-// confirm asks one question for two things: whether to create the instance, and whether the image may get the local
-// files, variables and secrets that berth.yaml names.
+// confirm asks a single question that covers both creating the instance and giving the image access to the local files,
+// variables and secrets that berth.yaml names.
 func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance, image string) error {
 	question := "Create %s?"
 	var others []grant
@@ -148,8 +151,8 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	return a.ConfirmOnTerminal("%s", question)
 }
 
-// createWithFreeName creates the instance. If the name that pickFreeName has chosen is taken by now, it takes the next
-// free name. If berth up in another terminal has created the instance of the folder, the result is that instance.
+// createWithFreeName creates the instance. If the name that pickFreeName chose has been taken since, it tries the next
+// free name. If berth up in another terminal has just created this directory's instance, it returns that instance.
 func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client.Client) (*model.Instance, error) {
 	if u.file == nil || u.request.Volume != "" {
 		return cl.Instances.Create(ctx, u.request)
@@ -176,12 +179,12 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 	}
 }
 
-// maxNameAttempts limits the attempts to create an instance under a free name.
+// maxNameAttempts limits how many times createWithFreeName retries with another name.
 const maxNameAttempts = 20
 
-// volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
-// instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends. After a
-// restore, the result is the id of the backup.
+// volumeToKeep returns the ID of the volume that an instance's replacement takes over, or after a restore, the ID of
+// the backup. It returns "" if the instance is starting and its node hasn't created the volume yet, because such a
+// volume is deleted when the run ends.
 func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
 	if inst.FromBackup != "" {
 		return inst.FromBackup
@@ -194,8 +197,8 @@ func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) 
 	return inst.Volume
 }
 
-// keepVolumeSize raises the storage of the request to the size of an instance's volume, which berth set may have
-// enlarged. changes are the differences between the instance and the request; the result has the differences that remain.
+// keepVolumeSize raises the requested storage to the current size of the instance's volume, which berth set may have
+// enlarged. changes are the differences between the instance and the request. It returns the ones that remain.
 func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change) ([]model.Change, error) {
 	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
 	if at < 0 || volume == "" {

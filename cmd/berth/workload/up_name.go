@@ -12,15 +12,15 @@ import (
 	"berth/model"
 )
 
-// With a berth.yaml, berth up names an instance after its local folder. The name may be taken by an instance of the
-// user's other folder.
+// With a berth.yaml, berth up names an instance after its local directory. That name may already be taken by the
+// instance for another of the user's directories.
 
-// folderName returns the name in berth.yaml, or else the name of its directory as a name for instances.
+// folderName returns the name set in berth.yaml, or else the name of its directory, converted to a valid instance name.
 func (n *createFlags) folderName() string {
 	return cmp.Or(n.fromFile.request.Name, model.Slugify(filepath.Base(n.file.folder.Path)))
 }
 
-// setWantedName sets u.name, and the name of the request: the typed name, or else folderName.
+// setWantedName sets u.name and the request's name to the name that the user typed, or else to folderName.
 func (u *upFlags) setWantedName() error {
 	switch u.name = u.typed.Name; {
 	case u.name != "":
@@ -38,7 +38,7 @@ func (u *upFlags) setWantedName() error {
 	return nil
 }
 
-// findOwn returns the caller's instance or job with a name, or nil.
+// findOwn returns the user's own instance or job with the given name, or nil if there is none.
 func findOwn(ctx context.Context, cl *client.Client, name string) (*model.Instance, error) {
 	me, err := cl.Identity(ctx)
 	if err != nil {
@@ -51,16 +51,17 @@ func findOwn(ctx context.Context, cl *client.Client, name string) (*model.Instan
 	return inst, err
 }
 
-// ownInstances returns the interactive instances of the caller in the workspace, without those that are being deleted.
+// ownInstances lists the user's interactive instances in the workspace, except those that are being deleted.
 var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true, Kind: string(model.KindInteractive)}).
 	Only(func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 
-// findInstance returns the instance that berth up starts, or nil.
+// findInstance returns the existing instance that berth up refers to, or nil if there is none.
 func (u *upFlags) findInstance(ctx context.Context, cl *client.Client) (*model.Instance, error) {
 	if u.file != nil {
 		own, err := ownInstances(ctx, cl)
 		return u.instanceOfFolder(own), err
 	}
+
 	inst, err := findOwn(ctx, cl, u.name)
 	if inst != nil && inst.Kind != model.KindInteractive {
 		return nil, nil
@@ -68,9 +69,11 @@ func (u *upFlags) findInstance(ctx context.Context, cl *client.Client) (*model.I
 	return inst, err
 }
 
-// instanceOfFolder returns the folder's instance among the caller's instances, or nil. The folder id must match, because
-// other directories may use the same name. If the wanted name was taken at the creation, the instance has another name,
-// and LocalFolder.Name has the wanted name. A typed name matches only the instance's real name.
+// instanceOfFolder picks the instance for berth.yaml's directory from the user's instances, or returns nil. The
+// directory's ID must match, because other directories may use the same name.
+//
+// If the preferred name was taken when the instance was created, the instance has a different name, and the preferred
+// one is in LocalFolder.Name. A name that the user typed matches only the instance's real name.
 func (u *upFlags) instanceOfFolder(own []model.Instance) *model.Instance {
 	var renamed *model.Instance
 	for i := range own {
@@ -86,8 +89,8 @@ func (u *upFlags) instanceOfFolder(own []model.Instance) *model.Instance {
 	return renamed
 }
 
-// pickFreeName puts a free name into the request, for a folder without an instance, and returns nil. If the typed name
-// is that of another instance of the caller and --recreate is set, pickFreeName returns this instance, to be replaced.
+// pickFreeName sets a free name in the request for a directory that has no instance yet. It normally returns nil. But
+// with --recreate, if the user typed the name of another of their instances, it returns that instance to be replaced.
 func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Client) (*model.Instance, error) {
 	u.request.Name = u.name
 	ctx = client.WithScope(ctx, u.request.LocalFolder.Scope)
@@ -97,6 +100,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		return nil, err
 	}
 
+	// Describe what has the name, for the messages below.
 	holder := "a job"
 	advice := ""
 	if taken != nil && taken.Kind == model.KindInteractive {

@@ -15,21 +15,21 @@ import (
 )
 
 // An instance remembers the flags that it was given (model.Overrides), and berth up treats them as if they were typed
-// again. It doesn't remember the settings of berth.yaml, so one that is removed from the file is gone after --recreate.
+// again. It doesn't remember settings from berth.yaml, so one that is removed from the file is gone after --recreate.
 // The cluster stores values rather than command lines, so it can't make berth up read local files or variables.
 
 // imageVariable is the template variable that --image sets in the built-in templates.
 const imageVariable = "image"
 
-// findPredecessor returns the instance whose earlier flags apply, with its overrides, or nil. inst is the result of
-// findInstance.
+// findPredecessor returns the instance whose earlier flags apply, with its Overrides filled in, or nil if there is
+// none. inst is the result of findInstance.
 func (u *upFlags) findPredecessor(ctx context.Context, cl *client.Client, inst *model.Instance) (old *model.Instance, err error) {
 	switch {
 	case u.resetFlags:
 	case inst != nil:
 		old, err = cl.Instances.Get(ctx, inst.ID)
 	case u.recreate && u.typed.Name != "":
-		// The directory may take over an instance by its name, as after it was moved. See pickFreeName.
+		// A directory can take over an instance by name, for example after the directory was moved. See pickFreeName.
 		old, err = findOwn(ctx, cl, u.typed.Name)
 	}
 	if err != nil || old == nil || old.Kind != model.KindInteractive {
@@ -49,8 +49,8 @@ func (u *upFlags) findPredecessor(ctx context.Context, cl *client.Client, inst *
 	return old, nil
 }
 
-// mergeFlags merges all layers into the request, with the earlier flags of old below those of this command. old may be
-// nil.
+// mergeFlags merges all sources of settings into the request. The flags of this command take precedence over those that
+// old was given earlier. old may be nil.
 func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
 	overrides, err := u.typedOverrides(a)
 	if err != nil {
@@ -81,7 +81,7 @@ func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
 	return nil
 }
 
-// typedOverrides returns the settings on this command line, except for the access to ports.
+// typedOverrides returns the settings on this command line, except for port access.
 func (u *upFlags) typedOverrides(a *cli.App) (*model.Overrides, error) {
 	typed := u.request.AsOverrides()
 	typed.Spec.Command = u.typedCommand
@@ -140,14 +140,14 @@ func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) 
 	return &kept
 }
 
-// useOverrides puts overrides, which include the typed flags, in the place of the typed flags.
+// useOverrides applies overrides as if the user had typed them. They must already include the flags that were typed.
 func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) {
 	r := &u.request
 	r.Template = model.TemplateChoice{Name: overrides.Template, Variables: maps.Clone(overrides.Variables)}
 	r.PolicyRequest = overrides.Policies
 	r.Resources = overrides.Resources
 	r.Spec = overrides.Spec
-	r.Command = nil // completeRequest adds it in the way that the template needs
+	r.Command = nil // completeRequest adds it in the form that the template expects
 
 	if u.kept.HasDescription {
 		r.Description = cmp.Or(r.Description, old.Description)
@@ -171,7 +171,8 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 		}
 	}
 
-	// The earlier flags need no approval. But berth.yaml needs it to choose the code that gets their secrets.
+	// Count the earlier flags as typed, so they need no approval. berth.yaml still needs approval to choose the code
+	// that gets their secrets.
 	typedName := u.typed.Name
 	u.typed = *r
 	u.typed.Name = typedName
@@ -180,7 +181,8 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 	})
 }
 
-// recordPortAccess adds the typed access to ports to overrides. definedPorts are the ports that existed before --access.
+// recordPortAccess adds the port settings from --access to overrides. definedPorts are the ports that were defined
+// before --access was applied.
 func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []model.Port) {
 	typed := &model.Overrides{PortAccess: map[string]string{}}
 	for _, access := range u.access {
@@ -203,7 +205,8 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 	*overrides = *overrides.With(typed)
 }
 
-// applyPortAccess opens and closes the request's ports by name. A port that it doesn't have may be the template's.
+// applyPortAccess makes the request's ports public or private by name. A name that isn't in the request may refer to
+// one of the template's ports.
 func (u *upFlags) applyPortAccess(access map[string]string) {
 	ports := slices.Clone(u.request.Ports)
 	for _, name := range slices.Sorted(maps.Keys(access)) {
@@ -219,7 +222,7 @@ func (u *upFlags) applyPortAccess(access map[string]string) {
 
 // dropAccessToRemovedPorts forgets that a port was made public if neither berth.yaml nor the template has it anymore.
 func (u *upFlags) dropAccessToRemovedPorts(ctx context.Context, cl *client.Client) error {
-	// A port without a number refers to one of the template. If it's on this command line, the server checks it.
+	// A port without a number refers to one of the template's ports. If it was typed now, the server checks it.
 	isKeptReference := func(p model.Port) bool {
 		typed := u.access.has(cli.Access{What: cli.AccessPort, Port: p.Name})
 		return p.Number == "" && !typed && u.kept.PortAccess[p.Name] != ""
@@ -275,7 +278,7 @@ func (u *upFlags) checkKeptPorts(plan *model.InstancePlan) error {
 	return nil
 }
 
-// noteKept says which earlier flags the replacement gets, and which settings of berth.yaml they hide.
+// noteKept tells the user which earlier flags the new instance keeps, and which berth.yaml settings they override.
 func (u *upFlags) noteKept(a *cli.App) {
 	if u.flagsUnknown {
 		a.PrintNote("note: %s was transferred, so its earlier flags aren't kept, except for --template", u.request.Name)

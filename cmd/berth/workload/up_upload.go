@@ -14,9 +14,9 @@ import (
 	"berth/runtime/archive"
 )
 
-// sendFiles uploads the directory for berth up. If the new instance gets the volume of the instance that it replaces
-// (old), the volume may have the directory already, with changes that people have made there. An upload would overwrite
-// these changes, so in this case sendFiles uploads only if --upload is on the command line, and otherwise syncs.
+// sendFiles uploads the directory for berth up. When the new instance replaces old, its volume may already contain the
+// directory, along with changes that people made there. An upload would overwrite those, so in that case sendFiles
+// syncs instead, unless --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	u.upload.synced = true
 	if old != nil && u.upload.dir == "" && u.request.WorkDir != "" {
@@ -38,6 +38,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 
+	// The directory is already on the volume.
 	u.request.WorkDir = dirName
 	u.request.Provenance = run.Spec.Provenance
 	u.needsSync = true
@@ -45,14 +46,15 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 
 	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
 	if u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
-		// These were approved only for the new instance.
+		// berth.yaml's follow-links were approved only for the new instance, so it needs its own sync.
 		u.upload.origin.Followed = append(u.upload.origin.Followed, u.upload.followedByFile...)
 		u.needsSync = true
 	}
 	return nil
 }
 
-// findRunInDir returns the latest run that worked in an uploaded directory on an instance's volume, or nil.
+// findRunInDir returns the latest run on an instance's volume whose working directory was the uploaded directory
+// dirName, or nil if there is none.
 func findRunInDir(ctx context.Context, cl *client.Client, inst *model.Instance, dirName string) (*model.Run, error) {
 	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Volume: inst.Volume})
 	if err != nil {
@@ -78,14 +80,14 @@ func (u *upFlags) chooseKeptUpload(a *cli.App, old *model.Instance) error {
 		return nil
 	}
 
-	if u.hasSetup() { // it needs the files on this machine
+	if u.hasSetup() { // the setup needs a local copy of the files
 		return u.missingUploadError(old)
 	}
 	u.upload.dir = ""
 	return nil
 }
 
-// keepUpload gives the replacement of old the directory of an earlier --upload, which is normally on the volume.
+// keepUpload makes old's replacement reuse the directory from an earlier --upload, which is normally on the volume.
 func (u *upFlags) keepUpload(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	run, err := findRunInDir(ctx, cl, old, u.request.WorkDir)
 	if err != nil {
@@ -105,12 +107,13 @@ func (u *upFlags) missingUploadError(old *model.Instance) error {
 		Advise("Add --upload DIRECTORY to upload it again")
 }
 
-// syncBeforeStart lets the instance's command start with the new code. If the volume is out of reach for now, the sync
-// is left to syncAfterStart.
+// syncBeforeStart syncs early, so that the instance's command starts with the new code. If the volume can't be reached
+// yet, it leaves the sync to syncAfterStart.
 func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
 	u.needsSync = u.needsSync && u.syncFiles(ctx, a, cl, inst) != nil
 }
 
+// syncAfterStart syncs if that's still needed. A failure is only a warning.
 func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
 	if !u.needsSync {
 		return
@@ -120,7 +123,7 @@ func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Cli
 	}
 }
 
-// syncFiles only warns about conflicts, because the instance is usable.
+// syncFiles sends local changes to the instance. Conflicts are only a warning, because the instance is still usable.
 func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	// With --recreate, an instance can pass to another project, which must not sync the previous one's directory.
 	if origin := folder.LoadOrigin(a.Env, inst.ID); origin != nil && u.upload.isFromFile() {
@@ -128,6 +131,7 @@ func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 			return cli.Usagef("%s has the files from %s", inst.Name, origin.Dir).Advise("To sync another directory: `berth sync %s DIRECTORY`", inst.Name)
 		}
 	}
+
 	done, err := u.upload.sync(ctx, a, cl, inst.ID, archive.KeepChanges)
 	if conflicts := conflictError(inst.Name, done.Conflicts); conflicts != nil {
 		warnWithAdvice(a, conflicts)

@@ -26,15 +26,15 @@ import (
 	"berth/runtime/archive"
 )
 
-// uploadFlags are the flags of commands that create instances with files of this machine. The client first sends a
-// compressed archive to the server; the request for the instance then refers to this upload.
+// uploadFlags are the flags of commands that create instances from local files. The client first sends a compressed
+// archive to the server, and the request for the instance then refers to that upload.
 type uploadFlags struct {
 	dir        string
 	confinedTo *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
 
 	// The targets of links are copied if the targets are in these directories.
 	followed       []string // from the command line
-	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
+	followedByFile []string // from berth.yaml, already validated by checkFollowed
 
 	name          string // of the directory in the instance; empty: the local name
 	allowsAnyName bool   // a sync accepts a directory with any name
@@ -53,13 +53,13 @@ func (u *uploadFlags) addFlags(c *cobra.Command) {
 	cli.Must(c.MarkFlagDirname("follow-links"))
 }
 
-// isFromFile reports whether berth.yaml, and not the command line, names a directory to upload.
+// isFromFile reports whether the directory to upload comes from berth.yaml rather than the command line.
 func (u *uploadFlags) isFromFile() bool { return u.dir != "" && u.confinedTo != nil }
 
 // maxUploadAttempts limits how often an upload starts over. A file such as a log may never stop changing.
 const maxUploadAttempts = 3
 
-// send uploads the directory without the files that git or a .berthignore ignores, and adds the upload to the request.
+// send uploads the directory, except for files that git or .berthignore ignores, and adds the upload to the request.
 func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest) error {
 	if u.dir == "" {
 		return nil
@@ -76,6 +76,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 			reusesChunks = false
 			continue
 		}
+		// Also start over if a file changed while it was being read.
 		if err == nil && t.sawEdit && attempt < maxUploadAttempts {
 			continue
 		}
@@ -87,7 +88,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	}
 }
 
-// sendOnce reads every file and hashes what it has read, so no timestamp or local cache can make an upload stale.
+// sendOnce makes one attempt at the upload. With reuseChunks, it skips data that the server already has. It always
+// reads and hashes every file, so no timestamp or local cache can make an upload stale.
 func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Client, r *model.CreateInstanceRequest, reusesChunks bool) error {
 	source, err := u.open(t.a.Env)
 	if err != nil {
@@ -95,6 +97,7 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	}
 	defer source.Root.Close()
 
+	// Ask the server which chunks it has while walking the directory.
 	known := &model.UploadChunks{}
 	var query errgroup.Group // runs during the walk
 	if reusesChunks {
@@ -135,6 +138,7 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	if err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
+
 	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
 		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").Advise("Run the same command again")
 	}
@@ -144,8 +148,8 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	return nil
 }
 
-// selectFiles returns the files to upload, and the resolved directories of --follow-links. The caller closes the Root of the
-// first source.
+// selectFiles returns the files to upload and the resolved --follow-links directories. The caller must close
+// files.Sources[0].Root.
 func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, followed []string, err error) {
 	source, err := u.open(env)
 	if err != nil {
@@ -171,8 +175,8 @@ func (u *uploadFlags) selectIn(env local.Env, source *archive.Source) (files *fo
 	return files, followed, nil
 }
 
-// checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of root. Directories that
-// don't exist are dropped: a fresh clone has no cache yet.
+// checkFollowed resolves berth.yaml's follow-links directories, which must be inside root. It drops those that don't
+// exist, because a fresh clone has no cache directory yet.
 func checkFollowed(env local.Env, root *folder.Folder, dirs []string) (resolved []string, err error) {
 	for _, dir := range dirs {
 		if dir, err = resolvePath(env, dir); errors.Is(err, fs.ErrNotExist) {
@@ -190,7 +194,7 @@ func checkFollowed(env local.Env, root *folder.Folder, dirs []string) (resolved 
 	return resolved, nil
 }
 
-// resolvePath returns a path as an absolute path without symbolic links.
+// resolvePath makes path absolute and resolves any symlinks in it.
 func resolvePath(env local.Env, path string) (string, error) {
 	path, err := env.Abs(path)
 	if err != nil {
@@ -199,7 +203,7 @@ func resolvePath(env local.Env, path string) (string, error) {
 	return platform.ResolveLinks(path)
 }
 
-// open opens the directory to upload, with symbolic links in its path resolved. The caller closes the Root of the result.
+// open opens the directory to upload, resolving any symlinks in its path. The caller must close the result's Root.
 func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 	dir, err := resolvePath(env, u.dir)
 	if err != nil {
@@ -228,7 +232,7 @@ func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 	return &archive.Source{Path: dir, Name: cmp.Or(u.name, filepath.Base(dir)), Root: root}, nil
 }
 
-// nameOnDisk returns the name that the directory gets on the disk of the instance.
+// nameOnDisk returns the name that the directory will have on the instance's volume.
 func (u *uploadFlags) nameOnDisk(env local.Env) (string, error) {
 	source, err := u.open(env)
 	if err != nil {

@@ -16,11 +16,11 @@ import (
 	"berth/runtime/archive"
 )
 
-// These texts tell the user what an upload contains, and what it leaves out. The directory may be a stranger's repository,
-// so the texts point out files that may have secrets.
+// These messages tell the user what an upload includes and what it leaves out. The directory may be a stranger's
+// repository, so they point out files that may contain secrets.
 
-// summarize returns the number and size of the files to upload, and some names in this order: files that may have
-// secrets, hidden files, and files at the top level of the directory.
+// summarize describes the number and total size of the files to upload. It also names a few of them: first those that
+// may contain secrets, then hidden files, then files at the top level of the directory.
 func (u *uploadFlags) summarize(env local.Env) (string, error) {
 	files, _, err := u.selectFiles(env)
 	if err != nil {
@@ -54,12 +54,13 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 		summarizeNames(slices.Concat(private, hidden, top))), nil
 }
 
-// summarizeNames returns the first names, and shortens long names, so that a list can't move other lines out of the window.
+// summarizeNames joins the first few names and shortens long ones, so that a list can't push other lines off the
+// screen.
 func summarizeNames(names []string) string {
 	var shown []string
 	for _, name := range names[:min(len(names), maxNamedFiles)] {
 		if letters := []rune(name); len(letters) > maxShownName {
-			name = "…" + string(letters[len(letters)-maxShownName:]) // the end says which kind of file it is
+			name = "…" + string(letters[len(letters)-maxShownName:]) // keep the end, which shows the file type
 		}
 		shown = append(shown, name)
 	}
@@ -89,8 +90,8 @@ func deadLinksText(env local.Env, d folder.DeadLinks) string {
 	return text + ". To include it, add --follow-links " + cli.LocalQuote(d.Place)
 }
 
-// mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home
-// directory, such as ~/.pgpass, or has a usual name of secrets.
+// mayHaveSecrets reports whether a path contains the home directory, is one of its hidden files such as ~/.pgpass, or
+// has a name that is typical for secrets. Symlinks in the path must already be resolved.
 func mayHaveSecrets(env local.Env, place string) bool {
 	home, _ := env.HomeDir()
 	if resolved, err := platform.ResolveLinks(home); err == nil {

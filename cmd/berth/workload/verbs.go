@@ -10,7 +10,7 @@ import (
 	"berth/model/process"
 )
 
-// VerbCommands returns the commands that people use every day, and the commands that act inside of an instance.
+// VerbCommands returns the commands that people use every day, and those that reach into an instance.
 func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 	return []*cobra.Command{upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
 			instanceStopCommand(a), instanceStartCommand(a), instanceRemoveCommand(a), queueCommand(a)},
@@ -24,7 +24,7 @@ func ManagingCommands(a *cli.App) []*cobra.Command {
 		keepCommand(a), transferCommand(a), jobCommand(a), initCommand(a)}
 }
 
-// loginShell starts the best shell of an image.
+// loginShell is the command that starts a login shell: bash if the image has it, otherwise sh.
 var loginShell = process.ShellCommand("-l")
 
 func shellCommand(a *cli.App) *cobra.Command {

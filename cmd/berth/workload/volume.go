@@ -15,13 +15,14 @@ import (
 	"berth/model"
 )
 
+// VolumeCommand returns the berth volume command.
 func VolumeCommand(a *cli.App) *cobra.Command {
 	return a.Group("volume", "Manage volumes and their backups", []string{"volumes", "vol"}, allVolumeNames,
 		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
 		volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
-// volumeView shows volumes in a list with the flags l.
+// volumeView defines how volumes are displayed, in a list and in detail.
 func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 	return output.View[model.Volume]{
 		Name: func(v *model.Volume) string { return v.ID },
@@ -71,7 +72,7 @@ func spaceOnDisk(v *model.Volume) string {
 	return words.Size(v.PromisedMiB())
 }
 
-// volumeState returns the most important state of a volume.
+// volumeState returns the state to show for a volume. If several apply, it picks the most important one.
 func volumeState(v *model.Volume) string {
 	switch {
 	case v.KeepsBackups() && v.IsLost():
@@ -125,7 +126,7 @@ func failureText(f *model.TransferFailure) string {
 	return words.Time(f.At) + ": " + f.Message
 }
 
-// volumeSections describe the volume of an instance.
+// volumeSections describes an instance's volume.
 func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	sections := []output.Section{{Label: "Volume", Text: i.Volume}, {Label: "From backup", Text: i.FromBackup}}
 	if i.Volume == "" {
@@ -147,7 +148,7 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		})
 }
 
-// volumeEnd returns when a volume is deleted by its storage policy.
+// volumeEnd describes when a volume will be deleted under its storage policy.
 func volumeEnd(v *model.Volume) string {
 	switch {
 	case v.KeepsBackups():
@@ -298,13 +299,13 @@ func volumeNames(volumes []model.Volume) []string {
 	})
 }
 
-// allVolumeNames completes the volumes of the workspace.
+// allVolumeNames lists the workspace's volumes for shell completion.
 func allVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	items, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{})
 	return volumeNames(items), err
 }
 
-// detachedVolumeNames completes the volumes of deleted instances.
+// detachedVolumeNames lists the volumes of deleted instances for shell completion.
 func detachedVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	items, err := listDetached(ctx, cl)
 	return volumeNames(items), err

@@ -19,7 +19,7 @@ import (
 const whenHelp = `NAME@WHEN selects the latest backup as of WHEN, in your time zone: latest, today, yesterday,
 tuesday, 2026-12-29, 2026-12-29T14:30 or an age like 3h. WHEN can also be a backup ID.`
 
-// namesBackup reports whether a text has the form NAME@WHEN.
+// namesBackup reports whether ref has the form NAME@WHEN.
 func namesBackup(ref string) bool {
 	name, _, hasWhen := cutWhen(ref)
 	return hasWhen && name != ""
@@ -37,7 +37,7 @@ func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Back
 	name, when, hasWhen := cutWhen(ref)
 	if !hasWhen || strings.EqualFold(when, model.LatestBackup) {
 		when = model.LatestBackup
-	} else if uuid.Validate(when) != nil {
+	} else if uuid.Validate(when) != nil { // not a backup ID, so it must be a time
 		_, last, err := quantity.ParsePeriod(when, time.Now())
 		if err != nil {
 			return nil, cli.Usagef("%s: %v", ref, err)
@@ -47,7 +47,7 @@ func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Back
 	return cl.VolumeBackups(name).Get(ctx, when)
 }
 
-// takeBackup returns the id of the backup NAME@WHEN, and tells the user which backup that is.
+// takeBackup returns the ID of the backup NAME@WHEN, and tells the user which backup that is.
 func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
 	c, err := findBackup(ctx, cl, ref)
 	if err != nil {
@@ -57,7 +57,7 @@ func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	return c.ID, nil
 }
 
-// openBackup returns the id of a temporary volume with the files of the backup NAME@WHEN.
+// openBackup returns the ID of a temporary volume that holds the files of the backup NAME@WHEN.
 func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (volume string, err error) {
 	id, err := takeBackup(ctx, a, cl, ref)
 	if err != nil {
@@ -71,8 +71,8 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	return v.ID, err
 }
 
-// removeBackup deletes the backup NAME@WHEN. WHEN must be its id, or a period with no other backup: "the newest backup up to then"
-// would delete another backup each time that the command is repeated.
+// removeBackup deletes the backup NAME@WHEN. WHEN must be its ID, or a period that contains no other backup. With the
+// usual meaning, the latest backup as of WHEN, repeating the command would delete a different backup each time.
 func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	name, when, _ := cutWhen(ref)
 	all, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
@@ -102,7 +102,7 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	return nil
 }
 
-// volumeWithID returns nil if ref isn't the id of a volume.
+// volumeWithID returns the volume whose ID is ref, or nil if there is none.
 func volumeWithID(ctx context.Context, cl *client.Client, ref string) *model.Volume {
 	if uuid.Validate(ref) == nil {
 		if v, err := cl.Volumes.Get(ctx, ref); err == nil && v.ID == model.CanonicalID(ref) {

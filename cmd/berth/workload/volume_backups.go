@@ -68,7 +68,7 @@ func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 	return output.View[model.Backup]{
 		Name: func(c *model.Backup) string { return c.ID },
 		Columns: []output.Column[model.Backup]{
-			// Users paste this, so it's one word, in the time zone in which WHEN is read.
+			// Users paste this into commands, so it's a single word and uses local time, as WHEN does.
 			{Title: "NAME@WHEN", IsVerbatim: true, Cell: func(c *model.Backup) string {
 				return name + "@" + c.CreatedAt.Local().Format("2006-01-02T15:04:05")
 			}},
@@ -88,7 +88,7 @@ func storeText(n *cli.NameResolver, c *model.Backup) string {
 	return cmp.Or(n.Node(c.Target), "cluster storage")
 }
 
-// backupState returns the most important state of a backup.
+// backupState returns the state to show for a backup. If several apply, it picks the most important one.
 func backupState(c *model.Backup) string {
 	switch {
 	case c.Phase == model.BackupOpen:
@@ -141,7 +141,8 @@ files from it with berth cp.
 	return a.WithYesFlag(c)
 }
 
-// restoreVolume prints nothing, because the daemon's notice says which backup is taken and what it lacks.
+// restoreVolume restores the backup NAME[@WHEN] for its instance. It doesn't print the outcome, because the daemon
+// sends a notice that says which backup is used and what's missing from it.
 func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) (*model.Instance, error) {
 	from, err := findBackup(ctx, cl, ref)
 	if err != nil {

@@ -43,7 +43,7 @@ berth start moves a volume automatically if the instance can start much sooner e
 	}
 }
 
-// waitForVolume waits for the move of a volume, and shows the progress on standard error.
+// waitForVolume waits until a volume has been moved or restored, and shows the progress on stderr.
 func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.Volume) (*model.Volume, error) {
 	p := a.NewProgress()
 	defer p.Clear()
@@ -55,7 +55,6 @@ func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.
 		}
 		p.Show(v.Name + ": " + bar + v.Message)
 	})
-
 	if ctx.Err() != nil {
 		return nil, message.Errorf("interrupted").
 			Advise("The data is still being copied in the background. To check on it: `berth volume get %s`", v.ID)
