@@ -40,40 +40,50 @@ a single JSON object, or one object per line.`,
 			if err := sortByMetric(reports, order); err != nil {
 				return err
 			}
-			view := output.View[jobmetrics.Report]{
-				Columns: []output.Column[jobmetrics.Report]{{
-					Title: "NAME",
-					Cell:  func(r *jobmetrics.Report) string { return r.Name },
-				}}}
-			if values := readSweepValues(c.Context(), cl, args[0]); len(values) > 0 {
-				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{
-					Title: "VALUES",
-					Cell:  func(r *jobmetrics.Report) string { return values[r.Instance] },
-				})
+
+			view := metricsTableView(names, readSweepValues(c.Context(), cl, args[0]))
+			printErr := output.PrintList(a.Printer, view, reports)
+			if !a.IsForPeople() {
+				return printErr
 			}
-			for _, name := range names {
-				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{
-					Title: metricTitle(name),
-					Cell:  func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) },
-				})
-			}
-			err = output.PrintList(a.Printer, view, reports)
+
 			hasProblem := false
-			for i := range reports {
-				if r := &reports[i]; r.Problem != "" && a.IsForPeople() {
+			for _, r := range reports {
+				if r.Problem != "" {
 					hasProblem = true
 					a.PrintNote("%s: %s", r.Name, words.Sanitize(r.Problem))
 				}
 			}
-			if len(names) == 0 && !hasProblem && a.IsForPeople() {
+			if len(names) == 0 && !hasProblem {
 				a.PrintNote("No metrics for %s", args[0])
 				a.PrintNote(`To report metrics, write lines like {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`)
 			}
-			return err
+			return printErr
 		}),
 	}
 	command.Flags().StringVar(&order, "sort", "", "sort tasks by `METRIC`, lowest first (-METRIC: highest first)")
 	return command
+}
+
+// metricsTableView returns a table with one column for each of the named metrics. If sweepValues, which is keyed by
+// task ID, isn't empty, the table also shows each task's sweep values.
+func metricsTableView(names []string, sweepValues map[string]string) output.View[jobmetrics.Report] {
+	columns := []output.Column[jobmetrics.Report]{
+		{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }},
+	}
+	if len(sweepValues) > 0 {
+		columns = append(columns, output.Column[jobmetrics.Report]{
+			Title: "VALUES",
+			Cell:  func(r *jobmetrics.Report) string { return sweepValues[r.Instance] },
+		})
+	}
+	for _, name := range names {
+		columns = append(columns, output.Column[jobmetrics.Report]{
+			Title: metricTitle(name),
+			Cell:  func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) },
+		})
+	}
+	return output.View[jobmetrics.Report]{Columns: columns}
 }
 
 // sortByMetric implements --sort. Tasks without a finite value come last in both directions.
@@ -91,7 +101,8 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 	}
 
 	if !slices.Contains(names, name) {
-		return cli.Usagef("--sort: unknown metric %q", name).Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
+		return cli.Usagef("--sort: unknown metric %q", name).
+			Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
 	}
 
 	rank := func(r jobmetrics.Report) float64 {

@@ -31,15 +31,24 @@ type jobOutput struct {
 	// an array, any number above 0 means each task's latest attempt.
 	firstAttempt int
 	firstRange   client.LogOptions
-	async        bool // show doesn't wait for the runs that it follows
 
-	attempt       int                           // the attempt whose output is being shown; 0: none yet
-	stopFollowing map[string]context.CancelFunc // by id, for each run that is or was followed
+	// async makes show follow runs in the background instead of waiting for their output to end.
+	async bool
+
+	// attempt is the attempt whose output is being shown, or 0 if there is none yet.
+	attempt int
+
+	// stopFollowing has an entry for every run that has been followed so far, keyed by run ID.
+	stopFollowing map[string]context.CancelFunc
 	followers     streamPool
-	draining      atomic.Bool         // the followed runs have ended
-	lines         *output.RankedLines // nil: the job has one container
 
-	// Only for arrays:
+	// draining is set while drain waits for the last output of runs that have ended.
+	draining atomic.Bool
+
+	// lines prefixes each line with its task or rank. It is nil if the job has only one container.
+	lines *output.RankedLines
+
+	// The remaining fields are used only for arrays.
 	stopPolling   func()
 	changed       client.ListOptions // selects the runs that may have changed since the last poll
 	firstAttempts map[int]int        // keyed by task number
@@ -56,8 +65,14 @@ func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput
 
 // hasOutput reports whether a job, or a rank of a gang, may be writing output.
 func hasOutput(job *model.Instance) bool {
-	return job.Status == model.StatusRunning || job.LatestRun != nil && job.LatestRun.Phase == model.PhaseStarting && job.Kind != model.KindJob ||
-		slices.ContainsFunc(job.GangRanks, func(m model.RankSummary) bool { return m.Status != model.StatusPending })
+	if job.Status == model.StatusRunning {
+		return true
+	}
+	// A service writes output long before it's ready.
+	if job.Kind != model.KindJob && job.LatestRun != nil && job.LatestRun.Phase == model.PhaseStarting {
+		return true
+	}
+	return slices.ContainsFunc(job.GangRanks, func(r model.RankSummary) bool { return r.Status != model.StatusPending })
 }
 
 // hasStarted reports whether a run's process has started, even if the node has only reported its exit. A run that is
@@ -67,7 +82,9 @@ func hasStarted(r *model.Run) bool {
 }
 
 // startedRuns returns a job's runs whose processes have started, sorted by task, attempt and rank.
-func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance, o client.ListOptions) ([]model.Run, error) {
+func startedRuns(
+	ctx context.Context, cl *client.Client, job *model.Instance, o client.ListOptions,
+) ([]model.Run, error) {
 	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), o)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasStarted(&r) })
 	slices.SortFunc(runs, func(x, y model.Run) int {
@@ -90,11 +107,21 @@ func (o *jobOutput) show(ctx context.Context) {
 func (o *jobOutput) startPolling(ctx context.Context) {
 	polling, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
-	o.stopPolling = func() { cancel(); poller.Wait() }
-	interval := time.Second + time.Duration(o.job.JobArray.Counts.Total*max(1, o.job.Size))*time.Millisecond
+	o.stopPolling = func() {
+		cancel()
+		poller.Wait()
+	}
+
+	// The server reads all of the runs each time, so larger arrays are polled less often.
+	containers := o.job.JobArray.Counts.Total * max(1, o.job.Size)
+	interval := min(time.Second+time.Duration(containers)*time.Millisecond, time.Minute)
+
 	poller.Go(func() {
-		for o.followNewRuns(ctx); retry.Sleep(polling, min(interval, time.Minute), nil); {
+		for {
 			o.followNewRuns(ctx)
+			if !retry.Sleep(polling, interval, nil) {
+				return
+			}
 		}
 	})
 }
@@ -121,7 +148,9 @@ func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 	}
 
 	o.changed.After = strconv.FormatUint(array.ModifyIndex, 10)
-	if array.JobArray.Counts.Running*max(1, array.Size) > maxLogStreams {
+
+	runningContainers := array.JobArray.Counts.Running * max(1, array.Size)
+	if runningContainers > maxLogStreams {
 		o.noteBacklog.Do(func() {
 			o.a.PrintNote("%s: following %d logs at a time; the rest appear as tasks finish", array.Name, maxLogStreams)
 		})
@@ -178,12 +207,16 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		o.drain()
 		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
 	}
-
 	o.attempt = max(o.attempt, r.Attempt)
+
+	// Retry after errors, because the node may come back.
 	var warning sync.Once
-	options.ShouldRetry = func(err error) bool { // the node may come back
-		if o.draining.Load() || o.job.JobArray != nil && r.Phase.IsTerminal() { // other tasks need the slot
+	options.ShouldRetry = func(err error) bool {
+		if o.draining.Load() {
 			return false
+		}
+		if o.job.JobArray != nil && r.Phase.IsTerminal() {
+			return false // other tasks need the slot
 		}
 		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
 		return true
@@ -196,9 +229,13 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 
 	options.Timestamps = true // a LineSplitter expects them
 	o.followers.add(func() {
-		w := output.NewLineSplitter(partNumber(o.job, r), o.lines.Print)
+		part := partNumber(o.job, r)
+		w := output.NewLineSplitter(part, o.lines.Print)
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
-		o.warn(ctx, "logs for "+o.lines.Noun+" "+partNumber(o.job, r), cmp.Or(w.Close(), err))
+		if closeErr := w.Close(); closeErr != nil {
+			err = closeErr
+		}
+		o.warn(ctx, "logs for "+o.lines.Noun+" "+part, err)
 	})
 }
 

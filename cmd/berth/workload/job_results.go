@@ -43,24 +43,35 @@ a deleted gang, specify a rank, e.g. train-0.`,
   berth job results train out/monday
   berth job results train - | tar tv`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			to := strings.ReplaceAll(strings.TrimSuffix(args[0], "/"), "/", "-") + "-results"
+			ctx := c.Context()
+			ref := args[0]
+			to := strings.ReplaceAll(strings.TrimSuffix(ref, "/"), "/", "-") + "-results"
 			if len(args) > 1 {
 				to = args[1]
 			}
-			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasParts() && run == "" {
-				return fetchResultsOfJobs(c.Context(), a, cl, j, to, allFiles)
+
+			// An error isn't fatal here, because a deleted job's results may still be on its volume.
+			job, err := cl.Instances.Get(ctx, ref)
+			if err == nil && job.HasParts() && run == "" {
+				return fetchResultsOfJobs(ctx, a, cl, job, to, allFiles)
 			}
-			runs, err := findRunsWithResults(c.Context(), cl, args[0], run)
-			if err == nil {
-				err = fetchResults(c.Context(), a, cl, args[0], runs, to, allFiles)
+
+			runs, err := findRunsWithResults(ctx, cl, ref, run)
+			if err != nil {
+				return err
 			}
-			if err == nil && to != "-" {
-				noteEndOfResults(c.Context(), a, cl, &runs[0])
+			if err := fetchResults(ctx, a, cl, ref, runs, to, allFiles); err != nil {
+				return err
 			}
-			return err
+
+			if to != "-" {
+				noteEndOfResults(ctx, a, cl, &runs[0])
+			}
+			return nil
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "", "download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
+	c.Flags().StringVar(&run, "run", "",
+		"download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
 	addAllFilesFlag(c, &allFiles)
 	return c
 }
@@ -79,7 +90,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return []model.Run{*run}, nil
 	}
 
-	instance, disk, err := findJobAndDisk(ctx, cl, job)
+	instance, volume, err := findJobAndDisk(ctx, cl, job)
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +104,18 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
 
-	if len(runs) == 0 && disk != "" { // the job was given to another user, or its runs are deleted
-		runs = []model.Run{{ID: disk, Volume: disk}}
+	if len(runs) == 0 && volume != "" { // the job was transferred to another user, or its runs were deleted
+		runs = []model.Run{{ID: volume, Volume: volume}}
 	}
 
-	disks, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})
+	// Add placeholders for the job's other volumes.
+	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})
 	if err != nil {
 		return nil, err
 	}
-
-	for _, v := range slices.Backward(disks) {
-		if v.MayHaveData() && !v.Purging && !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Volume == v.ID }) {
+	for _, v := range slices.Backward(volumes) {
+		hasRun := slices.ContainsFunc(runs, func(r model.Run) bool { return r.Volume == v.ID })
+		if v.MayHaveData() && !v.Purging && !hasRun {
 			runs = append(runs, model.Run{ID: v.ID, Volume: v.ID, Array: v.Array})
 		}
 	}
@@ -118,7 +130,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 
 // findJobAndDisk returns the IDs of a job and its volume. A deleted job is found through its volume, which has the same
 // name.
-func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instance, disk string, err error) {
+func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanceID, volumeID string, err error) {
 	inst, err := cl.Instances.Get(ctx, job)
 	if err == nil {
 		return inst.ID, inst.Volume, nil
@@ -131,7 +143,9 @@ func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanc
 
 // fetchResults downloads a job's results to a directory, or to stdout if to is "-". runs must come from
 // findRunsWithResults. Failing to read an earlier volume is only a warning, since its node may never come back.
-func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool) error {
+func fetchResults(
+	ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool,
+) error {
 	latestErr := fetchResultsOfDisk(ctx, a, cl, &runs[0], to, allFiles)
 
 	// The results from each earlier volume go in their own subdirectory.
@@ -151,10 +165,14 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 			err = fetchResultsOfDisk(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
 		}
 
-		isEmptyDiskOfTask := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
-		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
-			latestErr = nil // only an earlier disk has results
-		} else if err != nil && !isEmptyDiskOfTask {
+		switch {
+		case err == nil:
+			if model.CodeOf(latestErr) == model.CodeNotFound {
+				latestErr = nil // only an earlier volume has results
+			}
+		case run.Array != "" && model.CodeOf(err) == model.CodeNotFound:
+			// This is expected: a task's volume is deleted if it's empty.
+		default:
 			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, folder, cli.ErrorText(err))
 		}
 	}
@@ -167,13 +185,20 @@ func resultsSource(run *model.Run) string {
 	return cmp.Or(run.Volume, run.ID)
 }
 
-func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run, to string, allFiles bool) error {
+// fetchResultsOfDisk downloads the results on one run's volume to a directory, or to stdout if to is "-".
+func fetchResultsOfDisk(
+	ctx context.Context, a *cli.App, cl *client.Client, run *model.Run, to string, allFiles bool,
+) error {
 	download := func(w io.Writer) error { return cl.Results(ctx, run.ID, w) }
 	if to == "-" {
 		return archive.WithResultList(a.Stdout, download)
 	}
-	dir, name := filepath.Split(filepath.Clean(to))
-	if info, err := os.Lstat(a.Env.Path(filepath.Clean(to))); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
+
+	// If the directory exists, unpack inside it rather than from its parent. That also works for "..", a drive, or a
+	// name that differs only in case.
+	cleaned := filepath.Clean(to)
+	dir, name := filepath.Split(cleaned)
+	if info, err := os.Lstat(a.Env.Path(cleaned)); err == nil && info.IsDir() {
 		dir = to
 		name = "."
 	}
@@ -189,7 +214,10 @@ func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *m
 		return // the note is optional
 	}
 	text := volumeRetentionText(volume)
-	if job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance)); err == nil && (volume.Job != "" || !volume.Detached) {
+
+	job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance))
+	keptWithJob := volume.Job != "" || !volume.Detached
+	if err == nil && keptWithJob {
 		text = cmp.Or(jobRetentionText(job), text)
 	}
 	a.PrintNote("Results are kept %s", text)

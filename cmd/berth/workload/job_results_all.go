@@ -17,7 +17,9 @@ import (
 
 // fetchResultsOfJobs downloads the results of each task or rank of an array or gang into a numbered subdirectory, and
 // writes a summary table. If one download fails, the others still go ahead.
-func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool) error {
+func fetchResultsOfJobs(
+	ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool,
+) error {
 	if to == "-" {
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
 			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
@@ -33,7 +35,11 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 
 	copied := 0
 	failed := 0
-	for i := 0; i < len(jobs) && ctx.Err() == nil; i++ {
+	for i := range jobs {
+		if ctx.Err() != nil {
+			break
+		}
+
 		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to, allFiles)
 		switch {
 		case err != nil:
@@ -49,7 +55,8 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		noun = "rank"
 	}
 
-	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)", copied, words.Count(len(jobs), noun), to, model.TaskTableName)
+	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)",
+		copied, words.Count(len(jobs), noun), to, model.TaskTableName)
 	a.PrintNote("Results are kept %s", jobRetentionText(array))
 	if failed > 0 {
 		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))
@@ -58,7 +65,9 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 }
 
 // listContainers returns every rank of every task of an array or gang, and their metrics.
-func listContainers(ctx context.Context, cl *client.Client, job *model.Instance) (all []model.Instance, reports []jobmetrics.Report, err error) {
+func listContainers(
+	ctx context.Context, cl *client.Client, job *model.Instance,
+) (all []model.Instance, reports []jobmetrics.Report, err error) {
 	parts, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: job.ID})
 	if err != nil {
 		return nil, nil, err
@@ -70,42 +79,46 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 
 	// Each task is itself a gang.
 	for i := range parts {
-		ranks, ofRanks, err := listContainers(ctx, cl, &parts[i])
+		ranks, rankReports, err := listContainers(ctx, cl, &parts[i])
 		if err != nil {
 			return nil, nil, err
 		}
 		all = append(all, ranks...)
-		reports = append(reports, ofRanks...)
+		reports = append(reports, rankReports...)
 	}
 	return all, reports, nil
 }
 
 // fetchJobResults downloads the results of one task or rank into its subdirectory of to. Having no results isn't an
 // error.
-func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string, allFiles bool) (hasResults bool, err error) {
-	run := m.LatestRun
+func fetchJobResults(
+	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, to string, allFiles bool,
+) (hasResults bool, err error) {
+	run := part.LatestRun
 
 	// A lost run counts as started: its node may have started it and failed before it could report that.
-	unstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
-	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && unstarted
+	latestStarted := run != nil && (run.ExitCode != nil || !run.StartedAt.IsZero() || run.Phase == model.PhaseLost)
+	neverStarted := part.Attempts == 0 || (part.Attempts == 1 && run != nil && !latestStarted)
 
 	// A task that was transferred to another user has files but no run.
-	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
-	if hasNeverStarted && !mayHaveFiles {
+	mayHaveFiles := part.Volume != "" || part.JobStatus() == model.JobSucceeded
+	if neverStarted && !mayHaveFiles {
 		return false, nil
 	}
 
-	runs := []model.Run{{ID: m.Run, Volume: m.Volume}}
-	if m.Attempts > 1 || unstarted {
-		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
+	runs := []model.Run{{ID: part.Run, Volume: part.Volume}}
+	if part.Attempts > 1 || !latestStarted {
+		runs, err = findRunsWithResults(ctx, cl, part.ID, "")
+		if model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return false, err
 		}
 	}
 
 	copyResults := func() error {
-		return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber()), allFiles)
+		return fetchResults(ctx, a, cl, part.Name, runs, filepath.Join(to, part.PartNumber()), allFiles)
 	}
 
 	// A task's volume is deleted if it's empty when the task ends. That can happen during the copy, so retry once.
@@ -120,7 +133,9 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 }
 
 // prepareResultsOfJobs claims a directory for the results of an array or gang, and writes the summary table there.
-func prepareResultsOfJobs(a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report) error {
+func prepareResultsOfJobs(
+	a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report,
+) error {
 	var table bytes.Buffer
 	if err := csv.NewWriter(&table).WriteAll(model.TaskTable(parts, reports)); err != nil {
 		return err

@@ -25,9 +25,7 @@ func jobRetentionText(j *model.Instance) string {
 		return "until " + output.Time(j.DeletionTime())
 	case j.Keep || !j.EndedAt.IsZero():
 		return "until you delete the job"
-	}
-
-	if j.KeptUntil.After(time.Now()) {
+	case j.KeptUntil.After(time.Now()):
 		return "at least until " + output.Time(j.KeptUntil)
 	}
 	return "for the workspace's retention period after the job finishes"
@@ -63,12 +61,17 @@ attached with --volume follow their own storage policy. Costs stay in the ledger
 backups are kept for up to 7 days.`,
 		Example: `  berth job prune --older-than 30d
   berth job prune --status FAILED --dry-run`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error { return f.pruneJobs(c.Context(), a, cl) }),
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			return f.pruneJobs(c.Context(), a, cl)
+		}),
 	}
-	c.Flags().Var(quantity.DurationFlag(&f.olderThan), "older-than", "only jobs that finished at least this long ago, e.g. 30d")
-	c.Flags().Var(quantity.WordFlag(&f.status, model.JobSucceeded, model.JobCancelled, string(model.StatusFailed)), "status",
-		"only jobs with this status: SUCCEEDED, CANCELLED or FAILED")
-	c.Flags().StringVar(&f.owner, "user", "", "prune this user's jobs, or * for everyone's (workspace owners and admins only)")
+
+	statusFlag := quantity.WordFlag(&f.status, model.JobSucceeded, model.JobCancelled, string(model.StatusFailed))
+	c.Flags().Var(quantity.DurationFlag(&f.olderThan), "older-than",
+		"only jobs that finished at least this long ago, e.g. 30d")
+	c.Flags().Var(statusFlag, "status", "only jobs with this status: SUCCEEDED, CANCELLED or FAILED")
+	c.Flags().StringVar(&f.owner, "user", "",
+		"prune this user's jobs, or * for everyone's (workspace owners and admins only)")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the jobs without deleting them")
 	return a.WithYesFlag(c)
 }
@@ -101,18 +104,18 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	}
 
 	deleted := 0
-	for part := range slices.Chunk(jobs, model.MaxPrunedJobs) {
-		latest := slices.MaxFunc(part, func(a, b model.Instance) int { return a.EndedAt.Compare(b.EndedAt) })
+	for batch := range slices.Chunk(jobs, model.MaxPrunedJobs) {
+		latest := slices.MaxFunc(batch, func(a, b model.Instance) int { return a.EndedAt.Compare(b.EndedAt) })
 
 		// With EndedBy, the server refuses the request if a job has run again since it was listed.
 		request := model.PruneRequest{
-			Jobs:    output.Map(part, func(j model.Instance) string { return j.ID }),
+			Jobs:    output.Map(batch, func(j model.Instance) string { return j.ID }),
 			EndedBy: latest.EndedAt,
 		}
 		if err := cl.PruneJobs(ctx, latest.Workspace, request); err != nil {
 			return fmt.Errorf("deleted only %d of %s: %w", deleted, count, err)
 		}
-		deleted += len(part)
+		deleted += len(batch)
 	}
 
 	a.PrintLine("%s deleted", count)
@@ -124,10 +127,16 @@ func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selecte
 	all, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
 	for i := range all {
 		j := &all[i]
-		isOfOwner := f.owner == "" || f.owner == "*" || f.owner == j.Owner
-		prunable := !j.EndedAt.IsZero() && !j.IsKeptAt(time.Now())
+
+		// Never prune a job that is still active, or that the user has protected with berth keep.
+		if j.EndedAt.IsZero() || j.IsKeptAt(time.Now()) {
+			continue
+		}
+
+		ownerMatches := f.owner == "" || f.owner == "*" || f.owner == j.Owner
+		statusMatches := f.status == "" || f.status == j.JobStatus()
 		oldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
-		if prunable && isOfOwner && oldEnough && (f.status == "" || f.status == j.JobStatus()) {
+		if ownerMatches && statusMatches && oldEnough {
 			selected = append(selected, *j)
 		}
 	}

@@ -31,16 +31,19 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 	if err == nil && inst.IsPart() {
 		inst, err = g.cl.Instances.Get(ctx, inst.JobID())
 	}
-
-	if code := model.CodeOf(err); code == model.CodeNotFound || code == model.CodeConflict { // a deleted dependency, or a bad name that the start will report
+	code := model.CodeOf(err)
+	if code == model.CodeNotFound || code == model.CodeConflict {
+		// This is a deleted dependency, or a bad name that starting the job will report.
 		return "", nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return "", err
 	}
 
 	id = inst.ID
-	if g.ids[ref] = id; g.upstream[id] != nil {
-		return id, nil
+	g.ids[ref] = id
+	if g.upstream[id] != nil {
+		return id, nil // already loaded under another name
 	}
 
 	g.upstream[id] = map[string]bool{}
@@ -83,11 +86,16 @@ func startInOrder(ctx context.Context, cl *client.Client, refs []string, start f
 	}
 
 	// A job has more upstream jobs than any of its dependencies, so sorting by that count puts dependencies first.
-	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int { return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]]) })
+	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int {
+		return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]])
+	})
+
 	var failed []string
 	return cli.ForEach(ctx, refs, func(ref string) error {
-		if at := slices.IndexFunc(failed, func(other string) bool { return g.dependsOn(ref, other) }); at >= 0 {
-			return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, failed[at])
+		for _, other := range failed {
+			if g.dependsOn(ref, other) {
+				return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, other)
+			}
 		}
 
 		err := start(ref)

@@ -25,7 +25,8 @@ func attemptText(j *model.Instance) string {
 	}
 
 	text := strconv.Itoa(j.Attempts)
-	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 && j.TimeoutRestarts == 0 {
+	limitedRestarts := j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0
+	if limitedRestarts && j.TimeoutRestarts == 0 {
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
 	}
 	return text

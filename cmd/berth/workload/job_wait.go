@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -32,13 +31,17 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	defer out.close()
 
 	p := a.NewProgress()
-	hasNotedPrice, hasNotedEnd := false, false // the price, and the time at which a budget ends the job, are printed once
 	show := followProgress(waiting, a, cl, p)
+	var notedPrice, notedBudgetEnd bool
 	_, err := cl.Wait(waiting, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
-		if !hasNotedPrice && i.Price != nil || !hasNotedEnd && hasBudgetEnd(i) {
+		// Print the price once it's known, and again if it turns out that a budget will stop the job.
+		newPrice := !notedPrice && i.Price != nil
+		newBudgetEnd := !notedBudgetEnd && hasBudgetEnd(i)
+		if newPrice || newBudgetEnd {
 			p.Clear()
 			notePrice(a, i)
-			hasNotedPrice, hasNotedEnd = true, hasBudgetEnd(i)
+			notedPrice = true
+			notedBudgetEnd = hasBudgetEnd(i)
 		}
 
 		show(i)
@@ -47,16 +50,19 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 			out.show(waiting)
 		}
 	})
-
 	p.Clear()
+
 	switch {
 	case ctx.Err() != nil:
 		return message.Errorf("interrupted").Advise(advice, job.Name)
 	case waiting.Err() != nil:
-		return model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(w.timeout)).Advise(advice, job.Name)
+		return model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(w.timeout)).
+			Advise(advice, job.Name)
 	case model.CodeOf(err) == model.CodeUnavailable:
 		return message.Errorf("%w", err).Advise(advice, job.Name)
-	case err != nil && model.CodeOf(err) != model.CodeConflict: // a conflict means that the job has failed, which printJobEnd reports
+	case model.CodeOf(err) == model.CodeConflict:
+		// The job has failed, which printJobEnd reports below.
+	case err != nil:
 		return err
 	}
 
@@ -74,48 +80,60 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 // printJobEnd prints how a job ended, and returns its jobExitError. If the job's output was shown, the message goes to
 // stderr.
 func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.Instance, outputShown bool) error {
-	end := jobExitError(j)
-	if _, hasExitCode := errors.AsType[*cli.ProcessExitError](end); end != nil && !hasExitCode {
+	exitErr := jobExitError(j)
+	_, hasExitCode := errors.AsType[*cli.ProcessExitError](exitErr)
+	if exitErr != nil && !hasExitCode { // the error itself says how the job ended
 		if a.IsMachineReadable() {
-			return errors.Join(end, a.WriteDocument(j))
+			return errors.Join(exitErr, a.WriteDocument(j))
 		}
-		return end
+		return exitErr
 	}
 
 	if outputShown {
 		a.PrintNote("%s", stateText(j))
-		return end
+		return exitErr
 	}
 
-	if end != nil && !a.IsMachineReadable() {
+	if exitErr != nil && !a.IsMachineReadable() {
 		printLastOutput(ctx, a, cl, j.ID)
 	}
-	return cmp.Or(a.PrintResult(j, j.Ref(), "%s", stateText(j)), end)
+	if err := a.PrintResult(j, j.Ref(), "%s", stateText(j)); err != nil {
+		return err
+	}
+	return exitErr
 }
 
 // jobExitError returns nil for a successful job. Otherwise the error carries the job's exit code, or explains why there
 // isn't one.
 func jobExitError(j *model.Instance) error {
-	r := j.LatestRun
-	isArrayTask := j.Array != ""
-	switch {
-	case j.Reason == model.ReasonDependencyFailed:
+	if j.Reason == model.ReasonDependencyFailed {
 		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
-	case j.JobArray != nil:
+	}
+	if j.JobArray != nil {
 		return arrayExitError(j)
-	case isArrayTask && j.JobStatus() == model.JobSucceeded:
-		return nil
-	case isArrayTask && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
-		return model.Errorf(model.CodeConflict, "%s", stateText(j))
-	case r == nil:
-		return model.Errorf(model.CodeConflict, "job %s was never started", j.Name).Advise("To start it: `berth start %s`", j.Name)
 	}
 
+	r := j.LatestRun
+	if j.Array != "" { // j is a task in an array
+		if j.JobStatus() == model.JobSucceeded {
+			return nil
+		}
+		if r == nil || (j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped) {
+			return model.Errorf(model.CodeConflict, "%s", stateText(j))
+		}
+	}
+	if r == nil {
+		return model.Errorf(model.CodeConflict, "job %s was never started", j.Name).
+			Advise("To start it: `berth start %s`", j.Name)
+	}
+
+	// The exit code of a stopped run only reflects the signal, so it doesn't count.
+	exitedWithError := r.ExitCode != nil && *r.ExitCode != 0 && r.Phase != model.PhaseStopped
 	text := "job " + stateText(j)
 	switch {
 	case r.Phase == model.PhaseSucceeded:
 		return nil
-	case r.ExitCode != nil && *r.ExitCode != 0 && r.Phase != model.PhaseStopped: // after a stop, the code only reflects the signal
+	case exitedWithError:
 		return &cli.ProcessExitError{Code: *r.ExitCode}
 	case r.Phase == model.PhaseLost:
 		return &model.Error{Code: model.CodeUnavailable, Text: message.Plain(text)}

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -39,21 +38,32 @@ If an instance and a detached volume have the same name, use the ID to select th
   berth keep train --undo`,
 		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
-			if err := cmp.Or(cli.RejectBoth(c, "for", "until"), cli.RejectBoth(c, "for", "undo"), cli.RejectBoth(c, "until", "undo")); err != nil {
+			if err := cli.RejectBoth(c, "for", "until"); err != nil {
+				return err
+			}
+			if err := cli.RejectBoth(c, "for", "undo"); err != nil {
+				return err
+			}
+			if err := cli.RejectBoth(c, "until", "undo"); err != nil {
 				return err
 			}
 			if span != nil && *span == 0 {
 				return cli.Usagef("--for must be greater than 0").
 					Advise("To keep it until you delete it, omit --for. To restore the defaults, use --undo")
 			}
-			if now := time.Now().Truncate(time.Second); span != nil {
+
+			now := time.Now().Truncate(time.Second)
+			if span != nil {
 				r.Until = now.Add(*span)
 			} else if c.Flags().Changed("until") {
 				if r.Until, err = quantity.ParseMoment(until, now, now); err != nil {
 					return cli.Usagef("--until: %v", err)
 				}
 			}
-			return cli.ForEach(c.Context(), args, func(ref string) error { return keep(c.Context(), a, cl, ref, r) })
+
+			return cli.ForEach(c.Context(), args, func(ref string) error {
+				return keep(c.Context(), a, cl, ref, r)
+			})
 		}),
 	}
 	c.Flags().Var(quantity.DurationFlag(&span), "for", "keep for this long from now, e.g. 4h or 30d")
@@ -121,8 +131,11 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be kept until you delete it")
 	}
 
-	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
-		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.JobName()+" --max-duration DURATION)")
+	end := run.LatestEnd()
+	endsSooner := !end.IsZero() && (r.Until.IsZero() || end.Before(r.Until))
+	if endsSooner && !r.Undo {
+		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+
+			" (to extend it: berth set "+i.JobName()+" --max-duration DURATION)")
 	}
 	return lines
 }

@@ -20,30 +20,40 @@ import (
 
 // listWithLocalView calls listCluster if the node has the cluster's state. If the node can't answer for the cluster, it
 // lists the node's own runs, either instead or in addition.
-func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error) error {
+func listWithLocalView(
+	c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error,
+) error {
 	view, err := cl.LocalView(c.Context())
+	if err != nil {
+		return err
+	}
+	if view.Why == "" { // the node can answer for the cluster
+		return listCluster()
+	}
+
 	filtered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
 	switch {
-	case err != nil:
-		return err
-	case view.Why == "":
-		return listCluster()
 	case view.HasClusterState:
 		a.PrintNote("note: %s, so this list may be out of date", view.Why)
-		if err := listCluster(); err != nil || !mayCutList(a, c) || filtered || len(view.Runs) == 0 {
+		if err := listCluster(); err != nil {
 			return err
+		}
+		if !mayCutList(a, c) || filtered || len(view.Runs) == 0 {
+			return nil
 		}
 		a.PrintNote("Currently on %s:", view.Node)
 	case filtered:
-		return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).Advise("To see this node's runs: `berth ps`")
+		return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).
+			Advise("To see this node's runs: `berth ps`")
 	default:
 		a.PrintNote("note: showing only the runs on %s (%s)", view.Node, view.Why)
 	}
 
-	return cli.ShowList(c.Context(), a, cl, w, func(ctx context.Context, cl *client.Client) ([]model.LocalRun, error) {
+	fetch := func(ctx context.Context, cl *client.Client) ([]model.LocalRun, error) {
 		current, err := cl.LocalView(ctx)
 		return current.Runs, err
-	}, localRunView)
+	}
+	return cli.ShowList(c.Context(), a, cl, w, fetch, localRunView)
 }
 
 func localRunView(*cli.NameResolver) output.View[model.LocalRun] {
@@ -52,7 +62,9 @@ func localRunView(*cli.NameResolver) output.View[model.LocalRun] {
 			{Title: "NAME", Cell: func(r *model.LocalRun) string { return r.Name }},
 			{Title: "WORKSPACE", Cell: func(r *model.LocalRun) string { return r.Workspace }},
 			{Title: "OWNER", Cell: func(r *model.LocalRun) string { return r.Owner }},
-			{Title: "STATUS", Cell: func(r *model.LocalRun) string { return strings.ToUpper(cmp.Or(string(r.Phase), "unknown")) }},
+			{Title: "STATUS", Cell: func(r *model.LocalRun) string {
+				return strings.ToUpper(cmp.Or(string(r.Phase), "unknown"))
+			}},
 			{Title: "GPUS", Cell: func(r *model.LocalRun) string { return strconv.Itoa(r.GPUs) }},
 			{Title: "AGE", Cell: func(r *model.LocalRun) string { return output.Age(r.StartedAt) }},
 			{Title: "IMAGE", Wide: true, Cell: func(r *model.LocalRun) string { return r.Image }},
@@ -63,9 +75,13 @@ func localRunView(*cli.NameResolver) output.View[model.LocalRun] {
 	}
 }
 
-func printLocalLogs(ctx context.Context, a *cli.App, cl *client.Client, view model.LocalView, ref string, o client.LogOptions) (err error) {
+// printLocalLogs implements berth logs on a node that doesn't have the cluster's state.
+func printLocalLogs(
+	ctx context.Context, a *cli.App, cl *client.Client, view model.LocalView, ref string, o client.LogOptions,
+) (err error) {
 	if o.Previous {
-		return model.Errorf(model.CodeUnavailable, "can't look up the previous run: %s", view.Why).Advise("If you know its ID, use --run")
+		return model.Errorf(model.CodeUnavailable, "can't look up the previous run: %s", view.Why).
+			Advise("If you know its ID, use --run")
 	}
 	if o.Run == "" {
 		if o.Run, err = findLocalRun(view, ref); err != nil {
@@ -96,7 +112,8 @@ func findLocalRun(view model.LocalView, ref string) (string, error) {
 	}
 
 	if found.Run == "" {
-		return "", model.Errorf(model.CodeNotFound, "%s not found on %s, and other nodes can't be searched: %s", ref, view.Node, view.Why).
+		return "", model.Errorf(model.CodeNotFound, "%s not found on %s, and other nodes can't be searched: %s",
+			ref, view.Node, view.Why).
 			Advise("To see this node's runs: `berth ps`")
 	}
 	return found.Run, nil

@@ -42,9 +42,11 @@ For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or
 			if age, err := quantity.ParseDuration(o.Since); err == nil {
 				o.Since = age.String() // the API doesn't accept days as a unit
 			}
-			err := printLogs(c.Context(), a, cl, args[0], o)
-			if o.Follow && c.Context().Err() != nil && errors.Is(err, c.Context().Err()) {
-				return nil // an interrupt is the usual end of --follow
+
+			ctx := c.Context()
+			err := printLogs(ctx, a, cl, args[0], o)
+			if o.Follow && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+				return nil // Ctrl-C is the normal way to end --follow
 			}
 			return err
 		}),
@@ -74,11 +76,14 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return err
 	}
 
-	// A node without a leader wouldn't hear of the job's end.
-	if o.Follow && !o.Previous && o.Run == "" && (view.Why == "" || inst.HasParts()) {
-		if job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID)); err != nil {
+	// Following a job across attempts means waiting for it to end, which a node without a leader would never learn.
+	followsLatest := o.Follow && !o.Previous && o.Run == ""
+	if followsLatest && (view.Why == "" || inst.HasParts()) {
+		job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID))
+		if err != nil {
 			return err
-		} else if isUnfinished(job) {
+		}
+		if isUnfinished(job) {
 			return followLogs(ctx, a, cl, inst, job, o)
 		}
 	}
@@ -98,8 +103,11 @@ func isUnfinished(inst *model.Instance) bool {
 
 // followLogs streams the output of inst, starting with its latest attempt, until job has ended for good. job is inst
 // itself, or its gang if inst is a rank.
-func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *model.Instance, o client.LogOptions) error {
-	// Fail now rather than after the wait. The server checks the request before it looks for the run.
+func followLogs(
+	ctx context.Context, a *cli.App, cl *client.Client, inst, job *model.Instance, o client.LogOptions,
+) error {
+	// Ask for a run that doesn't exist, so that a bad or forbidden request fails now rather than after the wait. The
+	// server checks the request before it looks up the run.
 	err := cl.Logs(ctx, inst.ID, client.LogOptions{Run: "none", Since: o.Since}, io.Discard)
 	if code := model.CodeOf(err); code == model.CodeDenied || code == model.CodeInvalid {
 		return err
@@ -128,18 +136,22 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 		}
 		out.show(ctx) // a short run may never be seen running
 	})
-
 	p.Clear()
+
 	failedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
 	if err != nil && !failedOrDeleted {
-		return cmp.Or(ctx.Err(), err)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return err
 	}
 
 	last, err := cl.Instances.Get(ctx, job.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		a.PrintNote("%s was deleted", job.Name)
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 

@@ -24,7 +24,9 @@ func newRankedLines(a *cli.App, job *model.Instance) *output.RankedLines {
 }
 
 // partNumber returns the number of a run's task or rank within job, such as "3" or "3-1".
-func partNumber(job *model.Instance, r *model.Run) string { return r.Instance[len(job.ID)+1:] }
+func partNumber(job *model.Instance, r *model.Run) string {
+	return r.Instance[len(job.ID)+1:] // skip the job's ID and the separator
+}
 
 // taskNumber returns the number of a run's task, or 0 if the run isn't part of an array.
 func taskNumber(r *model.Run) int {
@@ -44,7 +46,9 @@ func latestAttempts(job *model.Instance, runs []model.Run) map[int]int {
 
 // printMergedLogs implements berth logs for a gang or an array. It takes one attempt of each task and interleaves their
 // lines by time. A large array is printed in batches of tasks.
-func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, o client.LogOptions) error {
+func printMergedLogs(
+	ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, o client.LogOptions,
+) error {
 	runs, err := selectRuns(ctx, cl, job, o)
 	if err != nil {
 		return err
@@ -52,7 +56,13 @@ func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *mo
 
 	lines := newRankedLines(a, job)
 	lines.ShowsTimes = o.Timestamps
-	for batch := range slices.Chunk(runs, maxLogStreams-maxLogStreams%max(1, job.Size)) {
+
+	// Round the batch size down so that a batch holds whole gangs.
+	runsPerTask := max(1, job.Size)
+	batchSize := maxLogStreams - maxLogStreams%runsPerTask
+
+	var allErrs error
+	for batch := range slices.Chunk(runs, batchSize) {
 		var sources []output.LineSource
 		for _, r := range batch {
 			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
@@ -62,17 +72,20 @@ func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *mo
 			})
 		}
 
-		if failure := lines.Merge(ctx, sources); err == nil {
-			err = failure
-		} else if failure != nil {
-			err = errors.Join(err, failure)
+		err := lines.Merge(ctx, sources)
+		if allErrs == nil {
+			allErrs = err
+		} else if err != nil {
+			allErrs = errors.Join(allErrs, err)
 		}
 
-		if code := model.CodeOf(err); ctx.Err() != nil || code == model.CodeDenied || code == model.CodeInvalid {
+		// Keep going after an error, unless the remaining batches would fail the same way.
+		code := model.CodeOf(allErrs)
+		if ctx.Err() != nil || code == model.CodeDenied || code == model.CodeInvalid {
 			break
 		}
 	}
-	return err
+	return allErrs
 }
 
 // selectRuns returns the runs whose logs o selects. It fails if there are none.
@@ -84,14 +97,18 @@ func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o c
 
 	// Choose which attempt to show for each task.
 	attempts := latestAttempts(job, runs)
-	if o.Previous {
+	requested := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run })
+	switch {
+	case o.Previous:
 		for task := range attempts {
 			attempts[task]--
 		}
-	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
-		attempts = map[int]int{taskNumber(&runs[at]): runs[at].Attempt}
-	} else if o.Run != "" {
-		return nil, model.Errorf(model.CodeNotFound, "run %q not found in %s %s, or it never started", o.Run, job.Shape(), job.Name).
+	case requested >= 0:
+		run := &runs[requested]
+		attempts = map[int]int{taskNumber(run): run.Attempt}
+	case o.Run != "":
+		return nil, model.Errorf(model.CodeNotFound, "run %q not found in %s %s, or it never started",
+			o.Run, job.Shape(), job.Name).
 			Advise("To list runs: `berth get %s -o wide`", job.Name)
 	}
 

@@ -25,7 +25,8 @@ To list instances, use berth ps.
   berth ls nb:/workspace -o name`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef("expected one INSTANCE:PATH, e.g. nb:/workspace").Advise("To list instances: `berth ps`")
+				return cli.Usagef("expected one INSTANCE:PATH, e.g. nb:/workspace").
+					Advise("To list instances: `berth ps`")
 			}
 			return nil
 		},
@@ -39,18 +40,20 @@ To list instances, use berth ps.
 			if err != nil {
 				return err
 			}
-			l, err := cl.Files(c.Context(), at.instance, at.path)
+
+			result, err := cl.Files(c.Context(), at.instance, at.path)
 			if err != nil {
 				return err
 			}
 			if a.IsMachineReadable() {
-				return a.WriteDocument(l)
+				return a.WriteDocument(result)
 			}
-			files := l.Entries
-			if l.Type != listing.TypeDirectory {
-				files = []listing.File{l.File}
+
+			files := result.Entries
+			if result.Type != listing.TypeDirectory {
+				files = []listing.File{result.File}
 			}
-			if l.Truncated {
+			if result.Truncated {
 				a.PrintNote("Showing only %d entries in %s (list truncated)", len(files), at)
 			}
 			return output.PrintList(a.Printer, fileView(), files)

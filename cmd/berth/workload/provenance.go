@@ -23,38 +23,61 @@ func startProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanc
 
 // addProvenance records an upload's commit in the request, and warns about anything that a full git checkout would
 // contain but the upload doesn't.
-func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.Checkout, error), r *model.CreateInstanceRequest) {
-	c, err := compare()
+func addProvenance(
+	a *cli.App, files *folder.Selection, compare func() (folder.Checkout, error), r *model.CreateInstanceRequest,
+) {
+	checkout, err := compare()
 	if err != nil {
 		a.WarnOnce("can't record the git commit: "+err.Error(), "")
 	}
 
-	for _, gap := range []struct {
+	gaps := []struct {
 		names           []string
 		problem, advice string
 	}{
-		{c.EmptySubmodules, "uploading empty submodules", "To fetch them: git submodule update --init --recursive"},
-		{c.LFSPointers, "uploading Git LFS pointers instead of their content", "To fetch it: git lfs pull"},
-		{c.Sparse, "skipping files outside your sparse checkout", "To include them: git sparse-checkout disable"},
-		{c.Ignored, ".berthignore excludes files that git tracks", "If that's intended, start the rule with a slash, as in /videos or /**/*.mp4"},
-	} {
+		{
+			names:   checkout.EmptySubmodules,
+			problem: "uploading empty submodules",
+			advice:  "To fetch them: git submodule update --init --recursive",
+		},
+		{
+			names:   checkout.LFSPointers,
+			problem: "uploading Git LFS pointers instead of their content",
+			advice:  "To fetch it: git lfs pull",
+		},
+		{
+			names:   checkout.Sparse,
+			problem: "skipping files outside your sparse checkout",
+			advice:  "To include them: git sparse-checkout disable",
+		},
+		{
+			names:   checkout.Ignored,
+			problem: ".berthignore excludes files that git tracks",
+			advice:  "If that's intended, start the rule with a slash, as in /videos or /**/*.mp4",
+		},
+	}
+	for _, gap := range gaps {
 		if len(gap.names) > 0 {
 			a.WarnOnce(gap.problem+": "+summarizeNames(gap.names), gap.advice)
 		}
 	}
 
-	if c.Commit == "" {
+	if checkout.Commit == "" {
 		return
 	}
 
+	branch := checkout.Branch[:min(len(checkout.Branch), model.MaxName)]
 	r.Provenance = &model.Provenance{
-		Commit:  c.Commit,
-		Branch:  strings.ToValidUTF8(c.Branch[:min(len(c.Branch), model.MaxName)], ""),
-		IsDirty: c.IsDirty,
+		Commit:  checkout.Commit,
+		Branch:  strings.ToValidUTF8(branch, ""), // truncating may have split a character
+		IsDirty: checkout.IsDirty,
 	}
 
 	for _, p := range files.VersionPlugins() {
-		if !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return strings.HasPrefix(v.Name, p.Variable) }) {
+		hasVersion := slices.ContainsFunc(r.Env, func(v process.EnvVar) bool {
+			return strings.HasPrefix(v.Name, p.Variable)
+		})
+		if !hasVersion {
 			a.WarnOnce(p.File+" reads the package's version from .git, which isn't uploaded",
 				fmt.Sprintf("To install the package, set a version in %s: env: {%s: 0.1.0}", berthFileName, p.Variable))
 		}
@@ -76,10 +99,18 @@ func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Sectio
 		commit += " (dirty)"
 	}
 
-	for _, text := range []*string{&commit, &upload} {
-		if kind != model.KindJob && *text != "" {
-			*text += " (at creation; syncs don't update it)"
+	if kind != model.KindJob {
+		const caveat = " (at creation; syncs don't update it)"
+		if commit != "" {
+			commit += caveat
+		}
+		if upload != "" {
+			upload += caveat
 		}
 	}
-	return []output.Section{{Label: "Commit", IsVerbatim: true, Text: commit}, {Label: "Upload", IsVerbatim: true, Text: upload}}
+
+	return []output.Section{
+		{Label: "Commit", IsVerbatim: true, Text: commit},
+		{Label: "Upload", IsVerbatim: true, Text: upload},
+	}
 }

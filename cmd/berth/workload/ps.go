@@ -22,9 +22,9 @@ type listFlags struct {
 
 // addAllWorkspacesFlag adds the -A flag to c.
 func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
-	isSet := c.Flags().BoolP("all-workspaces", "A", false, "list across all workspaces")
+	all := c.Flags().BoolP("all-workspaces", "A", false, "list across all workspaces")
 	c.PreRun = func(*cobra.Command, []string) {
-		if *isSet {
+		if *all {
 			l.Workspace = "*"
 		}
 	}
@@ -68,7 +68,8 @@ runs (work that a client reports from outside the cluster).`,
 	w := cli.AddWatchFlags(c)
 
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-		if l.Current = !all && l.status == ""; l.Current && l.Array == "" && mayCutList(a, c) {
+		l.Current = !all && l.status == ""
+		if l.Current && l.Array == "" && mayCutList(a, c) {
 			return l.fetchTable(ctx, a, c, cl)
 		}
 		return l.fetch(ctx, cl)

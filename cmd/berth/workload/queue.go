@@ -46,14 +46,18 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 		Columns: []output.Column[model.QueueEntry]{
 			{Title: "POS", Cell: positionText},
 			{Title: "NAME", Cell: func(e *model.QueueEntry) string { return e.Name }},
-			{Title: "WORKSPACE", Wide: true, Cell: func(e *model.QueueEntry) string { return n.Workspace(e.Workspace) }},
+			{Title: "WORKSPACE", Wide: true, Cell: func(e *model.QueueEntry) string {
+				return n.Workspace(e.Workspace)
+			}},
 			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
 			{Title: "WAITING", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
 			{Title: "REASON", Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
 			{Title: "START", Cell: startCell},
 			{Title: "STARTS AT", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Time(e.StartsAt) }},
-			{Title: "WHY", Wide: true, HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, e.Why) }},
+			{Title: "WHY", Wide: true, HasAdvice: true, Cell: func(e *model.QueueEntry) string {
+				return n.InWorkspace(e.Workspace, e.Why)
+			}},
 		},
 	}
 }

@@ -21,21 +21,24 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	if e == nil || e.Position == 0 {
 		return nil
 	}
+
+	suggestions := output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })
 	return []output.Section{
 		{Label: "Queue position", Text: positionText(e)},
 		{Label: "Expected start", Text: expectedStartText(e)},
 		{Label: "Blocked by", Rows: output.Map(e.InTheWay, blockerCells)},
-		{Label: "Suggestions", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
+		{Label: "Suggestions", Rows: suggestions},
 	}
 }
 
 // blockerCells describes a run that must end before the waiting run can start.
 func blockerCells(b model.Blocker) []string {
 	who := "a run in another workspace"
-	end := "no end time"
 	if b.Name != "" {
 		who = b.Name + " (" + b.Owner + ")"
 	}
+
+	end := "no end time"
 	if !b.EndsBy.IsZero() {
 		end = "ends " + output.Remaining(b.EndsBy) + " at the latest"
 	}
@@ -56,17 +59,22 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 		}
 
 		text := fmt.Sprintf("To start %s: berth set %s %s", when, name, advice.Flags)
-		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, n.WithID(e.Instance, text))))
+		text = n.WithID(e.Instance, text)
+		text = n.WithOwner(e.User, name, text)
+		lines = append(lines, n.InWorkspace(e.Workspace, text))
 	}
 	return lines
 }
 
 // printQueueLines prints an instance's queueLines and termLines, indented under its status.
 func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
-	if a.IsForPeople() {
-		for _, line := range append(queueLines(ctx, cl, i), termLines(i)...) {
-			a.PrintLine("  %s", line)
-		}
+	if !a.IsForPeople() {
+		return
+	}
+
+	lines := append(queueLines(ctx, cl, i), termLines(i)...)
+	for _, line := range lines {
+		a.PrintLine("  %s", line)
 	}
 }
 
@@ -111,8 +119,8 @@ type waitNotes struct {
 // next returns the note for the next instance in the list. The first maxWaitNotes queued instances get their position
 // and expected start, the one after that gets a pointer to berth queue, and the rest get nothing.
 func (w *waitNotes) next(i *model.Instance) []string {
-	isLiveArray := i.JobArray != nil && i.IsCurrent() // its members may wait
-	mayWait := isQueued(i) || isLiveArray
+	activeArray := i.JobArray != nil && i.IsCurrent() // its tasks may be queued
+	mayWait := isQueued(i) || activeArray
 	if w.isOff || !mayWait || w.count > maxWaitNotes {
 		return nil
 	}

@@ -24,28 +24,34 @@ func mayCutList(a *cli.App, c *cobra.Command) bool {
 
 // noteOmitted arranges for a note to be printed after the table if count rows were left out of it.
 func noteOmitted(a *cli.App, c *cobra.Command, count int, noun, advice string) {
-	if count > 0 {
-		c.PostRun = func(*cobra.Command, []string) {
-			a.PrintNote("%s not shown", words.Count(count, noun))
-			a.PrintNote("%s", advice)
-		}
+	if count <= 0 {
+		return
+	}
+	c.PostRun = func(*cobra.Command, []string) {
+		a.PrintNote("%s not shown", words.Count(count, noun))
+		a.PrintNote("%s", advice)
 	}
 }
 
 // fetchTable returns the rows for berth ps, with at most tableRows pending jobs.
-func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client) ([]model.Instance, error) {
+func (l *listFlags) fetchTable(
+	ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client,
+) ([]model.Instance, error) {
 	o := l.ListOptions
 	o.MaxWaiting = tableRows
 	items, err := cli.ListAll(ctx, cl.Instances, o)
+	if err != nil {
+		return items, err
+	}
+
 	shown := 0
 	for i := range items {
 		if items[i].IsPendingJob() {
 			shown++
 		}
 	}
-
-	if err != nil || shown < tableRows {
-		return items, err
+	if shown < tableRows {
+		return items, nil
 	}
 
 	// The list may have been truncated, so ask for the total number of pending jobs.

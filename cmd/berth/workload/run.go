@@ -74,15 +74,17 @@ func runCommand(a *cli.App) *cobra.Command {
 
 			if len(names) > 0 && r.request.Name != "" && r.like != "" {
 				return nameTwiceError(names[0], r.request.Name)
-			} else if r.detach && r.canceler.enabled {
+			}
+			if r.detach && r.canceler.enabled {
 				return cli.Usagef("can't combine --cancel-on-exit with --detach")
 			}
 
+			name := strings.Join(names, "") // checkJobName allows at most one
 			return r.canceler.run(c.Context(), cl, r.timeout, func(ctx context.Context) error {
 				if r.like != "" {
-					return r.runLike(ctx, a, c, cl, strings.Join(names, ""), command)
+					return r.runLike(ctx, a, c, cl, name, command)
 				}
-				return r.run(ctx, a, cl, strings.Join(names, ""), command)
+				return r.run(ctx, a, cl, name, command)
 			})
 		}),
 	}
@@ -106,23 +108,28 @@ func (r *runFlags) completeTasks(env local.Env) cobra.CompletionFunc {
 
 // checkJobName catches users who pass docker run or sbatch arguments where the job's name belongs.
 func checkJobName(env local.Env, names, command []string) error {
-	if err := refuseScriptAsName(env, names, command); err != nil || len(names) == 0 {
+	if err := refuseScriptAsName(env, names, command); err != nil {
 		return err
 	}
-
-	if slices.ContainsFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, "afterok:") || strings.HasPrefix(name, "afterany:")
-	}) {
-		return cli.Usagef("-d means --detach, not --dependency").Advise("Hint: %s", cli.SlurmHint("--dependency"))
+	if len(names) == 0 {
+		return nil
 	}
 
-	rest := strings.Join(output.Map(slices.Concat(names[1:], command), cli.LocalQuote), " ")
-	switch {
-	case strings.ContainsAny(names[0], ":/"):
+	for _, name := range names {
+		if strings.HasPrefix(name, "afterok:") || strings.HasPrefix(name, "afterany:") {
+			return cli.Usagef("-d means --detach, not --dependency").Advise("Hint: %s", cli.SlurmHint("--dependency"))
+		}
+	}
+
+	if strings.ContainsAny(names[0], ":/") {
+		quoted := output.Map(slices.Concat(names[1:], command), cli.LocalQuote)
+		rest := cmp.Or(strings.Join(quoted, " "), "COMMAND")
 		return cli.Usagef("expected a job name, but %s looks like an image", names[0]).
-			Advise("To run an image: `berth run --image %s -- %s`", cli.LocalQuote(names[0]), cmp.Or(rest, "COMMAND"))
-	case len(names) > 1:
-		return cli.Usagef("too many arguments: expected one NAME").Advise("Put -- before the command, and use --image for the image")
+			Advise("To run an image: `berth run --image %s -- %s`", cli.LocalQuote(names[0]), rest)
+	}
+	if len(names) > 1 {
+		return cli.Usagef("too many arguments: expected one NAME").
+			Advise("Put -- before the command, and use --image for the image")
 	}
 	return nil
 }
@@ -134,11 +141,11 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		return err
 	}
 
-	of := r.file.findTask(name)
-	if of == nil && name != "" && r.typed.Name != "" {
+	task := r.file.findTask(name)
+	if task == nil && name != "" && r.typed.Name != "" {
 		return nameTwiceError(name, r.typed.Name)
 	}
-	if err := r.buildRequest(a, model.KindJob, of); err != nil {
+	if err := r.buildRequest(a, model.KindJob, task); err != nil {
 		return err
 	}
 	if err := r.inherit(ctx, a, cl); err != nil {
@@ -148,27 +155,30 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if r.file != nil {
 		r.request.LocalFolder.ID = r.file.folder.ID
 		r.request.LocalFolder.Path = r.file.folder.Name
+		if task == nil {
+			a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
+		}
 	}
 
-	if r.file != nil && of == nil {
-		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
-	}
-
+	// A typed command starts in the copy of the current directory, but a task starts at the root of the upload.
 	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
-	if of != nil {
-		name = model.Slugify(of.name)
-		r.fromFile.command = of.command
+	if task != nil {
+		name = model.Slugify(task.name)
+		r.fromFile.command = task.command
 		startDir = r.upload.dir
 		if err := r.upload.checkArguments(a.Env, command); err != nil {
 			return err
 		}
-		if command, err = appendArguments(of, command); err != nil {
+		if command, err = appendArguments(task, command); err != nil {
 			return err
 		}
 	}
 
 	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
-	if err := cmp.Or(r.chooseTemplate(name, command), r.mergeGroups()); err != nil {
+	if err := r.chooseTemplate(name, command); err != nil {
+		return err
+	}
+	if err := r.mergeGroups(); err != nil {
 		return err
 	}
 
@@ -177,7 +187,11 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	noteForeignVariables(a, shellLine(command), r.request.Env)
 	noteUnusedValues(a, &r.request, command)
 	r.noteMissingFiles(a, cl, command)
-	if err := cmp.Or(r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
+
+	if err := r.checkTemplate(ctx, cl, command); err != nil {
+		return r.blameTemplate(err)
+	}
+	if err := r.checkAwaitedTasks(ctx, cl); err != nil {
 		return err
 	}
 	if r.upload.isFromFile() {
@@ -194,28 +208,35 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 
 // randomName returns a new name for a job, such as python-k3tq for the image python:3.12.
 func (r *runFlags) randomName() string {
-	base, _, _ := strings.Cut(path.Base(cmp.Or(r.request.Image, "job")), "@")
+	// Use the name of berth.yaml's directory, or else the image's name without its digest and tag.
+	image := cmp.Or(r.request.Image, "job")
+	base, _, _ := strings.Cut(path.Base(image), "@")
 	base, _, _ = strings.Cut(base, ":")
 	if r.file != nil {
 		base = r.folderName()
 	}
+
+	const maxBase = model.MaxInstanceName - 10 // leaves space for suffixes
 	base = model.Slugify(base)
-	return model.Slugify(base[:min(len(base), model.MaxInstanceName-10)] + "-" + rand.Text()[:4])
+	base = base[:min(len(base), maxBase)]
+	return model.Slugify(base + "-" + rand.Text()[:4])
 }
 
 // chooseTemplate sets the default template if the request has none. It fails if the job has nothing to run.
 func (r *runFlags) chooseTemplate(name string, command []string) error {
 	request := &r.request
+	hasCommand := len(command) > 0 || len(request.Entrypoint) > 0
 	hasOwnTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
 	switch {
-	case len(command)+len(request.Entrypoint)+len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate:
+	case hasCommand || len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate:
 		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
 	case len(r.file.taskNames()) > 0:
 		return cli.Usagef("missing task name or command after --").
 			Advise("Tasks in %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
 	default:
 		return cli.Usagef("missing command").
-			Advise("Add one after --, or define a task in %s. To rerun a finished job: `berth start %s`", berthFileName, cmp.Or(name, "NAME"))
+			Advise("Add one after --, or define a task in %s. To rerun a finished job: `berth start %s`",
+				berthFileName, cmp.Or(name, "NAME"))
 	}
 	return nil
 }
@@ -245,10 +266,14 @@ func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command
 	}
 
 	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
-	if err == nil && t.Kind != model.KindJob {
-		return cli.Usagef("template %s is for instances, not jobs", t.Name).Advise("Add a command after --, or use `berth up`")
+	if err != nil {
+		return err
 	}
-	return err
+	if t.Kind != model.KindJob {
+		return cli.Usagef("template %s is for instances, not jobs", t.Name).
+			Advise("Add a command after --, or use `berth up`")
+	}
+	return nil
 }
 
 // checkAwaitedTasks fails if the job depends on a task that hasn't been run from this repository's berth.yaml. It also
@@ -260,13 +285,17 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 			continue
 		}
 
-		r.request.After[i].Job = model.Slugify(d.Job)
-		job, err := findOwn(client.WithScope(ctx, scope), cl, model.Slugify(d.Job))
+		name := model.Slugify(d.Job)
+		r.request.After[i].Job = name
+		job, err := findOwn(client.WithScope(ctx, scope), cl, name)
 		if err != nil {
 			return err
 		}
-		if job == nil || r.typed.After == nil && !r.isFromSameFile(job) {
-			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory", r.request.Name, d.Job).
+
+		// A dependency given with --after can be any job with that name.
+		if job == nil || (r.typed.After == nil && !r.isFromSameFile(job)) {
+			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory",
+				r.request.Name, d.Job).
 				Advise("Start it first: `berth run -d %s`", d.Job)
 		}
 	}
@@ -288,7 +317,8 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 			return r.explainRefusal(ctx, cl, r.request, err)
 		}
 
-		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", r.costsOfJob(a, planned)...); err != nil {
+		costs := r.costsOfJob(a, planned)
+		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", costs...); err != nil {
 			return err
 		}
 	}
@@ -296,10 +326,10 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 	// Look up the image only after the user has approved it, but before the upload.
 	if r.file != nil {
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
-		if err == nil {
-			err = r.useSetup(ctx, a, cl, &planned.Plan.Spec)
-		}
 		if err != nil {
+			return err
+		}
+		if err := r.useSetup(ctx, a, cl, &planned.Plan.Spec); err != nil {
 			return err
 		}
 	}
@@ -334,10 +364,12 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 
 	err := a.PrintResult(job, job.Ref(), "%s", briefStateText(job))
 	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
-	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
-		a.PrintLine("  %s", price)
-	} else if a.IsForPeople() {
-		printPrice(a, job.Price)
+	if a.IsForPeople() {
+		if price := arrayPriceText(job); price != "" {
+			a.PrintLine("  %s", price)
+		} else {
+			printPrice(a, job.Price)
+		}
 	}
 	printQueueLines(ctx, a, cl, job)
 	printGangLines(a, job)

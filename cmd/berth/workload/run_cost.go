@@ -32,7 +32,8 @@ func priceMessage(p *model.RunPrice) message.Text {
 	if p.PaidUntil.IsZero() {
 		return message.Plain(text)
 	}
-	return message.New("%s; %s runs out around %s", text, p.Budget, output.ExpectedTime(p.PaidUntil)).Advise("To keep running: %s", p.Fix)
+	return message.New("%s; %s runs out around %s", text, p.Budget, output.ExpectedTime(p.PaidUntil)).
+		Advise("To keep running: %s", p.Fix)
 }
 
 // printPrice prints the price, if there is one, indented under a status line.
@@ -52,10 +53,11 @@ func hasBudgetEnd(inst *model.Instance) bool {
 
 // notePrice prints the price of an instance's run, unless the run is free.
 func notePrice(a *cli.App, inst *model.Instance) {
-	if inst.Price != nil {
-		for _, line := range priceMessage(inst.Price).Prefix("%s: ", inst.Name).Lines() {
-			a.PrintNote("%s", line)
-		}
+	if inst.Price == nil {
+		return
+	}
+	for _, line := range priceMessage(inst.Price).Prefix("%s: ", inst.Name).Lines() {
+		a.PrintNote("%s", line)
 	}
 }
 
@@ -89,13 +91,13 @@ func moneySections(r *model.Run) []output.Section {
 		})
 	}
 
-	end := "Queue deadline"
-	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
-	if r.Kind == model.KindExternal {
-		end = "Expires"
-	}
 	if !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: end, Text: output.Time(r.ExpiresAt)})
+		label := "Queue deadline"
+		// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
+		if r.Kind == model.KindExternal {
+			label = "Expires"
+		}
+		sections = append(sections, output.Section{Label: label, Text: output.Time(r.ExpiresAt)})
 	}
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }

@@ -15,8 +15,10 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 	if len(lines) == 0 {
 		return nil
 	}
+
+	rows := output.Map(lines, func(line string) []string { return []string{line} })
 	return []output.Section{
-		{Label: "Last output", IsVerbatim: true, Rows: output.Map(lines, func(line string) []string { return []string{line} })},
+		{Label: "Last output", IsVerbatim: true, Rows: rows},
 		{Label: "Full logs", Text: n.InWorkspace(r.Workspace, "berth logs "+name)},
 	}
 }

@@ -28,12 +28,17 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 
 	parent := me.Instance
 	request := &r.request
-	if r.typed.API == "" && request.API == model.APIJobs { // the file also describes the parent
-		request.API, r.fromFile.request.API = model.APIServices, model.APIServices
+
+	// berth.yaml also describes the parent, so its "api: jobs" isn't meant for this job.
+	if r.typed.API == "" && request.API == model.APIJobs {
+		request.API = model.APIServices
+		r.fromFile.request.API = model.APIServices
 	}
 
-	isOwnSetup := r.hasSetup() && setupcache.IsImage(parent.Image) // don't run a setup on top of its result
-	if request.Image == "" && request.Template.Variables["image"] == "" && request.Template.Name == "" && !isOwnSetup {
+	// Inherit the image, unless that would run the setup on top of its own result.
+	imageChosen := request.Image != "" || request.Template.Variables["image"] != "" || request.Template.Name != ""
+	repeatsSetup := r.hasSetup() && setupcache.IsImage(parent.Image)
+	if !imageChosen && !repeatsSetup {
 		request.Image = parent.Image
 		a.PrintNote("Using the image of %s, without packages you installed since. To include them, run `berth image save %s NAME` and add --image NAME",
 			parent.Name, parent.Name)
@@ -48,10 +53,13 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 		r.typed.Secrets = request.Secrets
 	}
 	if len(request.Shares) == 0 {
-		request.Shares, r.typed.Shares = parent.Shares, parent.Shares
+		request.Shares = parent.Shares
+		r.typed.Shares = parent.Shares
 	}
 
-	if dir, err := a.Env.Abs("."); r.upload.dir == "" && err == nil && dir != filepath.Dir(dir) {
+	// Upload the current directory by default, unless it's the root of the file system.
+	dir, err := a.Env.Abs(".")
+	if r.upload.dir == "" && err == nil && dir != filepath.Dir(dir) {
 		r.upload.dir = "."
 		r.upload.confinedTo = nil
 	}
@@ -72,7 +80,8 @@ func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []str
 	defer source.Root.Close()
 
 	if strings.Contains(shellLine(command), source.Path+"/") {
-		a.PrintNote("warning: the job gets a copy of %s at a different path. Use relative paths in the command", source.Path)
+		a.PrintNote("warning: the job gets a copy of %s at a different path. Use relative paths in the command",
+			source.Path)
 	}
 	if names := files.IgnoredNames(); len(names) > 0 {
 		a.PrintNote("Skipping ignored files: %s. To include one, add !NAME to .berthignore", summarizeNames(names))
@@ -81,8 +90,10 @@ func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []str
 
 // noteActiveJobs reminds the user that jobs started from a stopped or deleted instance keep running.
 func noteActiveJobs(a *cli.App, inst *model.Instance) {
-	if jobs := inst.ActiveJobs; len(jobs) > 0 && inst.Desired != model.DesiredRunning {
-		a.PrintNote("%s still has %s. To cancel: berth stop %s", inst.Name, words.Count(len(jobs), "active job"), strings.Join(jobs, " "))
+	jobs := inst.ActiveJobs
+	if len(jobs) > 0 && inst.Desired != model.DesiredRunning {
+		a.PrintNote("%s still has %s. To cancel: berth stop %s",
+			inst.Name, words.Count(len(jobs), "active job"), strings.Join(jobs, " "))
 	}
 }
 

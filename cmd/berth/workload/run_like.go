@@ -15,7 +15,9 @@ import (
 )
 
 // runLike implements berth run --like. The server creates the new job from an existing one, so berth.yaml isn't read.
-func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string) error {
+func (r *runFlags) runLike(
+	ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string,
+) error {
 	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
@@ -46,12 +48,16 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 		DryRun:    r.dryRun,
 	}
 
-	spec := &cmp.Or(old.JobArray, &model.Array{}).ArraySpec
+	spec := &model.ArraySpec{}
+	if old.JobArray != nil {
+		spec = &old.JobArray.ArraySpec
+	}
 	request.JobArray = r.array.applyTo(spec)
 
 	// The old command can't contain a placeholder for a new sweep parameter.
 	for _, p := range r.array.sweep {
-		if len(command) == 0 && !slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }) {
+		known := slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name })
+		if len(command) == 0 && !known {
 			a.PrintNote("warning: %s has no parameter %s, so tasks will repeat the same work unless they read $%s",
 				old.Name, p.Name, model.SweepVariable(p.Name))
 		}

@@ -30,7 +30,9 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 			{Title: "ENDS", Cell: runEndText},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Run) string { return n.Workspace(r.Workspace) }},
 			{Title: "USER", Wide: true, Cell: func(r *model.Run) string { return r.User }},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(r *model.Run) string { return n.InWorkspace(r.Workspace, r.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(r *model.Run) string {
+				return n.InWorkspace(r.Workspace, r.Message)
+			}},
 		},
 		Detail: func(r *model.Run) []output.Section { return runDetail(n, r) },
 	}
@@ -67,11 +69,19 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 	}
 
 	warnings := warningSections(r.Warnings, func(text string) string {
-		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.InstanceOfRun(r), n.WithID(r.Instance, text)))
+		text = n.WithID(r.Instance, text)
+		text = n.WithOwner(r.User, n.InstanceOfRun(r), text)
+		return n.InWorkspace(r.Workspace, text)
 	})
 
-	return slices.Concat(about, provenanceSections(r.Spec.Provenance, r.Kind), warnings, moneySections(r), logSections(r),
-		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}})
+	return slices.Concat(
+		about,
+		provenanceSections(r.Spec.Provenance, r.Kind),
+		warnings,
+		moneySections(r),
+		logSections(r),
+		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}},
+	)
 }
 
 func imageText(s *model.RunSpec) string {
@@ -92,14 +102,21 @@ func exitText(r *model.RunSummary) string {
 }
 
 func timeRows(t *model.RunTimes) [][]string {
-	var rows [][]string
-	for _, phase := range []struct {
+	phases := []struct {
 		name string
 		at   time.Time
 	}{
-		{"created", t.Created}, {"assigned", t.Assigned}, {"pulling", t.Pulling}, {"starting", t.Starting},
-		{"running", t.Running}, {"stopping", t.Stopping}, {"finished", t.Ended},
-	} {
+		{"created", t.Created},
+		{"assigned", t.Assigned},
+		{"pulling", t.Pulling},
+		{"starting", t.Starting},
+		{"running", t.Running},
+		{"stopping", t.Stopping},
+		{"finished", t.Ended},
+	}
+
+	var rows [][]string
+	for _, phase := range phases {
 		if !phase.at.IsZero() {
 			rows = append(rows, []string{phase.name, words.MilliTime(phase.at)})
 		}
@@ -136,8 +153,11 @@ func logSections(r *model.Run) []output.Section {
 
 // containerLimitsText returns the limits of a run's container.
 func containerLimitsText(r *model.Run) string {
-	if r.Kind == model.KindExternal || r.Resources.CPUMilli == 0 || r.Resources.MemoryMiB == 0 { // 0: known after the placement
+	if r.Kind == model.KindExternal {
 		return ""
+	}
+	if r.Resources.CPUMilli == 0 || r.Resources.MemoryMiB == 0 {
+		return "" // the amounts aren't known until the run is placed
 	}
 	return fmt.Sprintf("/dev/shm %s, %d processes and threads",
 		words.Size(r.Spec.ShmSize(r.Resources.MemoryMiB)), r.Spec.MaxPids(r.Resources.CPUMilli))

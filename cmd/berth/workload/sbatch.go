@@ -51,16 +51,18 @@ func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 // noteSlurmVariables warns about Slurm variables that text uses but that won't be set in the job.
 func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 	var names []string
-	for _, m := range slurmVariable.FindAllStringSubmatch(text, -1) {
-		isSet := isArray && (m[1] == model.SlurmIndexVariable || m[1] == model.SlurmSizeVariable)
-		if !isSet && !slices.Contains(names, m[1]) {
-			names = append(names, m[1])
+	for _, match := range slurmVariable.FindAllStringSubmatch(text, -1) {
+		name := match[1]
+		provided := isArray && (name == model.SlurmIndexVariable || name == model.SlurmSizeVariable)
+		if !provided && !slices.Contains(names, name) {
+			names = append(names, name)
 		}
 	}
 
 	if len(names) > 0 {
 		a.PrintNote("warning: %s uses Slurm variables that won't be set: %s", source, strings.Join(names, ", "))
-		a.PrintNote("--array sets %s and %s. For the rest, see docs/getting-started/slurm.md", model.SlurmIndexVariable, model.SlurmSizeVariable)
+		a.PrintNote("--array sets %s and %s. For the rest, see docs/getting-started/slurm.md",
+			model.SlurmIndexVariable, model.SlurmSizeVariable)
 	}
 }
 
@@ -107,8 +109,12 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 
 // refuseScriptAsName rejects a script given in place of the job's name, which is a habit from sbatch.
 func refuseScriptAsName(env local.Env, args, command []string) error {
-	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(env, args[0]) == "" {
+	if len(args) == 0 || len(command) > 0 {
 		return nil
 	}
-	return cli.Usagef("expected a job name, but %s is a file", args[0]).Advise("To run a local script: `%s`", cli.SlurmCommands["sbatch"])
+	if !strings.ContainsAny(args[0], "./") || readScriptHead(env, args[0]) == "" {
+		return nil
+	}
+	return cli.Usagef("expected a job name, but %s is a file", args[0]).
+		Advise("To run a local script: `%s`", cli.SlurmCommands["sbatch"])
 }

@@ -27,11 +27,13 @@ func completeURLs(cl *client.Client, info *model.ServiceInfo) *model.ServiceInfo
 }
 
 // serviceRows returns the labeled URLs at which API clients can reach a service. info may be nil.
-func serviceRows(inst *model.Instance, info *model.ServiceInfo) (rows [][]string) {
-	if info != nil {
-		rows = append(rows, []string{"URL", info.URL})
+func serviceRows(inst *model.Instance, info *model.ServiceInfo) [][]string {
+	if info == nil {
+		return nil
 	}
-	if info != nil && info.ModelsURL != "" {
+
+	rows := [][]string{{"URL", info.URL}}
+	if info.ModelsURL != "" {
 		rows = append(rows, []string{"OpenAI base URL", info.ModelsURL + " (" + strings.Join(inst.Models, ", ") + ")"})
 	}
 	return rows
@@ -59,10 +61,13 @@ func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *m
 		if err != nil || !p.HasWebApp() {
 			continue
 		}
-		if conn, err := cl.Forward(ctx, inst.ID, number); err == nil {
-			conn.Close()
-		} else {
-			a.PrintNote("  Port %d isn't listening yet. To wait until a server is ready, use --serve %[1]d instead of -p", number)
+
+		conn, err := cl.Forward(ctx, inst.ID, number)
+		if err != nil {
+			a.PrintNote("  Port %d isn't listening yet. To wait until a server is ready, use --serve %[1]d instead of -p",
+				number)
+			continue
 		}
+		conn.Close()
 	}
 }

@@ -118,7 +118,10 @@ func noteInputs(a *cli.App, image string, in setupcache.Inputs) {
 // setupRequest uses only the file's top-level settings, so that all tasks get the same image, whichever runs first.
 func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRequest, error) {
 	var own, shared requestFlags
-	if err := cmp.Or(n.file.apply(n.file.setup, &own), n.file.apply(&n.file.shared, &shared)); err != nil {
+	if err := n.file.apply(n.file.setup, &own); err != nil {
+		return nil, err
+	}
+	if err := n.file.apply(&n.file.shared, &shared); err != nil {
 		return nil, err
 	}
 	r, of := &own.request, &n.request

@@ -29,7 +29,9 @@ func shareView(*cli.NameResolver) output.View[model.ShareOnNode] {
 			{Title: "FREE", Cell: func(s *model.ShareOnNode) string { return sizeOrNothing(s.FreeMiB) }},
 			{Title: "PROBLEM", HasAdvice: true, Cell: func(s *model.ShareOnNode) string { return s.Problem }},
 			{Title: "PATH", Wide: true, Cell: func(s *model.ShareOnNode) string { return s.Path }},
-			{Title: "WORKSPACES", Wide: true, Cell: func(s *model.ShareOnNode) string { return strings.Join(s.Workspaces, " ") }},
+			{Title: "WORKSPACES", Wide: true, Cell: func(s *model.ShareOnNode) string {
+				return strings.Join(s.Workspaces, " ")
+			}},
 			{Title: "NOTE", Wide: true, Cell: func(s *model.ShareOnNode) string { return s.Note }},
 		},
 	}

@@ -12,11 +12,17 @@ const enablePipefail = "command set -o pipefail 2>/dev/null || true; "
 
 var (
 	// condition matches commands whose failure is an answer, not an error.
-	condition = regexp.MustCompile(`^(\(\(|(!|\[\[?|test|command -v|which|type|hash|[efp]?grep|cmp)\s|"?\$\{?\w+\}?"?$)`)
-	jump      = regexp.MustCompile(`^(break|continue|return|exit)($|[\s;])`)
-	// These match the two ends of a pipe whose writer is expected to fail when the reader exits.
+	condition = regexp.MustCompile(
+		`^(\(\(|(!|\[\[?|test|command -v|which|type|hash|[efp]?grep|cmp)\s|"?\$\{?\w+\}?"?$)`)
+
+	// jump matches commands that leave a loop, a function or the script.
+	jump = regexp.MustCompile(`^(break|continue|return|exit)($|[\s;])`)
+
+	// endlessWriter and partialReader match the two ends of a pipe whose writer is expected to fail when the reader
+	// exits.
 	endlessWriter = regexp.MustCompile(`^yes($|\s)`)
-	partialReader = regexp.MustCompile(`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
+	partialReader = regexp.MustCompile(
+		`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
 )
 
 // strictScript rewrites a script so that it also stops on failures that set -e ignores: those of the first command in
@@ -34,10 +40,11 @@ func strictScript(script string) string {
 	if e.needsPipefail {
 		out.WriteString(enablePipefail)
 	}
-
-	for i, text := range e.inserts {
-		out.WriteString(text + script[i:min(i+1, len(script))])
+	for i := range len(script) {
+		out.WriteString(e.inserts[i])
+		out.WriteByte(script[i])
 	}
+	out.WriteString(e.inserts[len(script)])
 	return out.String()
 }
 
@@ -92,7 +99,11 @@ func (e *scriptEditor) visit(node syntax.Node) bool {
 func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 	for i, s := range statements {
 		list, ok := s.Cmd.(*syntax.BinaryCmd)
-		if !ok || list.Op != syntax.AndStmt || s.Background || e.isCondition(list.X) || jump.MatchString(e.text(list.Y)) {
+		if !ok || list.Op != syntax.AndStmt || s.Background {
+			continue
+		}
+		// Leave lists that stand in for an if statement, such as "test -f x && a" or "a && break".
+		if e.isCondition(list.X) || jump.MatchString(e.text(list.Y)) {
 			continue
 		}
 
@@ -114,7 +125,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 // isCondition reports whether s may fail as the answer to a test, rather than because of an error.
 func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 	if pair, ok := s.Cmd.(*syntax.BinaryCmd); ok && !s.Negated {
-		return e.isCondition(pair.Y) || pair.Op == syntax.AndStmt && e.isCondition(pair.X)
+		return e.isCondition(pair.Y) || (pair.Op == syntax.AndStmt && e.isCondition(pair.X))
 	}
 	return condition.MatchString(e.text(s))
 }
@@ -122,8 +133,9 @@ func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 // checkPipe turns on pipefail for a pipe, unless its writer is expected to fail when the reader exits. In that case it
 // makes the script ignore the writer's status.
 func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
-	_, isSimple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
-	if endless := isSimple && endlessWriter.MatchString(e.text(pipe.X.Cmd)); !endless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
+	_, simple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
+	endless := simple && endlessWriter.MatchString(e.text(pipe.X.Cmd))
+	if !endless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
 		e.needsPipefail = true
 		return
 	}

@@ -50,13 +50,18 @@ func maskShell(script string) string {
 
 // usesArguments reports whether a script expands its own arguments, as with "$@" or $1.
 func usesArguments(script string) bool {
-	for _, at := range shellFunction.FindAllStringIndex(maskShell(script), -1) {
-		script = script[:at[0]] + strings.Repeat("_", at[1]-at[0]) + script[at[1]:]
+	// Blank out function definitions, since $1 in a function is the function's own argument.
+	for _, span := range shellFunction.FindAllStringIndex(maskShell(script), -1) {
+		start, end := span[0], span[1]
+		script = script[:start] + strings.Repeat("_", end-start) + script[end:]
 	}
-	return shellArgument.MatchString(shellText.ReplaceAllStringFunc(script, func(text string) string {
+
+	// Drop comments, escapes and quoted text, but keep double-quoted strings, where variables are expanded.
+	expandable := shellText.ReplaceAllStringFunc(script, func(text string) string {
 		if text[0] == '"' {
 			return strings.ReplaceAll(text, `\$`, "")
 		}
 		return " "
-	}))
+	})
+	return shellArgument.MatchString(expandable)
 }

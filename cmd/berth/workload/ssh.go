@@ -48,7 +48,8 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 
 		run := a.Env.Command(c.Context(), "ssh")
 		if run.Err != nil {
-			return cli.Usagef("ssh not found in PATH").Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
+			return cli.Usagef("ssh not found in PATH").
+				Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
 		}
 
 		var proxyFlags []string
@@ -63,7 +64,8 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 		for _, o := range options {
 			run.Args = append(run.Args, "-o", o.name+"="+o.value)
 		}
-		run.Args = append(append(run.Args, sshArgs()...), args[0]+sshDomain)
+		run.Args = append(run.Args, sshArgs()...)
+		run.Args = append(run.Args, args[0]+sshDomain)
 		run.Args = append(run.Args, args[1:]...)
 
 		run.Stdin = a.Stdin
@@ -135,14 +137,16 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 				a.UseWorkspace(workspace)
 			}
 
-			return a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			connect := a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 				return connectSSH(c.Context(), a, cl, name, start)
-			})(c, args)
+			})
+			return connect(c, args)
 		},
 	}
 
 	c.Flags().BoolVar(&start.enabled, "start", false, "start the instance if it's stopped")
-	c.Flags().BoolVar(&start.afterIdleStop, "after-idle-stop", false, "with --start, start it even right after an idle stop")
+	c.Flags().BoolVar(&start.afterIdleStop, "after-idle-stop", false,
+		"with --start, start it even right after an idle stop")
 	return c
 }
 
@@ -192,8 +196,11 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 	if ctx.Err() != nil { // ssh sends this command SIGHUP at the end of every connection
 		return nil
 	}
-	if err == nil && code != 0 {
-		err = &cli.ProcessExitError{Code: code}
+	if err != nil {
+		return err
 	}
-	return err
+	if code != 0 {
+		return &cli.ProcessExitError{Code: code}
+	}
+	return nil
 }

@@ -43,7 +43,8 @@ without connection attempts, so an editor that keeps reconnecting doesn't undo t
   rsync -a data/ nb.berth:data/
   berth ssh-config --start      # start stopped instances on connect`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			instances, err := cli.ListAll(c.Context(), cl.Instances, client.ListOptions{Mine: true, Kind: "interactive"})
+			mine := client.ListOptions{Mine: true, Kind: "interactive"}
+			instances, err := cli.ListAll(c.Context(), cl.Instances, mine)
 			if err != nil {
 				return err
 			}
@@ -116,7 +117,10 @@ func proxyCommand(args []string) string {
 	if platform.IsWindows {
 		quote = func(argument string) string { return `"` + strings.ReplaceAll(argument, `"`, `\"`) + `"` }
 	}
-	return escapeSSHTokens(strings.Join(output.Map(args, quote), " ")) + " -- '%h'" // quoted: a git repository can supply any host name
+	line := strings.Join(output.Map(args, quote), " ")
+
+	// Quote the host name, because a git repository can supply an arbitrary one.
+	return escapeSSHTokens(line) + " -- '%h'"
 }
 
 // escapeSSHTokens keeps ssh from expanding tokens such as %h in text.
@@ -152,7 +156,10 @@ func writeSSHConfig(env local.Env, part string) (file string, err error) {
 		return "", err
 	}
 
-	rest := strings.ReplaceAll(strings.TrimPrefix(string(old), "\uFEFF"), "\r\n", "\n") // as editors on Windows may save the file
+	// Editors on Windows may add a byte order mark and CRLF line endings.
+	rest := strings.TrimPrefix(string(old), "\uFEFF")
+	rest = strings.ReplaceAll(rest, "\r\n", "\n")
+
 	before, owned, found := strings.Cut(rest, sshConfigBegin+"\n")
 	if found {
 		_, after, hasEnd := strings.Cut(owned, sshConfigEnd+"\n")

@@ -43,7 +43,8 @@ func writeKnownHosts(env local.Env) (file string, err error) {
 
 	seed, err := hex.DecodeString(text)
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return "", message.Errorf("ssh_host_key in berth's config directory is corrupt").Advise("Delete the file and try again")
+		return "", message.Errorf("ssh_host_key in berth's config directory is corrupt").
+			Advise("Delete the file and try again")
 	}
 
 	key, err := ssh.NewPublicKey(ed25519.NewKeyFromSeed(seed).Public())

@@ -24,7 +24,9 @@ const quietTimeAfterIdleStop = 15 * time.Minute
 
 // checkNotReconnecting returns an error, and records the attempt, if this connection comes too soon after the
 // instance's idle stop or after the previous attempt. name is the instance's name as the user typed it.
-func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance, name string) error {
+func checkNotReconnecting(
+	ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance, name string,
+) error {
 	if inst.Run == "" {
 		return nil
 	}
@@ -51,7 +53,8 @@ func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client,
 	if err := output.WritePrivate(file, []byte(now.Format(time.RFC3339Nano))); err != nil {
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "%s was stopped because it was idle, and connecting won't start it until %s after the last attempt",
+	return model.Errorf(model.CodeConflict,
+		"%s was stopped because it was idle, and connecting won't start it until %s after the last attempt",
 		name, words.Duration(quietTimeAfterIdleStop)).
 		Advise("To start it now: `berth start %s`", name)
 }

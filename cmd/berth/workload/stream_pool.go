@@ -23,8 +23,9 @@ func (p *streamPool) add(stream func()) {
 
 	p.active++
 	p.workers.Go(func() {
-		for ; stream != nil; stream = p.next() {
+		for stream != nil {
 			stream()
+			stream = p.next()
 		}
 	})
 }

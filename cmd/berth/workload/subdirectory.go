@@ -34,13 +34,19 @@ func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	if dir == "" || len(command) == 0 {
 		return nil
 	}
-	if strings.Join(n.request.Entrypoint, "") != "" && n.typed.Entrypoint == nil { // like a task, it's written for the root
+
+	// Like a task, an entrypoint from berth.yaml expects to start at the upload's root.
+	hasEntrypoint := strings.Join(n.request.Entrypoint, "") != ""
+	if hasEntrypoint && n.typed.Entrypoint == nil {
 		return n.upload.checkArguments(a.Env, command)
 	}
 
 	a.PrintNote("The command starts in subdirectory %s", dir)
 	n.request.CommandDir = dir
-	if results := n.typed.ResultsDir; path.Clean(results) != "." && !path.IsAbs(results) { // the server refuses the others
+
+	// Resolve --results against the subdirectory too. Leave "." and absolute paths for the server to refuse.
+	results := n.typed.ResultsDir
+	if path.Clean(results) != "." && !path.IsAbs(results) {
 		n.request.ResultsDir = path.Join(dir, results)
 	}
 	return nil
@@ -57,10 +63,16 @@ func (u *uploadFlags) checkArguments(env local.Env, arguments []string) error {
 	for _, argument := range arguments {
 		_, value, _ := strings.Cut(argument, "=") // the path may be in --flag=value
 		for _, name := range []string{argument, value} {
-			if _, err := os.Lstat(env.Path(name)); err == nil && name != "" && !filepath.IsAbs(name) {
-				return cli.Usagef("ambiguous path %s: the command starts in %s, not in the current directory", name, u.dir).
-					Advise("Use %s instead, or change to that directory", cli.LocalQuote(path.Join(dir, filepath.ToSlash(name))))
+			if name == "" || filepath.IsAbs(name) {
+				continue
 			}
+			if _, err := os.Lstat(env.Path(name)); err != nil {
+				continue
+			}
+
+			fromRoot := path.Join(dir, filepath.ToSlash(name))
+			return cli.Usagef("ambiguous path %s: the command starts in %s, not in the current directory", name, u.dir).
+				Advise("Use %s instead, or change to that directory", cli.LocalQuote(fromRoot))
 		}
 	}
 	return nil

@@ -43,7 +43,9 @@ func syncCommand(a *cli.App) *cobra.Command {
 		Example: `  berth sync
   berth sync nb --force
   berth sync nb ~/train`,
-		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(
+			c *cobra.Command, args []string, start string,
+		) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveFilterDirs
 			}
@@ -66,7 +68,11 @@ func syncCommand(a *cli.App) *cobra.Command {
 
 			// Even a sync that fails may have changed some files, and made the setup stale.
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
-			if err == nil && len(done.Updated)+len(done.Deleted)+len(done.Conflicts) == 0 {
+			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
+			if err != nil {
+				return err
+			}
+			if len(done.Updated) == 0 && len(done.Deleted) == 0 && len(done.Conflicts) == 0 {
 				a.PrintNote("No local changes to sync to %s", inst.Name)
 			}
 
@@ -74,19 +80,20 @@ func syncCommand(a *cli.App) *cobra.Command {
 			if len(args) > 0 { // may include the owner
 				ref = args[0]
 			}
-
-			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
-			if err == nil && force && len(done.Conflicts) > 0 {
-				return model.Errorf(model.CodeConflict, "can't sync %s: blocked by other files created in %s", summarizeNames(done.Conflicts), ref).
+			if force && len(done.Conflicts) > 0 {
+				return model.Errorf(model.CodeConflict, "can't sync %s: blocked by other files created in %s",
+					summarizeNames(done.Conflicts), ref).
 					Advise("Move or delete them in `berth shell %s`, then sync again", ref)
 			}
-			return cmp.Or(err, conflictError(ref, done.Conflicts))
+			return conflictError(ref, done.Conflicts)
 		}),
 	}
 
 	c.Flags().BoolVar(&force, "force", false, "resolve conflicts by overwriting or deleting the instance's files")
-	c.Flags().BoolVar(&typed.allowsAnyName, "any-name", false, "accept a DIRECTORY with a different name, such as another clone")
-	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil, "also follow symlinks into this directory (repeatable)")
+	c.Flags().BoolVar(&typed.allowsAnyName, "any-name", false,
+		"accept a DIRECTORY with a different name, such as another clone")
+	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil,
+		"also follow symlinks into this directory (repeatable)")
 	cli.Must(c.MarkFlagDirname("follow-links"))
 	return c
 }
@@ -103,27 +110,40 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 	}
 
 	own, err := ownInstances(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+
+	// Keep the instances that were created from this directory, or whose upload contains it.
 	own = slices.DeleteFunc(own, func(inst model.Instance) bool {
+		if inst.LocalFolder.ID == here.ID {
+			return false
+		}
 		origin := folder.LoadOrigin(env, inst.ID)
-		return inst.LocalFolder.ID != here.ID && (origin == nil || !(&folder.Folder{Path: origin.Dir}).Contains(here.Path))
+		if origin == nil {
+			return true
+		}
+		uploaded := &folder.Folder{Path: origin.Dir}
+		return !uploaded.Contains(here.Path)
 	})
 
 	switch {
-	case err != nil:
-		return nil, err
 	case len(own) == 0:
 		return nil, cli.Usagef("this directory has no instance").Advise("To choose one: `berth sync NAME DIRECTORY`")
 	case len(own) > 1:
 		names := output.Map(own, func(inst model.Instance) string { return inst.Name })
-		return nil, cli.Usagef("this directory has several instances: %s", summarizeNames(names)).Advise("To choose one: `berth sync %s`", names[0])
+		return nil, cli.Usagef("this directory has several instances: %s", summarizeNames(names)).
+			Advise("To choose one: `berth sync %s`", names[0])
 	}
 	return &own[0], nil
 }
 
 // sync sends local changes to an instance and prints them, except for conflicts. It needs no approval, because it only
 // reads directories that were already uploaded to the instance or are named on the command line.
-func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, id string, policy archive.Policy) (done archive.Outcome, err error) {
-	inst, err := cl.Instances.Get(ctx, id) // lists don't have StartDir
+func (u *uploadFlags) sync(
+	ctx context.Context, a *cli.App, cl *client.Client, id string, policy archive.Policy,
+) (done archive.Outcome, err error) {
+	inst, err := cl.Instances.Get(ctx, id) // an instance from a list lacks StartDir
 	if err != nil {
 		return done, err
 	}
@@ -183,40 +203,51 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 
 	switch {
 	case inst.Kind == model.KindJob:
-		return cli.Usagef("can't sync to %s: a job keeps the code it was submitted with", inst.Name).Advise("Submit a new job instead")
+		return cli.Usagef("can't sync to %s: a job keeps the code it was submitted with", inst.Name).
+			Advise("Submit a new job instead")
 	case run != nil && run.Spec.WorkDir == "":
-		return cli.Usagef("%s has no uploaded directory", inst.Name).Advise("To copy files to it: `berth cp DIRECTORY %s:`", inst.Name)
+		return cli.Usagef("%s has no uploaded directory", inst.Name).
+			Advise("To copy files to it: `berth cp DIRECTORY %s:`", inst.Name)
 	case run != nil && run.Spec.Upload != nil && run.Times.Running.IsZero():
-		return model.Errorf(model.CodeConflict, "%s hasn't started yet", inst.Name).Advise("Once it's running: `berth sync %s`", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s hasn't started yet", inst.Name).
+			Advise("Once it's running: `berth sync %s`", inst.Name)
 	case u.dir == "":
-		return cli.Usagef("can't tell which local directory was uploaded to %s", inst.Name).Advise("To specify it: `berth sync %s DIRECTORY`", inst.Name)
+		return cli.Usagef("can't tell which local directory was uploaded to %s", inst.Name).
+			Advise("To specify it: `berth sync %s DIRECTORY`", inst.Name)
+	}
+
+	dir, err := resolvePath(env, u.dir)
+	if err != nil {
+		return err
 	}
 
 	// Syncing the wrong directory would delete the project's files.
-	dir, err := resolvePath(env, u.dir)
-	if err == nil && !u.allowsAnyName && filepath.Base(dir) != u.name {
+	if !u.allowsAnyName && filepath.Base(dir) != u.name {
 		return cli.Usagef("can't sync %s: %s was created from a directory named %s", dir, inst.Name, u.name).
 			Advise("If it's the same project: `berth sync %s %s --any-name`", inst.Name, cli.LocalQuote(dir))
 	}
-	return err
+	return nil
 }
 
-func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Instance, files *folder.Selection,
-	policy archive.Policy) (done archive.Outcome, err error) {
+// sync compares the local files with the versions that inst last received, and sends the differences.
+func (t *transfer) sync(
+	ctx context.Context, cl *client.Client, inst *model.Instance, files *folder.Selection, policy archive.Policy,
+) (done archive.Outcome, err error) {
+	// A missing or invalid base isn't an error. Everything is sent, and each file that differs is a conflict.
 	before, err := readSyncBase(ctx, cl, inst)
-	// Without a base, everything is sent, and each file that differs is a conflict.
-	if code := model.CodeOf(err); err != nil && code != model.CodeNotFound && code != model.CodeInvalid {
+	noBase := model.CodeOf(err) == model.CodeNotFound || model.CodeOf(err) == model.CodeInvalid
+	if err != nil && !noBase {
 		return done, err
 	}
 
 	// Hash the local files.
 	var current archive.Manifest
-	err = pipe(func(w io.Writer) error { return t.packCode(w, nil, files) }, func(r io.Reader) (err error) {
+	packAll := func(w io.Writer) error { return t.packCode(w, nil, files) }
+	hash := func(r io.Reader) (err error) {
 		current, err = archive.HashEntries(r)
 		return err
-	})
-
-	if err != nil {
+	}
+	if err := pipe(packAll, hash); err != nil {
 		return done, err
 	}
 
@@ -228,15 +259,14 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 	}
 
 	t.noteResults(files)
-	if len(changes.Changed)+len(changes.Deleted) == 0 {
+	if len(changes.Changed) == 0 && len(changes.Deleted) == 0 {
 		return done, nil
 	}
-
 	t.noteWarnings(files)
-	err = pipe(func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) },
-		func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) })
 
-	if err != nil {
+	packChanges := func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) }
+	send := func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) }
+	if err := pipe(packChanges, send); err != nil {
 		return done, err
 	}
 
@@ -250,17 +280,23 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 
 // readSyncBase returns an instance's sync base: the manifest of the file versions that it last received.
 func readSyncBase(ctx context.Context, cl *client.Client, inst *model.Instance) (base archive.Manifest, err error) {
-	err = pipe(func(w io.Writer) error { return cl.CopyFrom(ctx, inst.ID, archive.BasePath(inst.StartDir), w) }, func(r io.Reader) error {
+	download := func(w io.Writer) error {
+		return cl.CopyFrom(ctx, inst.ID, archive.BasePath(inst.StartDir), w)
+	}
+	decode := func(r io.Reader) error {
 		file := tar.NewReader(r)
 		_, err := file.Next()
-		if err == nil {
-			base, err = archive.DecodeManifest(file)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			_, err = io.Copy(io.Discard, r)
+		if base, err = archive.DecodeManifest(file); err != nil {
+			return err
 		}
+		_, err = io.Copy(io.Discard, r) // let the download finish
 		return err
-	})
+	}
+
+	err = pipe(download, decode)
 	return base, err
 }
 
@@ -269,8 +305,10 @@ func conflictError(instance string, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "skipped %s changed both locally and in %s: %s", words.Count(len(names), "file"), instance, summarizeNames(names)).
-		Advise("To keep the instance's version, download it with `berth cp %s:FILE FILE`. To discard it: `berth sync %s --force`", instance, instance)
+	return model.Errorf(model.CodeConflict, "skipped %s changed both locally and in %s: %s",
+		words.Count(len(names), "file"), instance, summarizeNames(names)).
+		Advise("To keep the instance's version, download it with `berth cp %s:FILE FILE`. To discard it: `berth sync %s --force`",
+			instance, instance)
 }
 
 // saveOrigin remembers which local directory to sync to inst from now on. origin may be nil.
@@ -286,7 +324,8 @@ func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
 // noteStaleSetup warns if a sync changed files that the instance's setup may depend on. It guesses from the file names,
 // because an exact answer would need berth.yaml, which a sync doesn't read.
 func noteStaleSetup(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, changed []string) {
-	if !slices.ContainsFunc(append(setupcache.ProjectFiles(), berthFileName), func(name string) bool { return slices.Contains(changed, name) }) {
+	setupFiles := append(setupcache.ProjectFiles(), berthFileName)
+	if !slices.ContainsFunc(setupFiles, func(name string) bool { return slices.Contains(changed, name) }) {
 		return
 	}
 

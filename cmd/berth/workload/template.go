@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"context"
 	"regexp"
 	"slices"
 	"strconv"
@@ -31,7 +30,9 @@ func templateView(*cli.NameResolver) output.View[model.Template] {
 			{Title: "VARIABLES", Cell: func(t *model.Template) string {
 				return strings.Join(output.Map(t.Variables, variableText), " ")
 			}},
-			{Title: "BUILT-IN", Wide: true, Cell: func(t *model.Template) string { return output.YesOrNothing(t.BuiltIn) }},
+			{Title: "BUILT-IN", Wide: true, Cell: func(t *model.Template) string {
+				return output.YesOrNothing(t.BuiltIn)
+			}},
 			{Title: "AGE", Cell: func(t *model.Template) string { return output.Age(t.CreatedAt) }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(t *model.Template) string { return t.Description }},
 		},
@@ -61,6 +62,12 @@ func initText(hasBerthInit *bool) string {
 func templateDetail(t *model.Template) []output.Section {
 	full := (&model.ResourceRequest{}).WithDefaults(t.Resources)
 	spec := t.WithDefaults()
+	variables := output.Map(t.Variables, func(v model.Variable) []string {
+		return []string{variableText(v), string(v.Type), v.Default, strings.Join(v.Options, "|"), v.Description}
+	})
+	ports := output.Map(t.Ports, func(p model.Port) []string { return []string{p.Name, p.Number, p.Protocol} })
+	shares := output.Map(t.Shares, func(m model.ShareMount) string { return m.Name + ":" + m.Target })
+
 	return []output.Section{
 		{Label: "Name", Text: t.Name},
 		{Label: "Description", IsVerbatim: true, Text: t.Description},
@@ -69,13 +76,11 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Command", IsVerbatim: true, Text: commandText(&model.RunSpec{Command: t.Command})},
 		{Label: "Init", Text: initText(t.Init)},
 		{Label: "Kind", Text: string(t.Kind)},
-		{Label: "Variables", IsVerbatim: true, Rows: output.Map(t.Variables, func(v model.Variable) []string {
-			return []string{variableText(v), string(v.Type), v.Default, strings.Join(v.Options, "|"), v.Description}
-		})},
+		{Label: "Variables", IsVerbatim: true, Rows: variables},
 		{Label: "Environment", IsVerbatim: true, Rows: envRows(t.Env)},
-		{Label: "Ports", Rows: output.Map(t.Ports, func(p model.Port) []string { return []string{p.Name, p.Number, p.Protocol} })},
+		{Label: "Ports", Rows: ports},
 		{Label: "Volume path", Text: t.VolumePath},
-		{Label: "Shares", Text: strings.Join(output.Map(t.Shares, func(m model.ShareMount) string { return m.Name + ":" + m.Target }), " ")},
+		{Label: "Shares", Text: strings.Join(shares, " ")},
 		{Label: "Resources", Text: resourcesText(&full)},
 		{Label: "Stoppable", Text: strconv.FormatBool(spec.Stoppable)},
 		{Label: "Grace period", Text: words.Seconds(spec.StopGrace)},
@@ -133,22 +138,26 @@ environment, because anyone on the node can see a process's arguments.`,
 			if err := a.ReadRequest(file, &t); err != nil {
 				return err
 			}
-			word := "saved"
-			write := cl.PutTemplate
-			if !replace {
-				word, write = "created", func(ctx context.Context, t model.Template) (*model.Template, error) {
-					return cl.Templates.Create(ctx, t)
-				}
+
+			var saved *model.Template
+			var err error
+			verb := "created"
+			if replace {
+				verb = "saved"
+				saved, err = cl.PutTemplate(c.Context(), t)
+			} else {
+				saved, err = cl.Templates.Create(c.Context(), t)
 			}
-			made, err := write(c.Context(), t)
 			if err != nil {
 				return err
 			}
-			if name := secretArgument(made); name != "" {
-				a.PrintNote("warning: the command appears to pass secret $%s as an argument, which anyone on the node can see", name)
+
+			if name := secretArgument(saved); name != "" {
+				a.PrintNote("warning: the command appears to pass secret $%s as an argument, which anyone on the node can see",
+					name)
 				a.PrintNote("Read it from the environment, a file or stdin instead")
 			}
-			return a.PrintResult(made, made.Name, "template %s %s", made.Name, word)
+			return a.PrintResult(saved, saved.Name, "template %s %s", saved.Name, verb)
 		}),
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "template file, or - for stdin")

@@ -17,18 +17,22 @@ import (
 
 // transfer reports the progress and result of one copy. Bytes written to a transfer count as progress.
 type transfer struct {
-	a          *cli.App
-	progress   *output.Progress
-	sent, next int64 // bytes until now, and at the next update of the progress
-	done       archive.Stats
+	a        *cli.App
+	progress *output.Progress
+	sent     int64 // bytes copied so far
+	next     int64 // value of sent at which to update the progress
+	done     archive.Stats
 
-	// Notes are messages about single files. A container decides how many files there are, so only the first notes are kept.
-	notes          []string
-	noteCount      int
-	fileIncomplete bool
-	sawEdit        bool // a file changed or vanished during packCode
+	// notes holds messages about individual files. Only the first maxCopyNotes are kept, because the container controls
+	// how many files there are. noteCount counts all of them.
+	notes     []string
+	noteCount int
 
-	// protected has the paths that excludeProtected left out. They get their own line, which other notes can't push out.
+	fileIncomplete bool // whether a file was skipped or only partly copied
+	sawEdit        bool // whether a file changed or vanished during packCode
+
+	// protected lists the paths that excludeProtected left out. They're printed separately, so that other notes can't
+	// crowd them out.
 	protected []string
 }
 
@@ -70,29 +74,34 @@ func backupText(name, backup string) string {
 
 // pack writes an archive of local files.
 func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
-	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* fileIncomplete */) }, sources...)
+	onError := func(err error) { t.addNote(err.Error(), true /* fileIncomplete */) }
+	t.done, err = archive.Pack(w, onError, sources...)
 	return err
 }
 
 // packCode writes the archive for an upload, or for a sync if sync isn't nil.
 func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selection) (err error) {
-	t.done, err = archive.PackCode(w, func(err error) {
-		t.sawEdit = t.sawEdit || errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist)
+	onError := func(err error) {
+		if errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist) {
+			t.sawEdit = true
+		}
 		t.addNote(err.Error(), true /* fileIncomplete */)
-	}, sync, files.Sources...)
+	}
+	t.done, err = archive.PackCode(w, onError, sync, files.Sources...)
 	return err
 }
 
 func (t *transfer) noteResults(files *folder.Selection) {
 	if len(files.Results) > 0 {
-		t.addNote("Skipping downloaded results (to include one, add !PATH to .berthignore): "+summarizeNames(files.Results), false /* fileIncomplete */)
+		const prefix = "Skipping downloaded results (to include one, add !PATH to .berthignore): "
+		t.addNote(prefix+summarizeNames(files.Results), false /* fileIncomplete */)
 	}
 }
 
 func (t *transfer) noteWarnings(files *folder.Selection) {
 	if len(files.Credentials) > 0 {
-		t.addNote("Skipping files that may contain credentials (to include one, add !PATH to an untracked .berthignore): "+summarizeNames(files.Credentials),
-			false /* fileIncomplete */)
+		const prefix = "Skipping files that may contain credentials (to include one, add !PATH to an untracked .berthignore): "
+		t.addNote(prefix+summarizeNames(files.Credentials), false /* fileIncomplete */)
 	}
 	for _, warning := range files.Warnings {
 		t.addNote(warning, false /* fileIncomplete */)
@@ -147,7 +156,9 @@ func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 
 	err := read(source)
 	source.CloseWithError(io.ErrClosedPipe) // unblocks write if read has ended early
-	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
+
+	writeErr := <-written
+	if writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
 		return writeErr
 	}
 	return err

@@ -26,7 +26,8 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 		words = append(words, "-f", u.typedFile)
 	}
 	if len(u.typedCommand) > 0 {
-		words = append(append(words, "--"), u.typedCommand...)
+		words = append(words, "--")
+		words = append(words, u.typedCommand...)
 	}
 	return "berth " + strings.Join(output.Map(words, cli.LocalQuote), " ")
 }
@@ -35,12 +36,15 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 // that looks like a secret, because messages end up in logs.
 func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
+		switch flag.Name {
+		case "file", "from-file", "name", "recreate", "dry-run":
+			return // upLine and its callers choose these flags
+		}
 		if flag.Name == "env" && redact.IsSecretVariable(value) {
 			value = variableName(value)
 		}
 
 		switch {
-		case slices.Contains([]string{"file", "from-file", "name", "recreate", "dry-run"}, flag.Name): // upLine and its callers choose these flags
 		case flag.NoOptDefVal == "":
 			flags = append(flags, []string{"--" + flag.Name, value})
 		case flag.NoOptDefVal == value:

@@ -28,7 +28,8 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 
-	if u.dryRun || u.file != nil || old != nil || u.upload.dir != "" {
+	needsPlan := u.dryRun || u.file != nil || old != nil || u.upload.dir != ""
+	if needsPlan {
 		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun)
 		if err != nil {
 			return err
@@ -70,7 +71,9 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	if u.file != nil {
 		f := &u.request.LocalFolder
-		f.ID, f.Name, f.Path = u.file.folder.ID, u.name, u.file.folder.Name
+		f.ID = u.file.folder.ID
+		f.Name = u.name
+		f.Path = u.file.folder.Name
 	}
 
 	if old == nil {
@@ -80,8 +83,10 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	if old.LocalFolder.ID == u.request.LocalFolder.ID {
 		u.request.LocalFolder.Name = old.LocalFolder.Name
 	}
+	u.request.Name = old.Name
+	u.request.Volume = volumeToKeep(ctx, cl, old)
 
-	u.request.Name, u.request.Volume = old.Name, volumeToKeep(ctx, cl, old)
+	// With this policy, deleting the old instance would also delete its volume.
 	if old.StoragePolicy == "delete" {
 		return cli.Usagef(`can't recreate %s: its storage policy is "delete", so its files would be lost`, old.Name).
 			Advise("Save the files, then run `berth rm %s` and `%s`", old.Name, u.upLine(u.typed.Name))
@@ -92,10 +97,13 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 // prepare checks the plan, asks the user for confirmation, runs the setup and uploads the files.
 func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
 	plan := planned.Plan
-	if err := refuseImpossible(planned); err != nil && old != nil {
-		return fmt.Errorf("%s left unchanged: %w", old.Name, err)
-	} else if err != nil && !u.noStart {
-		return u.explainRefusal(ctx, cl, u.request, err)
+	if err := refuseImpossible(planned); err != nil {
+		if old != nil {
+			return fmt.Errorf("%s left unchanged: %w", old.Name, err)
+		}
+		if !u.noStart {
+			return u.explainRefusal(ctx, cl, u.request, err)
+		}
 	}
 
 	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
@@ -118,8 +126,9 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		if _, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */); err != nil {
 			return err
 		}
-	} else if u.file != nil { // a wrong image must fail before the upload; createWithFreeName handles a name that's taken
-		if _, err := u.plan(ctx, a.Env, cl, nil, true /* findsImage */); err != nil && model.CodeOf(err) != model.CodeExists {
+	} else if u.file != nil {
+		_, err := u.plan(ctx, a.Env, cl, nil, true /* findsImage */)
+		if err != nil && model.CodeOf(err) != model.CodeExists { // createWithFreeName handles a name that's taken
 			return err
 		}
 	}
@@ -159,9 +168,11 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 	}
 
 	for attempt := 0; ; attempt++ {
-		if inst, err := u.findInstance(ctx, cl); err != nil {
+		inst, err := u.findInstance(ctx, cl)
+		if err != nil {
 			return nil, err
-		} else if inst != nil {
+		}
+		if inst != nil {
 			a.PrintNote("%s was just created for this directory by another command", inst.Name)
 			return inst, nil
 		}
@@ -172,7 +183,7 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 			}
 		}
 
-		inst, err := cl.Instances.Create(ctx, u.request)
+		inst, err = cl.Instances.Create(ctx, u.request)
 		if model.CodeOf(err) != model.CodeExists || u.typed.Name != "" || attempt == maxNameAttempts {
 			return inst, err
 		}
@@ -199,21 +210,26 @@ func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) 
 
 // keepVolumeSize raises the requested storage to the current size of the instance's volume, which berth set may have
 // enlarged. changes are the differences between the instance and the request. It returns the ones that remain.
-func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change) ([]model.Change, error) {
+func (u *upFlags) keepVolumeSize(
+	ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change,
+) ([]model.Change, error) {
 	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
 	if at < 0 || volume == "" {
 		return changes, nil
 	}
 
-	if c, err := cl.Backups.Get(ctx, volume); err == nil {
-		volume = c.Subject.ID
+	// After a restore, the ID refers to a backup of the volume.
+	if backup, err := cl.Backups.Get(ctx, volume); err == nil {
+		volume = backup.Subject.ID
 	}
 
 	v, err := cl.Volumes.Get(ctx, volume)
 	if err != nil {
 		return nil, err
 	}
-	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
+
+	wantedMiB, _ := changes[at].Wants.(float64) // encoding/json decodes numbers as float64
+	if int64(wantedMiB) >= v.SizeMiB {
 		return changes, nil
 	}
 

@@ -22,16 +22,19 @@ func (n *createFlags) folderName() string {
 
 // setWantedName sets u.name and the request's name to the name that the user typed, or else to folderName.
 func (u *upFlags) setWantedName() error {
-	switch u.name = u.typed.Name; {
-	case u.name != "":
-	case u.file == nil:
-		return cli.Usagef("missing NAME, and no %s found in this directory or its parents", berthFileName).
-			Advise("Run `berth up --help` for usage")
-	case u.folderName() == "":
-		return cli.Usagef("can't name the instance after directory %s: names need a letter (a-z) or digit", filepath.Base(u.file.folder.Path)).
-			Advise("Set a name in %s, or use `berth up NAME`", berthFileName)
-	default:
+	u.name = u.typed.Name
+	if u.name == "" {
+		if u.file == nil {
+			return cli.Usagef("missing NAME, and no %s found in this directory or its parents", berthFileName).
+				Advise("Run `berth up --help` for usage")
+		}
+
 		u.name = u.folderName()
+		if u.name == "" {
+			return cli.Usagef("can't name the instance after directory %s: names need a letter (a-z) or digit",
+				filepath.Base(u.file.folder.Path)).
+				Advise("Set a name in %s, or use `berth up NAME`", berthFileName)
+		}
 	}
 
 	u.request.Name = u.name
@@ -77,12 +80,14 @@ func (u *upFlags) findInstance(ctx context.Context, cl *client.Client) (*model.I
 func (u *upFlags) instanceOfFolder(own []model.Instance) *model.Instance {
 	var renamed *model.Instance
 	for i := range own {
-		switch inst := &own[i]; {
-		case inst.LocalFolder.ID != u.file.folder.ID:
+		inst := &own[i]
+		if inst.LocalFolder.ID != u.file.folder.ID {
 			continue
-		case inst.Name == u.name:
+		}
+		if inst.Name == u.name {
 			return inst
-		case inst.LocalFolder.Name == u.name && u.typed.Name == "" && renamed == nil:
+		}
+		if renamed == nil && u.typed.Name == "" && inst.LocalFolder.Name == u.name {
 			renamed = inst
 		}
 	}
@@ -95,9 +100,12 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	u.request.Name = u.name
 	ctx = client.WithScope(ctx, u.request.LocalFolder.Scope)
 	taken, err := findOwn(ctx, cl, u.name)
-	isOfTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
-	if err != nil || taken == nil && !isOfTask {
+	if err != nil {
 		return nil, err
+	}
+	reservedForTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
+	if taken == nil && !reservedForTask {
+		return nil, nil
 	}
 
 	// Describe what has the name, for the messages below.
@@ -105,33 +113,44 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	advice := ""
 	if taken != nil && taken.Kind == model.KindInteractive {
 		holder = "an instance created without a " + berthFileName
-		if dir := taken.LocalFolder.Path; taken.LocalFolder.ID != "" {
-			holder = "the instance for directory " + dir
+		if taken.LocalFolder.ID != "" {
+			holder = "the instance for directory " + taken.LocalFolder.Path
 		}
-		advice = "To recreate that instance for this directory and keep its files: " + u.upLine(taken.Name, "--recreate")
+		advice = "To recreate that instance for this directory and keep its files: " +
+			u.upLine(taken.Name, "--recreate")
 	}
 
-	switch {
-	case u.typed.Name == "":
-	case taken.Kind != model.KindInteractive: // the server renames an ended job
-		return nil, nil
-	case u.recreate:
-		a.PrintNote("Taking over %s, %s", taken.Name, holder)
-		return taken, nil
-	default:
+	// Never change a name that the user typed.
+	if u.typed.Name != "" {
+		if taken.Kind != model.KindInteractive {
+			return nil, nil // the server renames a finished job to free its name
+		}
+		if u.recreate {
+			a.PrintNote("Taking over %s, %s", taken.Name, holder)
+			return taken, nil
+		}
 		return nil, model.Errorf(model.CodeExists, "name %s is taken by %s", taken.Name, holder).
-			Advise("Choose another name, or start it unchanged with `berth start %s`", taken.Name).Advise("%s", advice)
+			Advise("Choose another name, or start it unchanged with `berth start %s`", taken.Name).
+			Advise("%s", advice)
 	}
 
-	for n := 2; n == 2 || taken != nil; n++ {
+	// Try NAME-2, NAME-3 and so on.
+	for n := 2; ; n++ {
 		suffix := "-" + strconv.Itoa(n)
-		u.request.Name = u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))] + suffix
-		if taken, err = findOwn(ctx, cl, u.request.Name); err != nil {
+		base := u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))]
+		u.request.Name = base + suffix
+		other, err := findOwn(ctx, cl, u.request.Name)
+		if err != nil {
 			return nil, err
 		}
+		if other == nil {
+			break
+		}
 	}
 
-	for _, line := range message.New("Using the name %s because %s is taken by %s", u.request.Name, u.name, holder).Advise("%s", advice).Lines() {
+	note := message.New("Using the name %s because %s is taken by %s", u.request.Name, u.name, holder).
+		Advise("%s", advice)
+	for _, line := range note.Lines() {
 		a.PrintNote("%s", line)
 	}
 	return nil, nil

@@ -23,17 +23,25 @@ const imageVariable = "image"
 
 // findPredecessor returns the instance whose earlier flags apply, with its Overrides filled in, or nil if there is
 // none. inst is the result of findInstance.
-func (u *upFlags) findPredecessor(ctx context.Context, cl *client.Client, inst *model.Instance) (old *model.Instance, err error) {
+func (u *upFlags) findPredecessor(
+	ctx context.Context, cl *client.Client, inst *model.Instance,
+) (old *model.Instance, err error) {
+	if u.resetFlags {
+		return nil, nil
+	}
+
 	switch {
-	case u.resetFlags:
 	case inst != nil:
 		old, err = cl.Instances.Get(ctx, inst.ID)
 	case u.recreate && u.typed.Name != "":
 		// A directory can take over an instance by name, for example after the directory was moved. See pickFreeName.
 		old, err = findOwn(ctx, cl, u.typed.Name)
 	}
-	if err != nil || old == nil || old.Kind != model.KindInteractive {
+	if err != nil {
 		return nil, err
+	}
+	if old == nil || old.Kind != model.KindInteractive {
+		return nil, nil
 	}
 
 	old.Overrides, err = cl.InstanceOverrides(ctx, old.ID)
@@ -44,7 +52,10 @@ func (u *upFlags) findPredecessor(ctx context.Context, cl *client.Client, inst *
 	// A new instance can't depend on a job that was deleted.
 	old.After = slices.DeleteFunc(old.After, func(d model.Dependency) bool {
 		job, err := cl.Instances.Get(ctx, d.ID)
-		return model.CodeOf(err) == model.CodeNotFound || err == nil && job.Desired == model.DesiredDeleted
+		if err != nil {
+			return model.CodeOf(err) == model.CodeNotFound
+		}
+		return job.Desired == model.DesiredDeleted
 	})
 	return old, nil
 }
@@ -117,7 +128,7 @@ func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) 
 
 	// Variables belong to one template.
 	template := cmp.Or(typed.Template, kept.Template, u.fromFile.request.Template.Name)
-	sameTemplate := template == old.Template.Name || template == "" && hadDefaultTemplate
+	sameTemplate := template == old.Template.Name || (template == "" && hadDefaultTemplate)
 	if !sameTemplate {
 		kept.Variables = nil
 		kept.SecretVariables = nil
@@ -190,8 +201,10 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 			continue
 		}
 
-		port, _ := parsePortReference(access.Port) // the flag has checked it
-		at := slices.IndexFunc(u.request.Ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == access.Port })
+		port, _ := parsePortReference(access.Port) // already validated when the flag was parsed
+		at := slices.IndexFunc(u.request.Ports, func(p model.Port) bool {
+			return p.Name == port.Name || p.Number == access.Port
+		})
 		if at >= 0 {
 			port = u.request.Ports[at]
 		}

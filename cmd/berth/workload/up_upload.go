@@ -110,7 +110,11 @@ func (u *upFlags) missingUploadError(old *model.Instance) error {
 // syncBeforeStart syncs early, so that the instance's command starts with the new code. If the volume can't be reached
 // yet, it leaves the sync to syncAfterStart.
 func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
-	u.needsSync = u.needsSync && u.syncFiles(ctx, a, cl, inst) != nil
+	if !u.needsSync {
+		return
+	}
+	err := u.syncFiles(ctx, a, cl, inst)
+	u.needsSync = err != nil
 }
 
 // syncAfterStart syncs if that's still needed. A failure is only a warning.
@@ -126,9 +130,11 @@ func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Cli
 // syncFiles sends local changes to the instance. Conflicts are only a warning, because the instance is still usable.
 func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	// With --recreate, an instance can pass to another project, which must not sync the previous one's directory.
-	if origin := folder.LoadOrigin(a.Env, inst.ID); origin != nil && u.upload.isFromFile() {
+	origin := folder.LoadOrigin(a.Env, inst.ID)
+	if origin != nil && u.upload.isFromFile() {
 		if dir, _ := resolvePath(a.Env, u.upload.dir); dir != origin.Dir {
-			return cli.Usagef("%s has the files from %s", inst.Name, origin.Dir).Advise("To sync another directory: `berth sync %s DIRECTORY`", inst.Name)
+			return cli.Usagef("%s has the files from %s", inst.Name, origin.Dir).
+				Advise("To sync another directory: `berth sync %s DIRECTORY`", inst.Name)
 		}
 	}
 

@@ -29,20 +29,30 @@ import (
 // uploadFlags are the flags of commands that create instances from local files. The client first sends a compressed
 // archive to the server, and the request for the instance then refers to that upload.
 type uploadFlags struct {
-	dir        string
-	confinedTo *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
+	dir string
 
-	// The targets of links are copied if the targets are in these directories.
+	// confinedTo is the directory of berth.yaml, which must contain dir. It is nil if dir was given on the command
+	// line, where it can be any path.
+	confinedTo *folder.Folder
+
+	// Symlinks that point into these directories are replaced by copies of their targets.
 	followed       []string // from the command line
 	followedByFile []string // from berth.yaml, already validated by checkFollowed
 
-	name          string // of the directory in the instance; empty: the local name
-	allowsAnyName bool   // a sync accepts a directory with any name
+	// name is the directory's name in the instance. If it's empty, the local name is used.
+	name string
 
-	synced bool           // send prepares the instance for later syncs
-	origin *folder.Origin // set by send
+	// allowsAnyName lets a sync use a local directory whose name differs from the one in the instance.
+	allowsAnyName bool
 
-	setup *setupcache.Observation // what the image was built from; nil: it isn't a setup's
+	// synced makes send prepare the instance for later syncs.
+	synced bool
+
+	// origin is set by send, and records where the upload came from.
+	origin *folder.Origin
+
+	// setup records the files that the image was built from. It is nil if the image didn't come from a setup.
+	setup *setupcache.Observation
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
@@ -65,15 +75,17 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 		return nil
 	}
 
-	reusesChunks := true
+	reuseChunks := true
 	sent := int64(0)
 	for attempt := 1; ; attempt++ {
 		t := newTransfer(a)
-		err := u.sendOnce(ctx, t, cl, r, reusesChunks)
+		err := u.sendOnce(ctx, t, cl, r, reuseChunks)
 		sent += t.sent
 		t.progress.Clear()
-		if reusesChunks && model.CodeOf(err) == model.CodeNotFound { // the chunks were deleted, or another server has them
-			reusesChunks = false
+
+		// If the chunks to reuse were deleted, or are on another server, start over and send everything.
+		if reuseChunks && model.CodeOf(err) == model.CodeNotFound {
+			reuseChunks = false
 			continue
 		}
 		// Also start over if a file changed while it was being read.
@@ -81,16 +93,21 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 			continue
 		}
 
-		if t.printNotes(); err == nil {
-			a.PrintNote("Uploaded %s from %s (%s, %s sent)", words.Count(t.done.Files, "file"), u.dir, words.Bytes(t.done.Bytes), words.Bytes(sent))
+		t.printNotes()
+		if err != nil {
+			return err
 		}
-		return err
+		a.PrintNote("Uploaded %s from %s (%s, %s sent)",
+			words.Count(t.done.Files, "file"), u.dir, words.Bytes(t.done.Bytes), words.Bytes(sent))
+		return nil
 	}
 }
 
 // sendOnce makes one attempt at the upload. With reuseChunks, it skips data that the server already has. It always
 // reads and hashes every file, so no timestamp or local cache can make an upload stale.
-func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Client, r *model.CreateInstanceRequest, reusesChunks bool) error {
+func (u *uploadFlags) sendOnce(
+	ctx context.Context, t *transfer, cl *client.Client, r *model.CreateInstanceRequest, reuseChunks bool,
+) error {
 	source, err := u.open(t.a.Env)
 	if err != nil {
 		return err
@@ -99,8 +116,8 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 
 	// Ask the server which chunks it has while walking the directory.
 	known := &model.UploadChunks{}
-	var query errgroup.Group // runs during the walk
-	if reusesChunks {
+	var query errgroup.Group
+	if reuseChunks {
 		query.Go(func() (err error) {
 			known, err = cl.UploadChunks(ctx, source.Name)
 			return err
@@ -127,20 +144,26 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 		sync = &archive.Sync{Policy: archive.Initial}
 	}
 
-	err = pipe(func(w io.Writer) error {
+	pack := func(w io.Writer) error {
 		compressed := chunked.NewWriter(io.MultiWriter(w, t), chunked.SeriesOf(source.Name), known.Chunks)
-		return cmp.Or(t.packCode(compressed, sync, files), compressed.Close())
-	}, func(archive io.Reader) (err error) {
-		r.Upload, err = cl.Upload(ctx, archive)
+		packErr := t.packCode(compressed, sync, files)
+		closeErr := compressed.Close()
+		if packErr != nil {
+			return packErr
+		}
+		return closeErr
+	}
+	upload := func(body io.Reader) (err error) {
+		r.Upload, err = cl.Upload(ctx, body)
 		return err
-	})
-
-	if err != nil {
+	}
+	if err := pipe(pack, upload); err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 
 	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
-		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").Advise("Run the same command again")
+		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").
+			Advise("Run the same command again")
 	}
 
 	r.WorkDir = source.Name
@@ -155,13 +178,19 @@ func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, follo
 	if err != nil {
 		return nil, nil, err
 	}
-	if files, followed, err = u.selectIn(env, source); err != nil {
+
+	files, followed, err = u.selectIn(env, source)
+	if err != nil {
 		source.Root.Close()
+		return nil, nil, err
 	}
-	return files, followed, err
+	return files, followed, nil
 }
 
-func (u *uploadFlags) selectIn(env local.Env, source *archive.Source) (files *folder.Selection, followed []string, err error) {
+// selectIn is like selectFiles, for a directory that's already open.
+func (u *uploadFlags) selectIn(
+	env local.Env, source *archive.Source,
+) (files *folder.Selection, followed []string, err error) {
 	followed = slices.Clone(u.followedByFile)
 	for _, dir := range u.followed {
 		if dir, err = resolvePath(env, dir); err != nil {
@@ -169,7 +198,9 @@ func (u *uploadFlags) selectIn(env local.Env, source *archive.Source) (files *fo
 		}
 		followed = append(followed, dir)
 	}
-	if files = folder.Select(env, *source, followed); files.Err != nil {
+
+	files = folder.Select(env, *source, followed)
+	if files.Err != nil {
 		return nil, nil, fmt.Errorf("upload aborted: %w", files.Err)
 	}
 	return files, followed, nil
@@ -179,9 +210,11 @@ func (u *uploadFlags) selectIn(env local.Env, source *archive.Source) (files *fo
 // exist, because a fresh clone has no cache directory yet.
 func checkFollowed(env local.Env, root *folder.Folder, dirs []string) (resolved []string, err error) {
 	for _, dir := range dirs {
-		if dir, err = resolvePath(env, dir); errors.Is(err, fs.ErrNotExist) {
+		dir, err = resolvePath(env, dir)
+		if errors.Is(err, fs.ErrNotExist) {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 
@@ -216,12 +249,12 @@ func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 		return nil, cli.Usagef("can't upload the entire filesystem (%s)", u.dir)
 	}
 
-	open := os.OpenRoot
+	var root *os.Root
 	if u.confinedTo != nil {
-		open = func(string) (*os.Root, error) { return u.confinedTo.OpenDir(u.dir) }
+		root, err = u.confinedTo.OpenDir(u.dir)
+	} else {
+		root, err = os.OpenRoot(dir)
 	}
-
-	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
 		return nil, cli.Usagef("%s can only upload from its own directory: %v", berthFileName, err).
 			Advise("To upload another directory, pass --upload DIRECTORY")

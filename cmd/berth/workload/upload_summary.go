@@ -30,19 +30,21 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 	source := files.Sources[0]
 	defer source.Root.Close()
 
-	var done archive.Stats
+	var total archive.Stats
 	var private, hidden, top []string
 	for _, e := range files.Entries {
 		if e.Info.Mode().IsRegular() {
-			done.Files++
-			done.Bytes += e.Info.Size()
+			total.Files++
+			total.Bytes += e.Info.Size()
 		}
 
-		switch name := path.Base(e.Name); {
+		name := path.Base(e.Name)
+		target := filepath.Base(e.File)
+		switch {
 		case secretFileName.MatchString(name):
 			private = append(private, e.Name)
-		case secretFileName.MatchString(folder.FoldName(filepath.Base(e.File))): // the target of a link with a harmless name
-			private = append(private, e.Name+" -> "+filepath.Base(e.File))
+		case secretFileName.MatchString(folder.FoldName(target)): // a symlink with a harmless name
+			private = append(private, e.Name+" -> "+target)
 		case strings.HasPrefix(name, "."):
 			hidden = append(hidden, e.Name)
 		case !strings.Contains(e.Name, "/"):
@@ -50,8 +52,8 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 		}
 	}
 
-	return fmt.Sprintf("%d (%s) from %s: %s", done.Files, words.Bytes(done.Bytes), source.Path,
-		summarizeNames(slices.Concat(private, hidden, top))), nil
+	names := summarizeNames(slices.Concat(private, hidden, top))
+	return fmt.Sprintf("%d (%s) from %s: %s", total.Files, words.Bytes(total.Bytes), source.Path, names), nil
 }
 
 // summarizeNames joins the first few names and shortens long ones, so that a list can't push other lines off the
@@ -70,11 +72,12 @@ func summarizeNames(names []string) string {
 	return strings.Join(shown, ", ")
 }
 
-// maxNamedFiles is the number of names in a summary.
-const maxNamedFiles = 12
-
-// maxShownName is the length of a name in a summary, in characters.
-const maxShownName = 60
+const (
+	// maxNamedFiles is the most names that summarizeNames shows.
+	maxNamedFiles = 12
+	// maxShownName is the most characters that summarizeNames shows of each name.
+	maxShownName = 60
+)
 
 // deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
 // secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
@@ -98,18 +101,25 @@ func mayHaveSecrets(env local.Env, place string) bool {
 		home = resolved
 	}
 
-	home, place = folder.FoldName(filepath.ToSlash(home)), folder.FoldName(filepath.ToSlash(place))
+	home = folder.FoldName(filepath.ToSlash(home))
+	place = folder.FoldName(filepath.ToSlash(place))
 	dir := strings.TrimSuffix(place, "/") + "/"
-	private := []string{
-		home + "/.", home + "/library/", home + "/appdata/", // macOS and Windows have keys and cookies in the last two
-		"/system/", "//", // below these, macOS and Windows have second paths of the home directory
+
+	privatePrefixes := []string{
+		home + "/.",
+		// macOS and Windows store keys and cookies here.
+		home + "/library/", home + "/appdata/",
+		// On macOS and Windows, the home directory can also be reached through these.
+		"/system/", "//",
 	}
 
-	isPrivate := slices.ContainsFunc(private, func(prefix string) bool { return strings.HasPrefix(dir, prefix) })
-	hasSecretName := path.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
-	return strings.HasPrefix(home+"/", dir) || isPrivate || hasSecretName
+	containsHome := strings.HasPrefix(home+"/", dir)
+	private := slices.ContainsFunc(privatePrefixes, func(prefix string) bool { return strings.HasPrefix(dir, prefix) })
+	hasSecretName := slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
+	return containsHome || private || hasSecretName || path.Base(place) == ".git"
 }
 
 // secretFileName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
 var secretFileName = regexp.MustCompile(
-	`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)
+	`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|` +
+		`\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)

@@ -12,16 +12,23 @@ import (
 
 // VerbCommands returns the commands that people use every day, and those that reach into an instance.
 func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
-	return []*cobra.Command{upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
-			instanceStopCommand(a), instanceStartCommand(a), instanceRemoveCommand(a), queueCommand(a)},
-		[]*cobra.Command{execCommand(a), copyCommand(a), syncCommand(a), listFilesCommand(a), portForwardCommand(a),
-			sshCommand(a), sshConfigCommand(a), sshProxyCommand(a)}
+	everyDay = []*cobra.Command{
+		upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
+		instanceStopCommand(a), instanceStartCommand(a), instanceRemoveCommand(a), queueCommand(a),
+	}
+	inside = []*cobra.Command{
+		execCommand(a), copyCommand(a), syncCommand(a), listFilesCommand(a), portForwardCommand(a),
+		sshCommand(a), sshConfigCommand(a), sshProxyCommand(a),
+	}
+	return everyDay, inside
 }
 
 // ManagingCommands returns the other commands for instances and jobs.
 func ManagingCommands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),
-		keepCommand(a), transferCommand(a), jobCommand(a), initCommand(a)}
+	return []*cobra.Command{
+		getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),
+		keepCommand(a), transferCommand(a), jobCommand(a), initCommand(a),
+	}
 }
 
 // loginShell is the command that starts a login shell: bash if the image has it, otherwise sh.

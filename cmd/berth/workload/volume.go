@@ -18,7 +18,8 @@ import (
 // VolumeCommand returns the berth volume command.
 func VolumeCommand(a *cli.App) *cobra.Command {
 	return a.Group("volume", "Manage volumes and their backups", []string{"volumes", "vol"}, allVolumeNames,
-		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
+		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a),
+		volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
 		volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
@@ -28,7 +29,9 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 		Name: func(v *model.Volume) string { return v.ID },
 		Columns: []output.Column[model.Volume]{
 			{Title: "NAME", Cell: func(v *model.Volume) string { return v.Name }},
-			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(v *model.Volume) string { return n.Workspace(v.Workspace) }},
+			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(v *model.Volume) string {
+				return n.Workspace(v.Workspace)
+			}},
 			{Title: "OWNER", Wide: true, Cell: func(v *model.Volume) string { return v.Owner }},
 			{Title: "NODE", Cell: func(v *model.Volume) string { return n.Node(v.Node) }},
 			{Title: "SIZE", Cell: func(v *model.Volume) string { return words.Size(v.SizeMiB) }},
@@ -39,7 +42,9 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
 			{Title: "LAST BACKUP", Cell: lastBackupCell},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string {
+				return n.InWorkspace(v.Workspace, v.Message)
+			}},
 		},
 		Detail: func(v *model.Volume) []output.Section {
 			return []output.Section{
@@ -138,14 +143,11 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return sections
 	}
 
-	return append(sections, output.Section{
-		Label: "Volume state",
-		Text:  volumeState(v) + " (on " + n.Node(v.Node) + ")",
-	},
-		output.Section{Label: "Last backup", Text: lastBackupText(v)}, output.Section{
-			Label: "Failed move",
-			Text:  failureText(v.MoveFailure),
-		})
+	return append(sections,
+		output.Section{Label: "Volume state", Text: volumeState(v) + " (on " + n.Node(v.Node) + ")"},
+		output.Section{Label: "Last backup", Text: lastBackupText(v)},
+		output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)},
+	)
 }
 
 // volumeEnd describes when a volume will be deleted under its storage policy.
@@ -247,42 +249,51 @@ Volumes that are waiting for their node to come back are skipped. Backups are ke
 up to 7 days.`,
 		Example: `  berth volume prune`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			// Nobody has seen the newest files of a volume that waits for its node.
-			volumes, err := listDetached.Only(func(v *model.Volume) bool { return !v.AwaitsNode })(c.Context(), cl)
-			if err != nil {
-				return err
-			}
-			ids := output.Map(volumes, func(v model.Volume) string { return v.ID })
-			if len(ids) == 0 {
-				a.PrintLine("No detached volumes")
-				return nil
-			}
-			if !a.Yes {
-				if err := a.Confirm("Delete %s, including all data?", words.Count(len(ids), "detached volume")); err != nil {
-					return err
-				}
-			}
-			others := 0
-			for _, id := range ids {
-				err := cl.Volumes.Delete(c.Context(), id)
-				switch {
-				case model.CodeOf(err) == model.CodeDenied:
-					others++
-				case err != nil:
-					return err
-				}
-			}
-			a.PrintLine("Deleting %s", words.Count(len(ids)-others, "volume"))
-			if others > 0 {
-				a.PrintLine("Skipped %s owned by other users (requires workspace owner or admin rights)", words.Count(others, "volume"))
-			}
-			return nil
+			return pruneDetachedVolumes(c.Context(), a, cl)
 		}),
 	})
 }
 
-// volumeNames returns the name or id with which commands find each volume: the name of its instance,
-// unless several deleted instances had this name.
+func pruneDetachedVolumes(ctx context.Context, a *cli.App, cl *client.Client) error {
+	// Keep volumes that are waiting for their node to come back, because nobody has seen their newest files.
+	listPrunable := listDetached.Only(func(v *model.Volume) bool { return !v.AwaitsNode })
+	volumes, err := listPrunable(ctx, cl)
+	if err != nil {
+		return err
+	}
+	if len(volumes) == 0 {
+		a.PrintLine("No detached volumes")
+		return nil
+	}
+
+	if !a.Yes {
+		count := words.Count(len(volumes), "detached volume")
+		if err := a.Confirm("Delete %s, including all data?", count); err != nil {
+			return err
+		}
+	}
+
+	denied := 0
+	for _, v := range volumes {
+		err := cl.Volumes.Delete(ctx, v.ID)
+		switch {
+		case model.CodeOf(err) == model.CodeDenied:
+			denied++
+		case err != nil:
+			return err
+		}
+	}
+
+	a.PrintLine("Deleting %s", words.Count(len(volumes)-denied, "volume"))
+	if denied > 0 {
+		a.PrintLine("Skipped %s owned by other users (requires workspace owner or admin rights)",
+			words.Count(denied, "volume"))
+	}
+	return nil
+}
+
+// volumeNames returns a way to refer to each volume on the command line. That's normally its instance's name, but it's
+// the ID for a backup view, or if several deleted instances had the same name.
 func volumeNames(volumes []model.Volume) []string {
 	detached := map[string]int{}
 	for _, v := range volumes {
@@ -292,7 +303,8 @@ func volumeNames(volumes []model.Volume) []string {
 	}
 
 	return output.Map(volumes, func(v model.Volume) string {
-		if v.Detached && detached[v.Name] > 1 || v.ShowsBackup != "" {
+		ambiguous := v.Detached && detached[v.Name] > 1
+		if ambiguous || v.ShowsBackup != "" {
 			return v.ID
 		}
 		return v.Name
@@ -311,7 +323,9 @@ func detachedVolumeNames(ctx context.Context, cl *client.Client) ([]string, erro
 	return volumeNames(items), err
 }
 
-var listDetached = cli.Volumes.Where(&client.ListOptions{Detached: true}).Only(func(v *model.Volume) bool { return !v.Purging })
+// listDetached lists the detached volumes that aren't already being deleted.
+var listDetached = cli.Volumes.Where(&client.ListOptions{Detached: true}).
+	Only(func(v *model.Volume) bool { return !v.Purging })
 
 func volumeRetentionText(v *model.Volume) string {
 	switch {

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -49,12 +48,12 @@ func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Back
 
 // takeBackup returns the ID of the backup NAME@WHEN, and tells the user which backup that is.
 func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
-	c, err := findBackup(ctx, cl, ref)
+	backup, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return "", err
 	}
-	a.PrintNote("%s: using the backup from %s", ref, output.Time(c.CreatedAt))
-	return c.ID, nil
+	a.PrintNote("%s: using the backup from %s", ref, output.Time(backup.CreatedAt))
+	return backup.ID, nil
 }
 
 // openBackup returns the ID of a temporary volume that holds the files of the backup NAME@WHEN.
@@ -80,21 +79,25 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 
-	first, last, invalid := quantity.ParsePeriod(when, time.Now())
-	all = slices.DeleteFunc(all, func(c model.Backup) bool {
-		return c.ID != model.CanonicalID(when) && (invalid != nil || c.CreatedAt.Before(first) || c.CreatedAt.After(last))
-	})
-
-	if len(all) != 1 {
-		return cli.Usagef("%s must match exactly one backup (found %d)", ref, len(all)).
+	first, last, periodErr := quantity.ParsePeriod(when, time.Now()) // fails if WHEN is an ID
+	var matches []model.Backup
+	for _, b := range all {
+		inPeriod := periodErr == nil && !b.CreatedAt.Before(first) && !b.CreatedAt.After(last)
+		if inPeriod || b.ID == model.CanonicalID(when) {
+			matches = append(matches, b)
+		}
+	}
+	if len(matches) != 1 {
+		return cli.Usagef("%s must match exactly one backup (found %d)", ref, len(matches)).
 			Advise("To list backups and their IDs: `berth volume backups %s -o wide`", name)
 	}
 
-	at := words.ExactTime(all[0].CreatedAt)
+	backup := matches[0]
+	at := words.ExactTime(backup.CreatedAt)
 	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {
 		return err
 	}
-	if err := cl.Backups.Delete(ctx, all[0].ID); err != nil {
+	if err := cl.Backups.Delete(ctx, backup.ID); err != nil {
 		return err
 	}
 
@@ -104,10 +107,12 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 
 // volumeWithID returns the volume whose ID is ref, or nil if there is none.
 func volumeWithID(ctx context.Context, cl *client.Client, ref string) *model.Volume {
-	if uuid.Validate(ref) == nil {
-		if v, err := cl.Volumes.Get(ctx, ref); err == nil && v.ID == model.CanonicalID(ref) {
-			return v
-		}
+	if uuid.Validate(ref) != nil {
+		return nil
 	}
-	return nil
+	v, err := cl.Volumes.Get(ctx, ref)
+	if err != nil || v.ID != model.CanonicalID(ref) {
+		return nil
+	}
+	return v
 }

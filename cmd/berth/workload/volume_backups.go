@@ -23,21 +23,24 @@ A running instance pauses briefly. By default, volumes are also backed up hourly
 every stop.`,
 		Example: `  berth volume backup nb`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			made, err := cl.BackUpVolume(c.Context(), args[0])
+			ctx := c.Context()
+			backup, err := cl.BackUpVolume(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			a.PrintNote("Backing up %s to %s", args[0], storeText(cli.NewNameResolver(ctx, cl), backup))
+
+			backup, err = cl.WaitForBackup(ctx, backup)
+			if ctx.Err() != nil {
+				return message.Errorf("interrupted").
+					Advise("The backup continues in the background. To check on it: `berth volume backups %s`", args[0])
+			}
 			if err != nil {
 				return err
 			}
 
-			a.PrintNote("Backing up %s to %s", args[0], storeText(cli.NewNameResolver(c.Context(), cl), made))
-			if made, err = cl.WaitForBackup(c.Context(), made); c.Context().Err() != nil {
-				return message.Errorf("interrupted").
-					Advise("The backup continues in the background. To check on it: `berth volume backups %s`", args[0])
-			} else if err != nil {
-				return err
-			}
-
-			return a.PrintResult(made, made.ID, "Backed up %s as of %s (%s of new data)",
-				args[0], words.ExactTime(made.CreatedAt), words.Size(made.StoredMiB))
+			return a.PrintResult(backup, backup.ID, "Backed up %s as of %s (%s of new data)",
+				args[0], words.ExactTime(backup.CreatedAt), words.Size(backup.StoredMiB))
 		}),
 	}
 }
@@ -59,45 +62,47 @@ are kept for up to 7 days after they're superseded.
 			if err != nil {
 				return err
 			}
-			return output.PrintList(a.Printer, backupView(cli.NewNameResolver(c.Context(), cl), args[0]), all)
+			view := backupView(cli.NewNameResolver(c.Context(), cl), args[0])
+			return output.PrintList(a.Printer, view, all)
 		}),
 	}
 }
 
 func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 	return output.View[model.Backup]{
-		Name: func(c *model.Backup) string { return c.ID },
+		Name: func(b *model.Backup) string { return b.ID },
 		Columns: []output.Column[model.Backup]{
 			// Users paste this into commands, so it's a single word and uses local time, as WHEN does.
-			{Title: "NAME@WHEN", IsVerbatim: true, Cell: func(c *model.Backup) string {
-				return name + "@" + c.CreatedAt.Local().Format("2006-01-02T15:04:05")
+			{Title: "NAME@WHEN", IsVerbatim: true, Cell: func(b *model.Backup) string {
+				return name + "@" + b.CreatedAt.Local().Format("2006-01-02T15:04:05")
 			}},
-			{Title: "AGE", Wide: true, Cell: func(c *model.Backup) string { return output.Age(c.CreatedAt) }},
-			{Title: "DATA", Cell: func(c *model.Backup) string { return words.Size(c.DataMiB) }},
-			{Title: "STORED", Wide: true, Cell: func(c *model.Backup) string { return words.Size(c.StoredMiB) }},
-			{Title: "LOCATION", Cell: func(c *model.Backup) string { return storeText(n, c) }},
+			{Title: "AGE", Wide: true, Cell: func(b *model.Backup) string { return output.Age(b.CreatedAt) }},
+			{Title: "DATA", Cell: func(b *model.Backup) string { return words.Size(b.DataMiB) }},
+			{Title: "STORED", Wide: true, Cell: func(b *model.Backup) string { return words.Size(b.StoredMiB) }},
+			{Title: "LOCATION", Cell: func(b *model.Backup) string { return storeText(n, b) }},
 			{Title: "STATE", Cell: backupState},
-			{Title: "ID", Wide: true, Cell: func(c *model.Backup) string { return c.ID }},
-			{Title: "VOLUME", Wide: true, Cell: func(c *model.Backup) string { return c.Subject.ID }},
-			{Title: "PROBLEM", Wide: true, Cell: func(c *model.Backup) string { return c.Problem }},
+			{Title: "ID", Wide: true, Cell: func(b *model.Backup) string { return b.ID }},
+			{Title: "VOLUME", Wide: true, Cell: func(b *model.Backup) string { return b.Subject.ID }},
+			{Title: "PROBLEM", Wide: true, Cell: func(b *model.Backup) string { return b.Problem }},
 		},
 	}
 }
 
-func storeText(n *cli.NameResolver, c *model.Backup) string {
-	return cmp.Or(n.Node(c.Target), "cluster storage")
+// storeText describes where a backup is stored.
+func storeText(n *cli.NameResolver, b *model.Backup) string {
+	return cmp.Or(n.Node(b.Target), "cluster storage")
 }
 
 // backupState returns the state to show for a backup. If several apply, it picks the most important one.
-func backupState(c *model.Backup) string {
+func backupState(b *model.Backup) string {
 	switch {
-	case c.Phase == model.BackupOpen:
+	case b.Phase == model.BackupOpen:
 		return "in progress"
-	case c.Problem != "":
+	case b.Problem != "":
 		return "damaged"
-	case c.IsUnreachable:
+	case b.IsUnreachable:
 		return "unreachable"
-	case c.IsOfDetached:
+	case b.IsOfDetached:
 		return "from earlier volume"
 	}
 	return "complete"
@@ -119,21 +124,24 @@ files from it with berth cp.
   berth volume restore nb@yesterday`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			inst, err := restoreVolume(c.Context(), a, cl, args[0])
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case w.enabled:
-				return applyAction(c.Context(), a, cl, []string{inst.ID}, instanceAction{
-					apply:       (*client.Client).StartInstance,
-					targetPhase: "running",
-				}, w)
-			case inst.Status == model.StatusPending:
+			}
+
+			if w.enabled {
+				start := instanceAction{apply: (*client.Client).StartInstance, targetPhase: "running"}
+				return applyAction(c.Context(), a, cl, []string{inst.ID}, start, w)
+			}
+			if inst.Status == model.StatusPending {
 				return printState(c.Context(), a, cl, inst)
 			}
-			if err := a.PrintResult(inst, inst.Ref(), "%s will be restored at its next start", inst.Name); err != nil || !a.IsForPeople() {
+
+			if err := a.PrintResult(inst, inst.Ref(), "%s will be restored at its next start", inst.Name); err != nil {
 				return err
 			}
-			a.PrintLine("To start it: berth start %s", inst.Name)
+			if a.IsForPeople() {
+				a.PrintLine("To start it: berth start %s", inst.Name)
+			}
 			return nil
 		}),
 	}
@@ -156,13 +164,14 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 	}
 
 	var inst *model.Instance
-	if err = confirmSecondCopy(ctx, a, cl, instance); err == nil {
+	err = confirmSecondCopy(ctx, a, cl, instance)
+	if err == nil {
 		inst, err = cl.RestoreVolume(ctx, instance, from.ID)
 	}
-
-	if model.CodeOf(err) == model.CodeNotFound {
-		err = model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
-			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`", name, from.ID)
+	if model.CodeOf(err) == model.CodeNotFound { // from either call
+		return inst, model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
+			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`",
+				name, from.ID)
 	}
 	return inst, err
 }

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,21 +23,31 @@ storage. To cancel a move in progress, pass the volume's current node.
 berth start moves a volume automatically if the instance can start much sooner elsewhere.`,
 		Example: `  berth volume move nb
   berth volume move nb gpu-3`,
-		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(
+			c *cobra.Command, args []string, start string,
+		) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) == 0 {
 				return a.Complete(allVolumeNames)(c, nil, start)
 			}
 			return a.Complete(cli.NodeNames)(c, nil, start)
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			v, err := cl.MoveVolume(c.Context(), args[0], strings.Join(args[1:], ""))
-			if err == nil {
-				v, err = waitForVolume(c.Context(), a, cl, v)
+			node := ""
+			if len(args) > 1 {
+				node = args[1]
 			}
+
+			v, err := cl.MoveVolume(c.Context(), args[0], node)
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(v, v.ID, "volume %s is on node %s", v.Name, cli.NewNameResolver(c.Context(), cl).Node(v.Node))
+			v, err = waitForVolume(c.Context(), a, cl, v)
+			if err != nil {
+				return err
+			}
+
+			n := cli.NewNameResolver(c.Context(), cl)
+			return a.PrintResult(v, v.ID, "volume %s is on node %s", v.Name, n.Node(v.Node))
 		}),
 	}
 }
