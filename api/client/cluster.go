@@ -13,7 +13,7 @@ func (c *Client) Status(ctx context.Context) (*model.Overview, error) {
 	return requestObject[model.Overview](ctx, c, request{method: http.MethodGet, path: "/status"})
 }
 
-// UngroupedStatus is Status with one warning for each object, also if many objects have the same problem.
+// UngroupedStatus is like Status, but returns one warning per object, even if many objects have the same problem.
 func (c *Client) UngroupedStatus(ctx context.Context) (*model.Overview, error) {
 	return requestObject[model.Overview](ctx, c, request{
 		method: http.MethodGet,
@@ -29,14 +29,15 @@ func (c *Client) Version(ctx context.Context) (*model.VersionInfo, error) {
 
 // Servers returns the cluster's servers as the leader sees them.
 func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
-	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{}) // all servers fit on one page
+	// All servers fit on one page.
+	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{})
 	if err != nil {
 		return nil, err
 	}
 	return all.Items, nil
 }
 
-// CreateJoinToken makes a token for hosts that join the cluster.
+// CreateJoinToken creates a token that new nodes use to join the cluster.
 func (c *Client) CreateJoinToken(ctx context.Context, token model.CreateJoinTokenRequest) (*model.IssuedJoinToken, error) {
 	return requestObject[model.IssuedJoinToken](ctx, c, request{
 		method: http.MethodPost,
@@ -46,13 +47,13 @@ func (c *Client) CreateJoinToken(ctx context.Context, token model.CreateJoinToke
 }
 
 // SaveSnapshot writes a snapshot of the cluster's state to w, in the format that RestoreSnapshot
-// reads. After an error the written data is useless.
+// reads. If it fails, discard whatever was written.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.download(ctx, request{method: http.MethodGet, path: "/cluster/snapshot", isDownload: true}, w)
 }
 
-// RestoreSnapshot replaces the cluster's state by the state of a snapshot. With dryRun it only
-// returns what would change. The request is never repeated.
+// RestoreSnapshot replaces the cluster's state with a snapshot. If dryRun is set, it only reports what would change.
+// The request is never retried.
 func (c *Client) RestoreSnapshot(ctx context.Context, file io.Reader, dryRun bool) (*model.RestoreResult, error) {
 	return requestObject[model.RestoreResult](ctx, c, request{
 		method: http.MethodPost,
@@ -72,7 +73,7 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodGet, path: "/cluster"})
 }
 
-// UpdateCluster changes the cluster. Unless ifIndex is 0, the change fails if the cluster has another modify index.
+// UpdateCluster changes the cluster's settings. If ifIndex isn't 0, it must match the cluster's modify index.
 func (c *Client) UpdateCluster(ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{
 		method: http.MethodPatch,

@@ -11,10 +11,10 @@ import (
 	"berth/model"
 )
 
-// Collection has the objects below one path of the API. Not every collection supports every method.
+// Collection gives access to the objects under one API path. Not every collection supports every method.
 type Collection[T any] struct {
 	client *Client
-	parts  []string // of the path
+	parts  []string // unescaped path segments
 }
 
 func collection[T any](c *Client, parts ...string) Collection[T] { return Collection[T]{c, parts} }
@@ -37,17 +37,17 @@ func (c Collection[T]) send(ctx context.Context, method string, body any, header
 	})
 }
 
-// Get returns an object by its id or name.
+// Get returns an object by its ID or name.
 func (c Collection[T]) Get(ctx context.Context, ref string) (*T, error) {
 	return c.send(ctx, http.MethodGet, nil, nil, ref)
 }
 
-// Create makes an object. The request has the type that the API describes, such as model.CreateWorkspaceRequest.
+// Create creates an object. request must be of the type that the API expects, such as model.CreateWorkspaceRequest.
 func (c Collection[T]) Create(ctx context.Context, request any) (*T, error) {
 	return c.send(ctx, http.MethodPost, request, nil)
 }
 
-// Put makes or replaces the object with a name.
+// Put creates or replaces the object with the given name.
 func (c Collection[T]) Put(ctx context.Context, name string, request any) (*T, error) {
 	return c.send(ctx, http.MethodPut, request, nil, name)
 }
@@ -69,12 +69,13 @@ func (c Collection[T]) Update(ctx context.Context, ref string, change any, ifInd
 	return c.send(ctx, http.MethodPatch, change, ifMatch(ifIndex), ref)
 }
 
-// Do carries out an action without parameters, such as "archive", and returns the object.
+// Do performs an action that takes no parameters, such as "archive", and returns the object.
 func (c Collection[T]) Do(ctx context.Context, ref, action string) (*T, error) {
 	return c.send(ctx, http.MethodPost, nil, nil, ref, action)
 }
 
-// DoWith carries out an action with parameters. The request has the type that the API describes, such as model.AcceptNodeRequest.
+// DoWith performs an action that takes parameters. request must be of the type that the API expects, such as
+// model.AcceptNodeRequest.
 func (c Collection[T]) DoWith(ctx context.Context, ref, action string, request any) (*T, error) {
 	return c.send(ctx, http.MethodPost, request, nil, ref, action)
 }
@@ -84,7 +85,7 @@ func (c Collection[T]) Delete(ctx context.Context, ref string) error {
 	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})
 }
 
-// DeleteWith is Delete with parameters for the query.
+// DeleteWith is like Delete, but adds query parameters.
 func (c Collection[T]) DeleteWith(ctx context.Context, ref string, query map[string]any) error {
 	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref), query: query})
 }
@@ -97,7 +98,7 @@ func ifMatch(index uint64) http.Header {
 	return http.Header{"If-Match": {fmt.Sprintf(`"%d"`, index)}}
 }
 
-// path joins the escaped parts of a request's path.
+// path escapes the given segments and joins them into a request path.
 func path(parts ...string) string {
 	joined := ""
 	for _, p := range parts {
@@ -106,10 +107,10 @@ func path(parts ...string) string {
 	return joined
 }
 
-// ListOptions select a page and filter the list. The comment of a filter names the lists that
-// support it; the daemon rejects unknown filters.
+// ListOptions select a page and filter the list. Each filter applies only to the lists named in its comment.
+// The daemon rejects filters that it doesn't know.
 type ListOptions struct {
-	Limit  int    // at most 500; 0: the daemon's default (50)
+	Limit  int    // page size, at most 500; the daemon's default is 50
 	Cursor string // NextCursor of the previous page
 
 	Workspace  string // instances, jobs, runs, volumes: id or slug; "*" for all
@@ -175,8 +176,8 @@ type Page[T any] struct {
 
 func (p *Page[T]) readHeader(h http.Header) { p.Total, _ = strconv.Atoi(h.Get("X-Total-Count")) }
 
-// All yields the objects of all pages, as in client.All(ctx, c.Instances, options), and
-// ends after the first error.
+// All iterates over the objects on all pages, as in client.All(ctx, c.Instances, options).
+// It stops after the first error.
 func All[T any](ctx context.Context, all Collection[T], o ListOptions) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for {

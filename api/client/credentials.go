@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// CreateKey makes an API key. Only this response contains the secret.
+// CreateKey creates an API key. Its secret is returned only this once.
 func (c *Client) CreateKey(ctx context.Context, key model.CreateKeyRequest) (*model.IssuedKey, error) {
 	return requestObject[model.IssuedKey](ctx, c, request{method: http.MethodPost, path: "/keys", body: key})
 }
@@ -17,7 +17,7 @@ func (c *Client) RotateKey(ctx context.Context, id string) (*model.IssuedKey, er
 	return requestObject[model.IssuedKey](ctx, c, request{method: http.MethodPost, path: path("keys", id, "rotate")})
 }
 
-// CreateLoginCode makes a one-time code, which signs a browser in with the caller's rights.
+// CreateLoginCode creates a one-time code that signs a browser in with the caller's permissions.
 func (c *Client) CreateLoginCode(ctx context.Context) (*model.LoginCode, error) {
 	return requestObject[model.LoginCode](ctx, c, request{
 		method:   http.MethodPost,
@@ -26,7 +26,7 @@ func (c *Client) CreateLoginCode(ctx context.Context) (*model.LoginCode, error) 
 	})
 }
 
-// Identity returns as whom the client is logged in, and the role in each workspace.
+// Identity returns who the client is logged in as, and their role in each workspace.
 func (c *Client) Identity(ctx context.Context) (*model.Identity, error) {
 	return requestObject[model.Identity](ctx, c, request{method: http.MethodGet, path: "/me"})
 }

@@ -18,27 +18,32 @@ import (
 	"berth/model"
 )
 
-// UnknownError is the answer of a daemon that doesn't know a part of a request, for example because the daemon is
-// older than the client.
+// UnknownError is returned when the daemon doesn't recognize part of a request, for example because it's older than
+// the client.
 type UnknownError struct {
 	Err     *model.Error
-	Version string   // of the daemon
-	Fields  []string // paths of the unknown fields and query parameters, or of those with an unknown value; empty: the route is unknown
-	Values  []string // those of Fields that exist, but have an unknown value
+	Version string // the daemon's version
+
+	// Fields lists the paths of the fields and query parameters that are unknown or have an unknown value.
+	// It's empty if the route itself is unknown.
+	Fields []string
+
+	// Values lists the entries of Fields that the daemon knows, but whose value it doesn't.
+	Values []string
 }
 
 func (e *UnknownError) Error() string { return e.Err.Error() }
 
 func (e *UnknownError) Unwrap() error { return e.Err }
 
-// connectionError returns an error that says what to do about a daemon that doesn't answer.
+// connectionError turns a failure to connect into an error that tells the user what to do.
 func (c *Client) connectionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
 	if u, ok := errors.AsType[*url.Error](err); ok {
-		err = u.Err // without the URL, which is made up for a socket
+		err = u.Err // drop the URL, which is made up when connecting to a socket
 	}
 
 	hint := "To check berthd: systemctl status berthd"
@@ -79,13 +84,13 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v", c.options.displayAddress(), err).Advise("%s", hint)
 }
 
-// isOutsideValidity reports whether a certificate was refused because of its period of validity.
+// isOutsideValidity reports whether a certificate was rejected because it has expired or isn't valid yet.
 func isOutsideValidity(err error) bool {
 	var invalid x509.CertificateInvalidError
 	return errors.As(err, &invalid) && invalid.Reason == x509.Expired
 }
 
-// userName returns the login name of the caller on this host, or a placeholder.
+// userName returns the current user's login name, or a placeholder if it's unknown.
 func userName() string {
 	if u, err := user.Current(); err == nil {
 		return u.Username
@@ -126,7 +131,7 @@ func decodeProblem(res *http.Response) error {
 	return e
 }
 
-// foreignResponseError explains an unsuccessful response that another program has sent, such as a reverse proxy.
+// foreignResponseError explains a failed response that came from something other than berthd, such as a reverse proxy.
 func foreignResponseError(res *http.Response) error {
 	code := model.CodeInternal
 	advice := "Check the address"

@@ -19,16 +19,20 @@ import (
 
 // EventFilter selects events.
 type EventFilter struct {
-	After  string // id of the last known event; "now": only new events; empty: all stored events, then new events
-	Object string // id of the object of the events; empty: all events
+	// After is the ID of the last event that the caller has seen, or "now" to get only new events.
+	// If it's empty, the stream starts with all stored events.
+	After string
+
+	// Object, if set, selects only the events about the object with this ID.
+	Object string
 }
 
-// maxEventBytes bounds one line of the event stream.
+// maxEventBytes limits the length of one line in the event stream.
 const maxEventBytes = 1 << 20
 
-// FollowEvents follows events until ctx ends, which yields the context's error, or the caller stops.
-// After a broken connection FollowEvents reconnects for up to reconnectTime and continues after the last
-// event. If the daemon rejects the request or was never reached, FollowEvents yields the error and ends.
+// FollowEvents yields events until the caller stops or ctx is done, in which case it yields the context's error.
+// If the connection breaks, it tries to reconnect for up to reconnectTime and resumes after the last event.
+// If the daemon rejects the request or was never reached, it yields the error and stops.
 func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[model.Event, error] {
 	return func(yield func(model.Event, error) bool) {
 		handle := func(e model.Event) bool {
@@ -65,7 +69,7 @@ const (
 
 var errReaderStopped = errors.New("caller stopped reading events")
 
-// streamEvents reads one connection to its end. opened reports whether the daemon accepted the
+// streamEvents passes events to handle until the connection closes. opened reports whether the daemon accepted the
 // request.
 func (c *Client) streamEvents(ctx context.Context, f EventFilter, handle func(model.Event) bool) (opened bool, err error) {
 	res, err := c.send(ctx, request{
@@ -78,11 +82,12 @@ func (c *Client) streamEvents(ctx context.Context, f EventFilter, handle func(mo
 		return false, err
 	}
 	defer res.Body.Close()
+
 	return true, readEvents(res.Body, handle)
 }
 
 // readEvents reads the data lines of server-sent events; the daemon sends one line for each event.
-// The end of the stream is no error, because the caller reconnects.
+// The end of the stream isn't an error, because the caller reconnects.
 func readEvents(r io.Reader, handle func(model.Event) bool) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxEventBytes)
@@ -107,7 +112,7 @@ func readEvents(r io.Reader, handle func(model.Event) bool) error {
 	return nil
 }
 
-// AddTarget adds a notification target of the caller. Only this answer has the signing secret of a webhook.
+// AddTarget adds a notification target for the caller. A webhook's signing secret is returned only this once.
 func (c *Client) AddTarget(ctx context.Context, r model.AddTargetRequest) (*model.AddedTarget, error) {
 	return Collection[model.AddedTarget](c.Targets).Create(ctx, r)
 }

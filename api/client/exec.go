@@ -11,8 +11,8 @@ import (
 	"berth/model/stream"
 )
 
-// Exec runs a process in a container and returns the exit code. The end of ctx ends the process.
-// Exec doesn't wait for a pending read of Stdin.
+// Exec runs a process in a container and returns its exit code. Canceling ctx terminates the process.
+// Exec doesn't wait for a pending read from Stdin.
 func (c *Client) Exec(ctx context.Context, ref string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
 	ws, err := c.upgrade(ctx, path("instances", ref, "exec"), nil)
 	if err != nil {
@@ -31,7 +31,7 @@ func (c *Client) Forward(ctx context.Context, ref string, port int) (model.Strea
 	return stream.Connection(ws), nil
 }
 
-// upgrade opens a websocket. If the daemon rejects the request, the error is the daemon's.
+// upgrade opens a WebSocket. If the daemon rejects the request, upgrade returns the daemon's error.
 func (c *Client) upgrade(ctx context.Context, path string, query params) (*websocket.Conn, error) {
 	ws, refusal, err := stream.Dial(ctx, c.http.Transport, c.base+apiPath+path+query.String(),
 		c.buildHeader(ctx, request{method: http.MethodGet}), decodeProblem)

@@ -20,7 +20,7 @@ func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) er
 	}, w)
 }
 
-// Files describes a file or directory of a container, and the files in the directory.
+// Files describes a file in a container, or a directory and its entries.
 func (c *Client) Files(ctx context.Context, ref, name string) (*listing.Listing, error) {
 	return requestObject[listing.Listing](ctx, c, request{
 		method: http.MethodGet,
@@ -29,7 +29,7 @@ func (c *Client) Files(ctx context.Context, ref, name string) (*listing.Listing,
 	})
 }
 
-// CopyTo unpacks a tar archive into a directory of a container. The request is never repeated.
+// CopyTo unpacks a tar archive into a directory in a container. The request is never retried.
 func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader) error {
 	return c.do(ctx, request{
 		method: http.MethodPut,
@@ -44,13 +44,12 @@ func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
 	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results"), isDownload: true}, w)
 }
 
-// Upload stores files for a new instance: a tar archive compressed with gzip. The request is never
-// repeated.
+// Upload stores the files for a new instance, given as a gzipped tar archive. The request is never retried.
 func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, error) {
 	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})
 }
 
-// UploadChunks lists the chunks that the next upload of the directory with this name can refer to instead of sending.
+// UploadChunks lists the chunks that the next upload of the named directory can reuse instead of sending them again.
 func (c *Client) UploadChunks(ctx context.Context, name string) (*model.UploadChunks, error) {
 	return requestObject[model.UploadChunks](ctx, c, request{
 		method: http.MethodGet,

@@ -11,11 +11,11 @@ import (
 	"berth/model"
 )
 
-// The server can resume a log only at a time, and several lines can have the same time. So the client always asks for
-// timestamps, resumes at the last one, and drops the lines and bytes that come a second time.
+// The server can resume a log only from a timestamp, and several lines can share one. So the client always asks for
+// timestamps, resumes from the last one, and drops the lines and bytes that it receives twice.
 
-// FollowLogs writes the output of an instance to w until the run ends. After a broken connection, FollowLogs
-// reconnects for up to reconnectTime and continues where the output broke off.
+// FollowLogs writes an instance's output to w until the run finishes. If the connection breaks, it tries to
+// reconnect for up to reconnectTime and resumes where the output left off.
 func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) error {
 	out := &resumableLog{w: w, showTimes: o.Timestamps}
 	o.Follow = true
@@ -42,14 +42,14 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 	}
 }
 
-// logTimeWidth is the length of the time before each line, such as "2026-01-31T12:00:00.000Z ".
+// logTimeWidth is the length of the timestamp that precedes each line, including the space after it.
 const logTimeWidth = len("2026-01-31T12:00:00.000Z ")
 
-// logPosition is a place in the output of a run.
+// logPosition is a position in a run's output.
 type logPosition struct {
-	time  string // of the current line, as in the output
-	line  int    // number of the line among the lines with this time, from 1
-	bytes int    // of the line that have arrived
+	time  string // the current line's timestamp, as it appears in the output
+	line  int    // the line's number among those with this timestamp, starting at 1
+	bytes int    // how much of the line has arrived
 }
 
 // resumableLog writes log output to w. It removes the timestamp of each line unless showTimes is set. After a
@@ -58,10 +58,14 @@ type resumableLog struct {
 	w         io.Writer
 	showTimes bool
 
-	at     logPosition
-	resume logPosition // the end of the output that came over earlier connections; no time: all output is new
-	prefix []byte      // the part of the next line's time that has arrived
-	inLine bool        // the time of the current line has arrived, but not the end of the line
+	// at is the position reached on the current connection.
+	at logPosition
+
+	// resume is where the output from earlier connections ended. It's reset to zero as soon as new output arrives.
+	resume logPosition
+
+	prefix []byte // the part of the next line's timestamp that has arrived
+	inLine bool   // whether the current line's timestamp has arrived, but not its newline
 }
 
 // reconnect prepares for a new connection, on which the server repeats all lines with the last timestamp.
@@ -98,6 +102,7 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			out.WriteString(l.at.time + " ")
 		}
 
+		// Write only the part that an earlier connection didn't deliver.
 		l.at.bytes += end
 		if newBytes := min(end, l.at.bytes-repeated); newBytes > 0 {
 			out.Write(rest[end-newBytes : end])
@@ -112,11 +117,13 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// beginLine moves to the next line, once its whole timestamp is in l.prefix.
 func (l *resumableLog) beginLine() {
 	at := string(l.prefix[:logTimeWidth-1])
 	if at != l.at.time {
 		l.at = logPosition{time: at}
 	}
+
 	l.at.line++
 	l.at.bytes = 0
 	l.inLine = true

@@ -15,12 +15,12 @@ import (
 
 // ImportOptions say where an image archive is imported.
 type ImportOptions struct {
-	Node string // id or name; empty: the daemon's host
-	Name string // the image's reference; empty: the reference in the archive
+	Node string // ID or name; defaults to the node that the client is connected to
+	Name string // image reference; defaults to the one in the archive
 }
 
 // ImportImage streams an OCI archive to a node and returns the imported images. progress, if not
-// nil, is called with the number of bytes sent. The request is never repeated.
+// nil, is called with the number of bytes sent. The request is never retried.
 func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOptions, progress func(sent int64)) ([]model.NodeImage, error) {
 	if progress != nil {
 		archive = &progressReader{Reader: archive, progress: progress}
@@ -32,7 +32,6 @@ func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOpt
 		query:  params{"node": o.Node, "name": o.Name},
 		stream: archive,
 	})
-
 	if err != nil {
 		return nil, err
 	}
@@ -52,8 +51,8 @@ func (r *progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SaveImage saves what is installed in an instance as an image of the caller. instance is an id or a name. OnNotice gets
-// what the image lacks.
+// SaveImage saves the software installed in an instance as an image that belongs to the caller. instance is an ID
+// or a name. Anything that the image leaves out is reported through OnNotice.
 func (c *Client) SaveImage(ctx context.Context, instance string, r model.SaveImageRequest) (*model.ImageOnNode, error) {
 	return requestObject[model.ImageOnNode](ctx, c, request{
 		method: http.MethodPost,
@@ -62,13 +61,17 @@ func (c *Client) SaveImage(ctx context.Context, instance string, r model.SaveIma
 	})
 }
 
-// PublishImage lets all members of the workspace use an image of the caller. The result has the name that they use.
+// PublishImage shares one of the caller's images with the whole workspace. The result contains the name by which
+// other members refer to it.
 func (c *Client) PublishImage(ctx context.Context, r model.PublishImageRequest) (*model.ImageOnNode, error) {
 	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/images/publish", body: r})
 }
 
-// RemoveImage removes an image's reference from a node. An empty node means all nodes, and the daemon's host for an image of
-// the cluster. owner is the user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
+// RemoveImage removes an image reference from a node. If node is empty, the reference is removed from all nodes,
+// except that a cluster image is removed only from the node that the client is connected to.
+//
+// owner is the user who owns the image. If it's empty, the daemon looks for an image that belongs to the caller,
+// and then for one that belongs to the workspace or the cluster.
 func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string) error {
 	return c.do(ctx, request{
 		method: http.MethodDelete,
@@ -77,8 +80,8 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 	})
 }
 
-// PullImage pulls an image to nodes. each, if not nil, gets the progress and the result of each node. The error joins the
-// errors of all nodes; the image is returned if any node has it.
+// PullImage pulls an image to nodes. each, if not nil, is called with every node's progress and result.
+// The errors of all nodes are joined. The image is returned as long as one node has it.
 func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent)) (image *model.NodeImage, err error) {
 	var errs []error
 	err = requestLines(ctx, c, request{

@@ -13,14 +13,14 @@ func (c *Client) StartInstance(ctx context.Context, ref string) (*model.Instance
 	return c.Instances.Do(ctx, ref, "start")
 }
 
-// StartOptions select the data of earlier runs that the new run starts without.
+// StartOptions select what a new run doesn't carry over from earlier runs.
 type StartOptions struct {
 	FreshVolume bool // start with an empty volume; the previous volume is detached and follows its storage policy
-	FreshRoot   bool // start with the files of the image; changes outside of the data directory are set aside
-	Pull        bool // update to the image that the image name means now
+	FreshRoot   bool // start with the image's files; changes outside the data directory are set aside
+	Pull        bool // update to the image that the image name currently refers to
 }
 
-// StartInstanceWith is StartInstance with options.
+// StartInstanceWith is like StartInstance, but takes options.
 func (c *Client) StartInstanceWith(ctx context.Context, ref string, o StartOptions) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c, request{
 		method: http.MethodPost,
@@ -39,7 +39,7 @@ func (c *Client) RestartInstance(ctx context.Context, ref string) (*model.Instan
 	return c.Instances.Do(ctx, ref, "restart")
 }
 
-// UpdateImage is RestartInstance with the image that the instance's image name means now.
+// UpdateImage is like RestartInstance, but switches to the image that the instance's image name currently refers to.
 func (c *Client) UpdateImage(ctx context.Context, ref string) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c, request{
 		method: http.MethodPost,
@@ -48,8 +48,8 @@ func (c *Client) UpdateImage(ctx context.Context, ref string) (*model.Instance, 
 	})
 }
 
-// DeleteInstance deletes an instance. The name can be reused at once; the id stays valid until the
-// run has finished, so wait for the end by id.
+// DeleteInstance deletes an instance. Its name can be reused immediately. Its ID stays valid until the run has
+// finished, so use the ID to wait for the deletion.
 func (c *Client) DeleteInstance(ctx context.Context, ref string) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c, request{method: http.MethodDelete, path: path("instances", ref)})
 }
@@ -75,7 +75,7 @@ func (c *Client) InstanceRuns(ref string) Collection[model.Run] {
 	return collection[model.Run](c, "instances", ref, "runs")
 }
 
-// PutTemplate makes or replaces a template.
+// PutTemplate creates or replaces a template.
 func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Template, error) {
 	return requestObject[model.Template](ctx, c, request{
 		method: http.MethodPut,
@@ -84,7 +84,7 @@ func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Temp
 	})
 }
 
-// MetricsHistory returns what the current run of an instance has used in the last hour.
+// MetricsHistory returns the resource usage of an instance's current run over the last hour.
 func (c *Client) MetricsHistory(ctx context.Context, id string) (*model.MetricsHistory, error) {
 	return requestObject[model.MetricsHistory](ctx, c, request{
 		method: http.MethodGet,
@@ -92,7 +92,7 @@ func (c *Client) MetricsHistory(ctx context.Context, id string) (*model.MetricsH
 	})
 }
 
-// RunMetrics returns what the running instances of a workspace use now; "*": of all workspaces.
+// RunMetrics returns the current resource usage of a workspace's running instances. Pass "*" for all workspaces.
 func (c *Client) RunMetrics(ctx context.Context, workspace string) (*model.RunMetrics, error) {
 	return requestObject[model.RunMetrics](ctx, c, request{
 		method: http.MethodGet,
@@ -101,7 +101,8 @@ func (c *Client) RunMetrics(ctx context.Context, workspace string) (*model.RunMe
 	})
 }
 
-// PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
+// PruneJobs deletes finished jobs from a workspace, along with all their files. r lists up to model.MaxPrunedJobs
+// job IDs.
 func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneRequest) error {
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
 }
@@ -119,7 +120,7 @@ func (c *Client) InstanceAccess(ctx context.Context, ref string) (*model.Instanc
 	})
 }
 
-// InstanceAddresses is InstanceAccess with only the names of the secrets. Unlike reading secrets, this isn't audited.
+// InstanceAddresses is like InstanceAccess, but returns only the names of the secrets, so the request isn't audited.
 func (c *Client) InstanceAddresses(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
 	return requestObject[model.InstanceEndpoints](ctx, c,
 		request{method: http.MethodGet, path: path("instances", ref, "access"), query: params{"hide_secrets": true}})

@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// KillSwitch returns the kill switch of a workspace, with the runs that the switch would stop now. A switch that is on
-// stops all runs of the workspace and prevents starts.
+// KillSwitch returns a workspace's kill switch, and the runs that it would stop right now. Turning the switch on
+// stops all of the workspace's runs and prevents new ones from starting.
 func (c *Client) KillSwitch(ctx context.Context, ref string) (*model.KillSwitch, error) {
 	return requestObject[model.KillSwitch](ctx, c, request{
 		method: http.MethodGet,

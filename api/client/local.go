@@ -21,7 +21,6 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 		path:       "/local/runs",
 		isRootPath: true,
 	})
-
 	if model.CodeOf(err) == model.CodeNotFound { // the demo, or an older berthd
 		return model.LocalView{}, nil
 	}
@@ -35,7 +34,7 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	return *view, nil
 }
 
-// LocalLogs writes the output of the run o.Run to w, straight from the node behind the control socket.
+// LocalLogs writes the output of run o.Run to w, reading it directly from the node behind the control socket.
 func (c *Client) LocalLogs(ctx context.Context, o LogOptions, w io.Writer) error {
 	return c.download(ctx, request{
 		method:     http.MethodGet,

@@ -8,13 +8,15 @@ import (
 
 // LogOptions select the output of an instance. The zero value selects all output of the latest run.
 type LogOptions struct {
-	Run        string // id; empty: the latest
-	Previous   bool   // the run before the latest one
-	Follow     bool   // continue until the run ends
-	Tail       *int   // number of lines from the end; nil: all lines
-	Since      string // only newer lines: a time (RFC 3339), or a duration before now such as 10m
-	Timestamps bool   // each line begins with its time in UTC
-	// ShouldRetry, if set, is asked whenever FollowLogs would give up on an unavailable log.
+	Run        string // run ID; defaults to the latest run
+	Previous   bool   // select the run before the latest one
+	Follow     bool   // keep streaming until the run finishes
+	Tail       *int   // number of lines to show from the end, or nil for all
+	Since      string // skip lines older than this RFC 3339 time, or duration such as 10m
+	Timestamps bool   // prefix each line with its time in UTC
+
+	// ShouldRetry, if set, is called whenever FollowLogs is about to give up on an unavailable log.
+	// If it returns true, FollowLogs tries again.
 	ShouldRetry func(error) bool
 }
 
@@ -35,7 +37,7 @@ func (c *Client) Logs(ctx context.Context, ref string, o LogOptions, w io.Writer
 	return err
 }
 
-// streamLogs is Logs. opened reports whether the daemon accepted the request.
+// streamLogs is like Logs, but also reports whether the daemon accepted the request.
 func (c *Client) streamLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) (opened bool, err error) {
 	res, err := c.send(ctx, request{
 		method:     http.MethodGet,

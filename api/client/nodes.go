@@ -10,7 +10,7 @@ import (
 )
 
 // DrainNode drains a node: no new runs are placed there, and the current runs are stopped after
-// timeout. With movesVolumes, all volumes move to other nodes.
+// timeout. If moveVolumes is set, all its volumes move to other nodes.
 func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duration, movesVolumes bool) (*model.Node, error) {
 	seconds := int64(timeout.Seconds())
 	return requestObject[model.Node](ctx, c, request{
@@ -20,7 +20,7 @@ func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duratio
 	})
 }
 
-// SetNodeRole orders that a node becomes a server or a worker. The node has NextRole until the change is complete.
+// SetNodeRole asks a node to become a server or a worker. The node's NextRole is set until the change is complete.
 func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node, error) {
 	return requestObject[model.Node](ctx, c, request{
 		method: http.MethodPost,
@@ -35,7 +35,7 @@ func (c *Client) RestoreNode(ctx context.Context, ref string, in model.RestoreNo
 }
 
 // RemoveNode removes a drained or fenced node from the cluster permanently. Fenced means that an operator has confirmed
-// that no run is left on the host. If instances have volumes there, the request fails unless loseVolumes is set.
+// that nothing is running on it anymore. If instances have volumes there, the request fails unless loseVolumes is set.
 func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) error {
 	return c.do(ctx, request{
 		method: http.MethodDelete,
@@ -71,7 +71,7 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 }
 
 // CheckNodeHealth tests the free GPUs of a node. If load isn't 0, the test keeps the GPUs busy for that
-// duration. The test ends with ctx.
+// duration. Canceling ctx stops the test.
 func (c *Client) CheckNodeHealth(ctx context.Context, ref string, load time.Duration) (*model.NodeHealthCheck, error) {
 	body := model.HealthCheckRequest{LoadSeconds: int(load.Seconds())}
 	return requestObject[model.NodeHealthCheck](ctx, c, request{

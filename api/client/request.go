@@ -22,33 +22,35 @@ import (
 )
 
 const (
-	// continueTimeout is how long an upload waits for the response "100 Continue".
+	// continueTimeout is how long an upload waits for a "100 Continue" response.
 	continueTimeout = 2 * time.Second
-	// maxAttempts and maxRetryPause bound the retries while the cluster has no leader. An election
+
+	// maxAttempts and maxRetryPause limit the retries while the cluster has no leader. An election
 	// takes one or two seconds.
 	maxAttempts   = 5
 	maxRetryPause = 2 * time.Second
-	// maxResponseBytes bounds a response. A page of 500 objects of the largest size fits.
+
+	// maxResponseBytes limits the size of a response. It's enough for a page of 500 of the largest objects.
 	maxResponseBytes = 256 << 20
 )
 
 // request is a request to the daemon. At most one of body and stream is set.
 type request struct {
 	method     string
-	path       string // below /berth/v1
-	isRootPath bool   // path is below the server's root, not below /berth/v1
-	harmless   bool   // a repetition does no harm, so the request has no Idempotency-Key and needs no leader to store one
-	isDownload bool
+	path       string // relative to /berth/v1, unless isRootPath is set
+	isRootPath bool   // path is relative to the server's root
+	harmless   bool   // safe to repeat, so it's sent without an Idempotency-Key and needs no leader to store one
+	isDownload bool   // the response may be large, so it goes through Client.transfer
 	query      params
 	header     http.Header
-	body       any
-	stream     io.Reader // streamed body, which can't be sent again
+	body       any       // sent as JSON
+	stream     io.Reader // a streamed body, which can't be sent again
 }
 
 // params are the query parameters of a request. Values that are empty, false, 0 or nil are left out.
 type params map[string]any
 
-// String returns the parameters as the end of an address.
+// String returns the query string with its leading "?", or an empty string if there are no parameters.
 func (p params) String() string {
 	query := url.Values{}
 	for name, value := range p {
@@ -89,7 +91,8 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 	return answer, nil
 }
 
-// requestLines sends a request whose response has one object per line, and calls handle until handle returns false.
+// requestLines sends a request whose response contains one JSON object per line. It passes each object to handle,
+// and stops early if handle returns false.
 func requestLines[T any](ctx context.Context, c *Client, r request, handle func(T) bool) error {
 	res, err := c.send(ctx, r)
 	if err != nil {
@@ -119,8 +122,8 @@ func (c *Client) do(ctx context.Context, r request) error {
 	return err
 }
 
-// send sends a request, repeats it while the cluster has no leader, and returns a successful
-// response.
+// send sends a request, and retries it while the cluster has no leader. It returns only successful responses, and
+// converts all others to errors.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	body, err := json.Marshal(r.body)
 	if err != nil {
@@ -165,10 +168,10 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	if scope = cmp.Or(scope, c.options.Scope); scope != "" {
 		h.Set(model.ScopeHeader, scope)
 	}
+
 	if r.body != nil {
 		h.Set("Content-Type", "application/json")
 	}
-
 	if r.stream != nil {
 		h.Set("Content-Type", "application/octet-stream")
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
@@ -213,7 +216,7 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 	return res, nil
 }
 
-// retryAfter reports whether a retry may succeed, and after which time.
+// retryAfter returns how long to wait before retrying a failed request, and whether a retry might succeed.
 func retryAfter(res *http.Response) (time.Duration, bool) {
 	seconds, err := strconv.Atoi(res.Header.Get("Retry-After"))
 	if res.StatusCode != http.StatusServiceUnavailable && res.StatusCode != http.StatusTooManyRequests || err != nil {
@@ -237,7 +240,7 @@ func (c *Client) copyBody(ctx context.Context, res *http.Response, w io.Writer) 
 	return c.interruptedError(ctx, stream.CopyBody(w, res))
 }
 
-// interruptedError explains an error of a streamed response if the connection has broken.
+// interruptedError explains a broken connection during a streamed response. It returns other errors unchanged.
 func (c *Client) interruptedError(ctx context.Context, err error) error {
 	switch {
 	case !errors.Is(err, stream.ErrBroken):

@@ -18,15 +18,17 @@ import (
 	"berth/model"
 )
 
-// tlsConfig says which certificate the daemon must have.
+// tlsConfig returns a TLS configuration that verifies the daemon's certificate according to CAFile and CAHash.
 func (o Options) tlsConfig() (*tls.Config, error) {
-	// Websockets need HTTP/1.1.
+	// WebSockets need HTTP/1.1.
 	config := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
+
 	if o.CAFile != "" {
 		text, err := os.ReadFile(o.CAFile)
 		if err != nil {
 			return nil, fmt.Errorf("read CA file for %s: %w", o.Addr, err)
 		}
+
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return nil, model.Errorf(model.CodeInvalid, "no PEM certificates found in %s", o.CAFile)
@@ -38,6 +40,7 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		config.InsecureSkipVerify = true // VerifyConnection verifies the certificate instead
 		// Use the requested name: s.ServerName is empty for an IP address.
 		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyPinned(s.PeerCertificates, o.CAHash, u.Hostname()) }
@@ -45,11 +48,11 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
-// errAuthorityChanged means a new cluster at the same address, or an attack.
+// errAuthorityChanged means that there's a new cluster at the same address, or that someone is attacking.
 var errAuthorityChanged = errors.New("signed by a different CA than expected")
 
-// verifyPinned verifies that the authority with the given hash has signed the server's certificate.
-// The certificate must be valid for name, or must be the certificate of a cluster's server.
+// verifyPinned verifies that the first certificate in chain was signed by the CA with the given hash.
+// The certificate must also be valid for name, unless it identifies one of a cluster's servers.
 func verifyPinned(shown []*x509.Certificate, hash, name string) error {
 	i := slices.IndexFunc(shown, func(c *x509.Certificate) bool { return certificateHash(c) == strings.ToLower(hash) })
 	if i < 0 {
@@ -71,8 +74,7 @@ func verifyPinned(shown []*x509.Certificate, hash, name string) error {
 	return nil
 }
 
-// isServerCertificate reports whether a cluster's authority issued the certificate for one of the
-// cluster's servers.
+// isServerCertificate reports whether c is the kind of certificate that a cluster's CA issues to its servers.
 func isServerCertificate(c *x509.Certificate) bool {
 	return len(c.URIs) == 1 && c.URIs[0].Scheme == "berth" && c.URIs[0].Host == "server"
 }
@@ -82,9 +84,9 @@ func certificateHash(c *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// FetchAuthority finds out which authority has signed the certificate at an address, without
-// sending a request. An empty hash means an authority that o or this host trusts. Otherwise hash is
-// the hash of the cluster's own authority, which the user must compare with the hash from the operator.
+// FetchAuthority finds out which CA signed the certificate at o.Addr, without sending a request.
+// If o or the system already trusts that CA, hash is empty. Otherwise it's the hash of the cluster's own CA, which
+// the user must compare with the hash that they got from the operator.
 func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	u, err := url.Parse(o.Addr)
 	if err != nil || u.Scheme != "https" {
@@ -102,6 +104,7 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 		return "", conn.Close()
 	}
 
+	// A server that uses the cluster's own CA presents two certificates: its own and the CA's.
 	var unverified *tls.CertificateVerificationError
 	if errors.As(err, &unverified) && o.CAFile == "" && o.CAHash == "" {
 		shown := unverified.UnverifiedCertificates

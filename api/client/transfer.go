@@ -12,10 +12,11 @@ import (
 	"berth/internal/words"
 )
 
-// closeTimeout is how long the end of a transfer waits for berthd, which would otherwise expect a reconnect.
+// closeTimeout is how long a finished transfer waits for its connection to close cleanly. Without a clean close,
+// berthd would expect the client to reconnect.
 const closeTimeout = time.Second
 
-// transfer sends an upload or a download. To another machine, it uses a connection that resumes after an outage.
+// transfer sends an upload or download request. For a remote daemon, it uses a connection that resumes after an outage.
 func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 	r.Header.Set(resume.BulkHeader, "true")
 	if r.URL.Scheme != "https" { // berthd serves plain HTTP only locally
@@ -45,10 +46,11 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		<-conn.Done()
 	}
 
+	// conn already runs over TLS connections, so the transport must not add TLS again.
 	transport := &http.Transport{
 		ExpectContinueTimeout: continueTimeout,
 		DialTLSContext:        func(context.Context, string, string) (net.Conn, error) { return conn, nil },
-	} // its carriers have TLS
+	}
 
 	res, err := transport.RoundTrip(r)
 	if err != nil {
@@ -67,6 +69,7 @@ func (c *Client) reportOutage() {
 	}
 }
 
+// transferBody is a response body that also closes the transfer's connection when it's closed.
 type transferBody struct {
 	io.ReadCloser
 	finish func()

@@ -19,9 +19,15 @@ func (c *Client) WorkspaceUsage(ctx context.Context, ref string) (*model.Workspa
 
 // UsageQuery selects and groups ledger entries (records of cost). The zero value gives a single sum.
 type UsageQuery struct {
-	Workspace    string   // id or slug; empty: Options.Workspace, or else all workspaces for cluster admins and the default workspace for others
-	Since, Until string   // first and last UTC date, such as 2026-01-31; empty: no limit
-	By           []string // some of model.UsageDimensions
+	// Workspace is an ID or slug, and defaults to Options.Workspace. If both are empty, cluster admins get all
+	// workspaces, and everyone else gets the default workspace.
+	Workspace string
+
+	// Since and Until are the first and last UTC dates to include, such as 2026-01-31. Both are optional.
+	Since, Until string
+
+	// By lists the dimensions to group by, from model.UsageDimensions.
+	By []string
 }
 
 func (q UsageQuery) params() params {
@@ -39,13 +45,14 @@ func (c *Client) FairShare(ctx context.Context) (*model.FairShare, error) {
 	return requestObject[model.FairShare](ctx, c, request{method: http.MethodGet, path: "/usage/fair"})
 }
 
-// Spending returns the costs of today and of this month with their forecasts, for the same workspaces as Usage with an empty query.
+// Spending returns today's and this month's costs, with forecasts. It covers the same workspaces as Usage with an
+// empty query.
 func (c *Client) Spending(ctx context.Context) (*model.Spending, error) {
 	return requestObject[model.Spending](ctx, c, request{method: http.MethodGet, path: "/spending"})
 }
 
-// Ledger yields the ledger entries of one point in time and ignores q.By. It ends after the first
-// error. An interrupted response is an error.
+// Ledger yields the ledger entries as of a single point in time. It ignores q.By, and stops after the first error.
+// An interrupted response counts as an error.
 func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.LedgerEntry, error] {
 	q.By = nil
 	return func(yield func(model.LedgerEntry, error) bool) {
@@ -61,8 +68,7 @@ func (c *Client) Prices(ctx context.Context) (*model.PriceBook, error) {
 	return requestObject[model.PriceBook](ctx, c, request{method: http.MethodGet, path: "/prices"})
 }
 
-// SetPrice sets the price of an hour of a resource. The node may be given by name; the result
-// contains its id.
+// SetPrice sets the hourly price of a resource. The node can be given by name, but the result contains its ID.
 func (c *Client) SetPrice(ctx context.Context, p model.Price) (*model.Price, error) {
 	return requestObject[model.Price](ctx, c, request{method: http.MethodPut, path: "/prices", body: p})
 }

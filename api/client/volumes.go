@@ -10,34 +10,37 @@ import (
 	"berth/model"
 )
 
-// MoveVolume begins to move a volume to a node; empty: the daemon chooses. The volume's own node cancels a move.
+// MoveVolume starts moving a volume to a node. If node is empty, the daemon chooses one.
+// To cancel a move, pass the node that the volume is on.
 func (c *Client) MoveVolume(ctx context.Context, ref, node string) (*model.Volume, error) {
 	return c.Volumes.DoWith(ctx, ref, "move", model.MoveVolumeRequest{Node: node})
 }
 
-// VolumeBackups returns the backups of a volume, or of all volumes of an instance, oldest first. Get takes an id,
-// model.LatestBackup, or a time in RFC 3339 for the newest backup up to then.
+// VolumeBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. The collection's
+// Get method takes an ID, model.LatestBackup, or an RFC 3339 time that selects the newest backup up to then.
 func (c *Client) VolumeBackups(ref string) Collection[model.Backup] {
 	return collection[model.Backup](c, "volumes", ref, "backups")
 }
 
-// BackUpVolume begins a backup of a volume.
+// BackUpVolume starts a backup of a volume.
 func (c *Client) BackUpVolume(ctx context.Context, ref string) (*model.Backup, error) {
 	return c.VolumeBackups(ref).Create(ctx, nil)
 }
 
-// RestoreVolume lets the next run of an instance start from the backup with an id; empty: the latest.
+// RestoreVolume makes an instance's next run start from the backup with the given ID, or from the latest backup if
+// id is empty.
 func (c *Client) RestoreVolume(ctx context.Context, instance, id string) (*model.Instance, error) {
 	return c.Instances.DoWith(ctx, instance, "restore", model.RestoreVolumeRequest{Backup: id})
 }
 
-// ShowBackup begins to restore a backup into a temporary volume. After its move, CopyFrom and Files take the volume's id.
+// ShowBackup starts restoring a backup into a temporary volume. Once WaitMoved has returned, pass the volume's ID
+// to CopyFrom or Files to read it.
 func (c *Client) ShowBackup(ctx context.Context, id string) (*model.Volume, error) {
 	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("backups", id, "show")})
 }
 
-// WaitMoved waits for the end of the move or the restore of a volume. progress, if not nil, is called with each earlier
-// state. The error has CodeConflict if the volume hasn't arrived.
+// WaitMoved waits until a volume has been moved or restored. progress, if not nil, is called with each intermediate
+// state. The error has CodeConflict if the volume didn't arrive.
 func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*model.Volume)) (*model.Volume, error) {
 	if v.Incoming == nil {
 		return v, nil
@@ -48,8 +51,10 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 		return last, err
 	}
 
+	// Look for the cause in the events, because a failed restore leaves no volume to record it on.
+	// If they can't be read, the generic message will do.
 	why := "failed to move the volume for instance " + v.Name
-	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
+	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) {
 		if err == nil && e.Type == "volume.move_failed" {
 			why = e.Message
 		}
@@ -64,6 +69,7 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 		return last, err
 	}
 
+	// The backup is gone or unusable. If it failed, the cause is recorded on the volume.
 	v, err := c.Volumes.Get(ctx, open.Subject.ID)
 	if err != nil {
 		return nil, err
@@ -76,7 +82,8 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 	return nil, model.Errorf(model.CodeConflict, "backup of volume %s failed: %s", v.Name, why)
 }
 
-// WaitVolumesMoved waits until a drain has moved all volumes and backups that can leave a node. The result has the other volumes.
+// WaitVolumesMoved waits until a drain has moved all the volumes and backups that can leave a node.
+// The returned node lists the volumes that are stuck there.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
 	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
 		return !n.DrainsVolumes || n.BackupsLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
@@ -87,7 +94,7 @@ func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress fun
 	return n, err
 }
 
-// poll gets an object until isDone accepts it. As Wait does, poll outlasts a restart of the daemon.
+// poll fetches an object repeatedly until isDone returns true. Like Wait, it survives a restart of the daemon.
 func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
 	answered := time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, pullPollInterval) {

@@ -10,13 +10,14 @@ import (
 	"berth/model"
 )
 
-// maxPoll is the longest time that the daemon holds one request of Wait.
+// maxPoll is the longest that the daemon holds a long-polling request open.
 const maxPoll = 60 * time.Second
 
 // pullPollInterval replaces maxPoll while an image is pulled or a volume arrives, because the progress doesn't
 // change the instance.
 const pullPollInterval = 500 * time.Millisecond
 
+// pollTime returns how long the daemon should hold the next request while waiting for inst to change.
 func pollTime(inst *model.Instance) time.Duration {
 	if inst.Reason == model.ReasonPulling || inst.Reason == model.ReasonVolumeIncoming {
 		return pullPollInterval
@@ -47,7 +48,6 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 			path:   path("instances", ref, "wait"),
 			query:  query,
 		})
-
 		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
 			return last, nil
 		}

@@ -18,12 +18,12 @@ func (c *Client) Projects(workspace string) Collection[model.Project] {
 	return collection[model.Project](c, "workspaces", workspace, "projects")
 }
 
-// Secrets returns the secrets of a workspace, then those of the caller there, without their values.
+// Secrets returns a workspace's shared secrets, followed by the caller's own. Their values are omitted.
 func (c *Client) Secrets(workspace string) Collection[model.NamedSecret] {
 	return collection[model.NamedSecret](c, "workspaces", workspace, "secrets")
 }
 
-// SSHKeys returns the SSH keys of the caller in a workspace.
+// SSHKeys returns the caller's SSH keys in a workspace.
 func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
 	return collection[model.SSHKey](c, "workspaces", workspace, "ssh-keys")
 }
@@ -36,12 +36,12 @@ func (c *Client) ProjectStats(ctx context.Context, ref, project string) (*model.
 	})
 }
 
-// ClearCaches gives the caller's later jobs in a workspace empty caches.
+// ClearCaches makes the caller's future jobs in a workspace start with empty caches.
 func (c *Client) ClearCaches(ctx context.Context, ref string) error {
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", ref, "clear-caches")})
 }
 
-// RemoveSecret deletes a secret of the caller, or of the whole workspace if shared is true.
+// RemoveSecret deletes one of the caller's secrets, or one of the workspace's if shared is true.
 func (c *Client) RemoveSecret(ctx context.Context, ref, name string, shared bool) error {
 	return c.do(ctx, request{
 		method: http.MethodDelete,
