@@ -38,7 +38,9 @@ func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
 }
 
 // CreateJoinToken creates a token that new nodes use to join the cluster.
-func (c *Client) CreateJoinToken(ctx context.Context, token model.CreateJoinTokenRequest) (*model.IssuedJoinToken, error) {
+func (c *Client) CreateJoinToken(
+	ctx context.Context, token model.CreateJoinTokenRequest,
+) (*model.IssuedJoinToken, error) {
 	return requestObject[model.IssuedJoinToken](ctx, c, request{
 		method: http.MethodPost,
 		path:   "/cluster/tokens",
@@ -74,7 +76,9 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 }
 
 // UpdateCluster changes the cluster's settings. If ifIndex isn't 0, it must match the cluster's modify index.
-func (c *Client) UpdateCluster(ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64) (*model.Cluster, error) {
+func (c *Client) UpdateCluster(
+	ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64,
+) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{
 		method: http.MethodPatch,
 		path:   "/cluster",

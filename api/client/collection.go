@@ -17,7 +17,9 @@ type Collection[T any] struct {
 	parts  []string // unescaped path segments
 }
 
-func collection[T any](c *Client, parts ...string) Collection[T] { return Collection[T]{c, parts} }
+func collection[T any](c *Client, parts ...string) Collection[T] {
+	return Collection[T]{client: c, parts: parts}
+}
 
 // List returns a page of the objects.
 func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error) {
@@ -28,7 +30,10 @@ func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error
 	})
 }
 
-func (c Collection[T]) send(ctx context.Context, method string, body any, header http.Header, parts ...string) (*T, error) {
+// send sends a request to the collection's path followed by parts, and returns the object in the response.
+func (c Collection[T]) send(
+	ctx context.Context, method string, body any, header http.Header, parts ...string,
+) (*T, error) {
 	return requestObject[T](ctx, c.client, request{
 		method: method,
 		path:   path(c.parts...) + path(parts...),
@@ -59,7 +64,9 @@ func (c Collection[T]) Keep(ctx context.Context, ref string, r model.KeepRequest
 }
 
 // TransferOwnership makes another member of the workspace the owner of an instance or a detached volume.
-func (c Collection[T]) TransferOwnership(ctx context.Context, ref string, r model.TransferOwnershipRequest) (*T, error) {
+func (c Collection[T]) TransferOwnership(
+	ctx context.Context, ref string, r model.TransferOwnershipRequest,
+) (*T, error) {
 	return c.send(ctx, http.MethodPost, r, nil, ref, "transfer")
 }
 
@@ -113,29 +120,33 @@ type ListOptions struct {
 	Limit  int    // page size, at most 500; the daemon's default is 50
 	Cursor string // NextCursor of the previous page
 
-	Workspace  string // instances, jobs, runs, volumes: id or slug; "*" for all
-	Status     string // instances, jobs
-	Name       string // instances
-	Array      string // instances: the tasks of the array with this id or name; "*": also the members in the queue and on nodes
-	Instance   string // runs: id
-	Phase      string // runs
-	Kind       string // instances, runs: interactive, job or external
-	Mine       bool   // only the caller's instances and jobs
-	Current    bool   // instances: only those of model.Instance.IsCurrent
-	MaxWaiting int    // instances: of the waiting jobs, only this number of the newest
-	MaxEnded   int    // instances: of the ended jobs, only this number of the newest
-	Volume     string // runs: id
-	Latest     bool   // runs: only the latest run of each existing instance
-	Detached   bool   // volumes: only those without an instance
-	Others     bool   // queue: also the runs of workspaces that the caller may not see
-	Node       string // runs, devices, metrics, images, shares: id or name
-	State      string // devices
-	Object     string // events, audit: id of the changed object
-	Actor      string // audit: user
-	Action     string // audit: such as delete_instance
-	After      string // events: id of the last known event; an instance's runs: a modify index
+	Workspace string // filters instances, jobs, runs and volumes by workspace ID or slug; "*" selects all workspaces
+	Status    string // filters instances and jobs by status
+	Name      string // filters instances by name
 
-	Consistency string // "consistent", "default", "stale"
+	// Array limits a list of instances to the tasks of the array with this ID or name.
+	// With "*", the list also includes the array members that are queued or on a node.
+	Array string
+
+	Instance   string // filters runs by instance ID
+	Phase      string // filters runs by phase
+	Kind       string // filters instances and runs by kind: interactive, job or external
+	Mine       bool   // lists only the caller's instances and jobs
+	Current    bool   // lists only instances for which model.Instance.IsCurrent is true
+	MaxWaiting int    // keeps only this many of the newest waiting jobs in a list of instances
+	MaxEnded   int    // keeps only this many of the newest finished jobs in a list of instances
+	Volume     string // filters runs by volume ID
+	Latest     bool   // lists only the latest run of each existing instance
+	Detached   bool   // lists only volumes that have no instance
+	Others     bool   // makes the queue include runs from workspaces that the caller can't see
+	Node       string // filters runs, devices, metrics, images and shares by node ID or name
+	State      string // filters devices by state
+	Object     string // filters events and audit records by the ID of the object that changed
+	Actor      string // filters audit records by user
+	Action     string // filters audit records by action, such as delete_instance
+	After      string // lists only events after this event ID, or an instance's runs after this modify index
+
+	Consistency string // "consistent", "default" or "stale"
 }
 
 func (o ListOptions) query() params {
@@ -174,7 +185,9 @@ type Page[T any] struct {
 	Total      int    `json:"-"`           // number of objects in the whole list
 }
 
-func (p *Page[T]) readHeader(h http.Header) { p.Total, _ = strconv.Atoi(h.Get("X-Total-Count")) }
+func (p *Page[T]) readHeader(h http.Header) {
+	p.Total, _ = strconv.Atoi(h.Get("X-Total-Count")) // stays 0 if the header is missing
+}
 
 // All iterates over the objects on all pages, as in client.All(ctx, c.Instances, options).
 // It stops after the first error.

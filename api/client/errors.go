@@ -46,42 +46,46 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 		err = u.Err // drop the URL, which is made up when connecting to a socket
 	}
 
+	address := c.options.displayAddress()
+	defaultSocket := c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket
+
 	hint := "To check berthd: systemctl status berthd"
 	var unverified *tls.CertificateVerificationError
 	switch {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
-			"unexpected certificate from %s: %v", c.options.displayAddress(), err).
+			"unexpected certificate from %s: %v", address, err).
 			Advise("No credentials or data were sent. If the cluster was reinstalled or has a new certificate, use the login " +
 				"command that '`berth status`' prints on a server. Otherwise, someone may be intercepting the connection")
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
-			"certificate for %s is expired or not yet valid: %v", c.options.displayAddress(), unverified.Err).
+			"certificate for %s is expired or not yet valid: %v", address, unverified.Err).
 			Advise("If this machine's clock is correct, ask an admin to renew the certificate " +
 				"('`berth status`' on a server shows its path)")
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,
-			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).
+			"can't verify the certificate for %s: %v", address, unverified.Err).
 			Advise("Use a hostname that's on the certificate. For the correct login command, run '`berth status`' on a server")
 	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
-			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).
+			"can't verify the certificate for %s: %v", address, unverified.Err).
 			Advise("Use the login command that '`berth status`' prints on a server, or specify "+
-				"the CA: `berth login %s --ca-file FILE`", c.options.displayAddress())
+				"the CA: `berth login %s --ca-file FILE`", address)
 	case c.options.Addr != "":
 		hint = "Check the address, and that berthd is running there"
-	case !CanRunDaemon && (c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket):
-		return model.Errorf(model.CodeUnavailable, "not logged in to a cluster").Advise("To log in: `berth login ADDRESS`")
+	case !CanRunDaemon && defaultSocket:
+		return model.Errorf(model.CodeUnavailable, "not logged in to a cluster").
+			Advise("To log in: `berth login ADDRESS`")
 	case errors.Is(err, os.ErrPermission):
 		return model.Errorf(model.CodeDenied,
-			"permission denied on berthd's control socket %s, which grants root access", c.options.displayAddress()).
+			"permission denied on berthd's control socket %s, which grants root access", address).
 			Advise("%s", model.LoginAdvice(userName()))
 	case errors.Is(err, os.ErrNotExist):
 		hint = "If berthd should be running here, check systemctl status berthd. For a remote cluster, run berth login ADDRESS"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		hint = "Is berthd running? Check with systemctl status berthd"
 	}
-	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v", c.options.displayAddress(), err).Advise("%s", hint)
+	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v", address, err).Advise("%s", hint)
 }
 
 // isOutsideValidity reports whether a certificate was rejected because it has expired or isn't valid yet.
@@ -98,7 +102,10 @@ func userName() string {
 	return "NAME"
 }
 
-// decodeProblem returns the error of an unsuccessful response (RFC 9457).
+// maxProblemBytes limits how much of an error response is read.
+const maxProblemBytes = 1 << 20
+
+// decodeProblem converts the problem details (RFC 9457) in a failed response to an error.
 func decodeProblem(res *http.Response) error {
 	var p struct {
 		message.Text
@@ -113,9 +120,16 @@ func decodeProblem(res *http.Response) error {
 		} `json:"unknown"`
 	}
 
-	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	kind, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
-	if err != nil || kind != "application/problem+json" || json.Unmarshal(text, &p) != nil || p.Code == "" {
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxProblemBytes))
+	if err != nil {
+		return foreignResponseError(res)
+	}
+
+	mediaType, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // an invalid type fails the check below
+	if mediaType != "application/problem+json" {
+		return foreignResponseError(res)
+	}
+	if err := json.Unmarshal(body, &p); err != nil || p.Code == "" {
 		return foreignResponseError(res)
 	}
 

@@ -3,7 +3,6 @@ package client
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -51,11 +50,19 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 				connected = time.Now()
 			}
 
-			final := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
-			if err != nil && final || ctx.Err() != nil || !retry.Sleep(ctx, reconnectPause, nil) {
-				yield(model.Event{}, cmp.Or(ctx.Err(), err))
-				return
+			brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(connected) <= reconnectTime
+			reconnect := err == nil || brieflyDown
+			if reconnect && ctx.Err() == nil {
+				if retry.Sleep(ctx, reconnectPause, nil) {
+					continue
+				}
 			}
+
+			if ctx.Err() != nil {
+				err = ctx.Err()
+			}
+			yield(model.Event{}, err)
+			return
 		}
 	}
 }
@@ -71,7 +78,9 @@ var errReaderStopped = errors.New("caller stopped reading events")
 
 // streamEvents passes events to handle until the connection closes. opened reports whether the daemon accepted the
 // request.
-func (c *Client) streamEvents(ctx context.Context, f EventFilter, handle func(model.Event) bool) (opened bool, err error) {
+func (c *Client) streamEvents(
+	ctx context.Context, f EventFilter, handle func(model.Event) bool,
+) (opened bool, err error) {
 	res, err := c.send(ctx, request{
 		method: http.MethodGet,
 		path:   "/events",

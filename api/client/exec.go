@@ -13,7 +13,9 @@ import (
 
 // Exec runs a process in a container and returns its exit code. Canceling ctx terminates the process.
 // Exec doesn't wait for a pending read from Stdin.
-func (c *Client) Exec(ctx context.Context, ref string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
+func (c *Client) Exec(
+	ctx context.Context, ref string, spec process.ExecSpec, streams process.ExecStreams,
+) (code int, err error) {
 	ws, err := c.upgrade(ctx, path("instances", ref, "exec"), nil)
 	if err != nil {
 		return 0, err
@@ -33,12 +35,14 @@ func (c *Client) Forward(ctx context.Context, ref string, port int) (model.Strea
 
 // upgrade opens a WebSocket. If the daemon rejects the request, upgrade returns the daemon's error.
 func (c *Client) upgrade(ctx context.Context, path string, query params) (*websocket.Conn, error) {
-	ws, refusal, err := stream.Dial(ctx, c.http.Transport, c.base+apiPath+path+query.String(),
-		c.buildHeader(ctx, request{method: http.MethodGet}), decodeProblem)
-	switch {
-	case refusal != nil:
+	address := c.base + apiPath + path + query.String()
+	header := c.buildHeader(ctx, request{method: http.MethodGet})
+
+	ws, refusal, err := stream.Dial(ctx, c.http.Transport, address, header, decodeProblem)
+	if refusal != nil {
 		return nil, refusal
-	case err != nil:
+	}
+	if err != nil {
 		return nil, c.connectionError(ctx, err)
 	}
 	return ws, nil

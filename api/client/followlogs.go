@@ -20,17 +20,24 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 	out := &resumableLog{w: w, showTimes: o.Timestamps}
 	o.Follow = true
 	o.Timestamps = true
-	var lostAt time.Time // when the last connection ended; zero: there was none yet
-	for isFirst := true; ; isFirst = false {
+
+	var lostAt time.Time // when the last connection closed, if there was one
+	for first := true; ; first = false {
 		opened, err := c.streamLogs(ctx, ref, o, out)
 		if opened {
 			lostAt = time.Now()
 		}
+		if model.CodeOf(err) != model.CodeUnavailable {
+			return err
+		}
 
-		wasNeverConnected := isFirst && !opened
-		overdue := wasNeverConnected || time.Since(lostAt) > reconnectTime
-		final := model.CodeOf(err) != model.CodeUnavailable || overdue && (o.ShouldRetry == nil || !o.ShouldRetry(err))
-		if final || !retry.Sleep(ctx, reconnectPause, nil) {
+		neverConnected := first && !opened
+		if neverConnected || time.Since(lostAt) > reconnectTime {
+			if o.ShouldRetry == nil || !o.ShouldRetry(err) {
+				return err
+			}
+		}
+		if !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}
 
@@ -91,10 +98,11 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			continue
 		}
 
-		end := bytes.IndexByte(rest, '\n') + 1
-		l.inLine = end == 0
-		if l.inLine {
-			end = len(rest)
+		// Take the rest of the line, or as much of it as has arrived.
+		end := len(rest)
+		if i := bytes.IndexByte(rest, '\n'); i >= 0 {
+			end = i + 1
+			l.inLine = false
 		}
 
 		repeated := l.repeatedBytes()
@@ -104,7 +112,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 
 		// Write only the part that an earlier connection didn't deliver.
 		l.at.bytes += end
-		if newBytes := min(end, l.at.bytes-repeated); newBytes > 0 {
+		newBytes := min(end, l.at.bytes-repeated)
+		if newBytes > 0 {
 			out.Write(rest[end-newBytes : end])
 			l.resume = logPosition{}
 		}
@@ -119,9 +128,9 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 
 // beginLine moves to the next line, once its whole timestamp is in l.prefix.
 func (l *resumableLog) beginLine() {
-	at := string(l.prefix[:logTimeWidth-1])
-	if at != l.at.time {
-		l.at = logPosition{time: at}
+	timestamp := string(l.prefix[:logTimeWidth-1])
+	if timestamp != l.at.time {
+		l.at = logPosition{time: timestamp}
 	}
 
 	l.at.line++

@@ -21,7 +21,9 @@ type ImportOptions struct {
 
 // ImportImage streams an OCI archive to a node and returns the imported images. progress, if not
 // nil, is called with the number of bytes sent. The request is never retried.
-func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOptions, progress func(sent int64)) ([]model.NodeImage, error) {
+func (c *Client) ImportImage(
+	ctx context.Context, archive io.Reader, o ImportOptions, progress func(sent int64),
+) ([]model.NodeImage, error) {
 	if progress != nil {
 		archive = &progressReader{Reader: archive, progress: progress}
 	}
@@ -82,14 +84,16 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 
 // PullImage pulls an image to nodes. each, if not nil, is called with every node's progress and result.
 // The errors of all nodes are joined. The image is returned as long as one node has it.
-func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent)) (image *model.NodeImage, err error) {
+func (c *Client) PullImage(
+	ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent),
+) (image *model.NodeImage, err error) {
 	var errs []error
-	err = requestLines(ctx, c, request{
-		method: http.MethodPost,
-		path:   "/images/pull",
-		body:   p,
-	}, func(e model.NodePullEvent) bool {
-		if image = cmp.Or(image, e.Image); e.Error != nil {
+	r := request{method: http.MethodPost, path: "/images/pull", body: p}
+	err = requestLines(ctx, c, r, func(e model.NodePullEvent) bool {
+		if image == nil {
+			image = e.Image
+		}
+		if e.Error != nil {
 			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
 		}
 		if each != nil {

@@ -122,6 +122,9 @@ func (c *Client) InstanceAccess(ctx context.Context, ref string) (*model.Instanc
 
 // InstanceAddresses is like InstanceAccess, but returns only the names of the secrets, so the request isn't audited.
 func (c *Client) InstanceAddresses(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
-	return requestObject[model.InstanceEndpoints](ctx, c,
-		request{method: http.MethodGet, path: path("instances", ref, "access"), query: params{"hide_secrets": true}})
+	return requestObject[model.InstanceEndpoints](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", ref, "access"),
+		query:  params{"hide_secrets": true},
+	})
 }

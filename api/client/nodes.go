@@ -11,12 +11,14 @@ import (
 
 // DrainNode drains a node: no new runs are placed there, and the current runs are stopped after
 // timeout. If moveVolumes is set, all its volumes move to other nodes.
-func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duration, movesVolumes bool) (*model.Node, error) {
+func (c *Client) DrainNode(
+	ctx context.Context, ref string, timeout time.Duration, moveVolumes bool,
+) (*model.Node, error) {
 	seconds := int64(timeout.Seconds())
 	return requestObject[model.Node](ctx, c, request{
 		method: http.MethodPost,
 		path:   path("nodes", ref, "drain"),
-		body:   model.DrainNodeRequest{DeadlineSeconds: &seconds, Volumes: movesVolumes},
+		body:   model.DrainNodeRequest{DeadlineSeconds: &seconds, Volumes: moveVolumes},
 	})
 }
 
@@ -46,27 +48,33 @@ func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) e
 
 // WaitDrained waits until a drained node has no runs. progress, if not nil, is called with each
 // state. The error has CodeUnavailable after the timeout, and CodeConflict if the drain was
-// cancelled.
-func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Duration, progress func(*model.Node)) (*model.Node, error) {
+// canceled.
+func (c *Client) WaitDrained(
+	ctx context.Context, ref string, timeout time.Duration, progress func(*model.Node),
+) (*model.Node, error) {
 	deadline := time.Now().Add(timeout)
-	for poll := time.Duration(0); ; poll = maxPoll { // the first request returns the current state
-		query := params{"timeout": max(min(time.Until(deadline), poll), 0).String()}
-		n, err := requestObject[model.Node](ctx, c, request{
+	var poll time.Duration // the first request doesn't wait, so it returns the current state
+	for {
+		node, err := requestObject[model.Node](ctx, c, request{
 			method: http.MethodGet,
 			path:   path("nodes", ref, "wait"),
-			query:  query,
+			query:  params{"timeout": pollTimeout(poll, deadline)},
 		})
-
-		if err != nil || len(n.Runs) == 0 {
-			return n, err
+		if err != nil {
+			return nil, err
+		}
+		if len(node.Runs) == 0 {
+			return node, nil
 		}
 
 		if progress != nil {
-			progress(n)
+			progress(node)
 		}
 		if time.Until(deadline) <= 0 {
-			return n, model.Errorf(model.CodeUnavailable, "node %s still has active runs after %s: %s", n.Name, words.Duration(timeout), n.RunsMessage)
+			return node, model.Errorf(model.CodeUnavailable, "node %s still has active runs after %s: %s",
+				node.Name, words.Duration(timeout), node.RunsMessage)
 		}
+		poll = maxPoll
 	}
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -72,23 +71,26 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 	}
 	defer res.Body.Close()
 
-	answer := new(T)
+	object := new(T)
 	if res.StatusCode == http.StatusNoContent {
-		return answer, nil
+		return object, nil
 	}
 
-	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
+	decoder := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes))
+	if err := decoder.Decode(object); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return nil, model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
+			return nil, model.Errorf(model.CodeConflict,
+				"unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
 				Advise("Install the client version that matches berthd. To see both versions: `berth version`")
 		}
 		return nil, fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
 	}
 
-	if reader, ok := any(answer).(interface{ readHeader(http.Header) }); ok {
-		reader.readHeader(res.Header)
+	// A Page takes its total from the response headers.
+	if page, ok := any(object).(interface{ readHeader(http.Header) }); ok {
+		page.readHeader(res.Header)
 	}
-	return answer, nil
+	return object, nil
 }
 
 // requestLines sends a request whose response contains one JSON object per line. It passes each object to handle,
@@ -100,14 +102,18 @@ func requestLines[T any](ctx context.Context, c *Client, r request, handle func(
 	}
 	defer res.Body.Close()
 
-	for lines := json.NewDecoder(res.Body); ; {
+	decoder := json.NewDecoder(res.Body)
+	for {
 		var line T
-		switch err := lines.Decode(&line); {
-		case errors.Is(err, io.EOF):
+		err := decoder.Decode(&line)
+		if errors.Is(err, io.EOF) {
 			return stream.EndError(res)
-		case err != nil:
+		}
+		if err != nil {
 			return c.interruptedError(ctx, fmt.Errorf("%w: %w", stream.ErrBroken, err))
-		case !handle(line):
+		}
+
+		if !handle(line) {
 			return nil
 		}
 	}
@@ -116,10 +122,11 @@ func requestLines[T any](ctx context.Context, c *Client, r request, handle func(
 // do sends a request and ignores the body of the response.
 func (c *Client) do(ctx context.Context, r request) error {
 	res, err := c.send(ctx, r)
-	if err == nil {
-		res.Body.Close()
+	if err != nil {
+		return err
 	}
-	return err
+	res.Body.Close()
+	return nil
 }
 
 // send sends a request, and retries it while the cluster has no leader. It returns only successful responses, and
@@ -137,17 +144,22 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 			return nil, err
 		}
 
-		if res.StatusCode < 300 {
-			if text := res.Header.Get(model.NoticeHeader); text != "" && c.OnNotice != nil {
-				c.OnNotice(text)
+		if res.StatusCode < http.StatusMultipleChoices {
+			notice := res.Header.Get(model.NoticeHeader)
+			if notice != "" && c.OnNotice != nil {
+				c.OnNotice(notice)
 			}
 			return res, nil
 		}
 
-		pause, again := retryAfter(res)
+		pause, retryable := retryAfter(res)
 		err = decodeProblem(res)
 		res.Body.Close()
-		if !again || r.stream != nil || attempt == maxAttempts || !retry.Sleep(ctx, pause, nil) {
+
+		if !retryable || r.stream != nil || attempt == maxAttempts {
+			return nil, err
+		}
+		if !retry.Sleep(ctx, pause, nil) {
 			return nil, err
 		}
 	}
@@ -165,7 +177,10 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	}
 
 	scope, _ := ctx.Value(scopeKey{}).(string)
-	if scope = cmp.Or(scope, c.options.Scope); scope != "" {
+	if scope == "" {
+		scope = c.options.Scope
+	}
+	if scope != "" {
 		h.Set(model.ScopeHeader, scope)
 	}
 
@@ -202,8 +217,8 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 	if err != nil {
 		return nil, fmt.Errorf("request to %s: %w", c.options.displayAddress(), err)
 	}
-
 	req.Header = header
+
 	do := c.http.Do
 	if r.stream != nil || r.isDownload {
 		do = c.transfer
@@ -218,8 +233,12 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 
 // retryAfter returns how long to wait before retrying a failed request, and whether a retry might succeed.
 func retryAfter(res *http.Response) (time.Duration, bool) {
+	if res.StatusCode != http.StatusServiceUnavailable && res.StatusCode != http.StatusTooManyRequests {
+		return 0, false
+	}
+
 	seconds, err := strconv.Atoi(res.Header.Get("Retry-After"))
-	if res.StatusCode != http.StatusServiceUnavailable && res.StatusCode != http.StatusTooManyRequests || err != nil {
+	if err != nil {
 		return 0, false
 	}
 	return min(time.Duration(seconds)*time.Second, maxRetryPause), true
@@ -242,11 +261,12 @@ func (c *Client) copyBody(ctx context.Context, res *http.Response, w io.Writer) 
 
 // interruptedError explains a broken connection during a streamed response. It returns other errors unchanged.
 func (c *Client) interruptedError(ctx context.Context, err error) error {
-	switch {
-	case !errors.Is(err, stream.ErrBroken):
+	if !errors.Is(err, stream.ErrBroken) {
 		return err
-	case ctx.Err() != nil:
+	}
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeUnavailable, "request to berthd at %s was interrupted: %v", c.options.displayAddress(), err)
+	return model.Errorf(model.CodeUnavailable,
+		"request to berthd at %s was interrupted: %v", c.options.displayAddress(), err)
 }

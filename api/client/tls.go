@@ -42,8 +42,10 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 		}
 
 		config.InsecureSkipVerify = true // VerifyConnection verifies the certificate instead
-		// Use the requested name: s.ServerName is empty for an IP address.
-		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyPinned(s.PeerCertificates, o.CAHash, u.Hostname()) }
+		config.VerifyConnection = func(s tls.ConnectionState) error {
+			// Use the hostname from the address, because s.ServerName is empty for an IP address.
+			return verifyPinned(s.PeerCertificates, o.CAHash, u.Hostname())
+		}
 	}
 	return config, nil
 }
@@ -53,23 +55,24 @@ var errAuthorityChanged = errors.New("signed by a different CA than expected")
 
 // verifyPinned verifies that the first certificate in chain was signed by the CA with the given hash.
 // The certificate must also be valid for name, unless it identifies one of a cluster's servers.
-func verifyPinned(shown []*x509.Certificate, hash, name string) error {
-	i := slices.IndexFunc(shown, func(c *x509.Certificate) bool { return certificateHash(c) == strings.ToLower(hash) })
-	if i < 0 {
+func verifyPinned(chain []*x509.Certificate, hash, name string) error {
+	ca := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return certificateHash(c) == strings.ToLower(hash) })
+	if ca < 0 {
 		return errAuthorityChanged
 	}
 
 	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), DNSName: name}
-	options.Roots.AddCert(shown[i])
-	for _, c := range shown[1:] {
+	options.Roots.AddCert(chain[ca])
+	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
 	}
 
-	if isServerCertificate(shown[0]) {
+	leaf := chain[0]
+	if isServerCertificate(leaf) {
 		options.DNSName = ""
 	}
-	if _, err := shown[0].Verify(options); err != nil {
-		return &tls.CertificateVerificationError{UnverifiedCertificates: shown, Err: err}
+	if _, err := leaf.Verify(options); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
 	}
 	return nil
 }
@@ -97,9 +100,11 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	if err != nil {
 		return "", err
 	}
-
 	config.ServerName = u.Hostname()
-	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
+
+	dialer := &tls.Dialer{Config: config}
+	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
+	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err == nil {
 		return "", conn.Close()
 	}
@@ -107,9 +112,12 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	// A server that uses the cluster's own CA presents two certificates: its own and the CA's.
 	var unverified *tls.CertificateVerificationError
 	if errors.As(err, &unverified) && o.CAFile == "" && o.CAHash == "" {
-		shown := unverified.UnverifiedCertificates
-		if own := shown[len(shown)-1]; len(shown) == 2 && isServerCertificate(shown[0]) && verifyPinned(shown, certificateHash(own), "") == nil {
-			return certificateHash(own), nil
+		chain := unverified.UnverifiedCertificates
+		if len(chain) == 2 && isServerCertificate(chain[0]) {
+			caHash := certificateHash(chain[1])
+			if verifyPinned(chain, caHash, "") == nil {
+				return caHash, nil
+			}
 		}
 	}
 	return "", (&Client{options: o}).connectionError(ctx, err)

@@ -34,14 +34,17 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 	lifetime, abort := context.WithCancel(context.WithoutCancel(r.Context()))
 	conn, err := dialer.Dial(r.Context(), lifetime)
 	if err != nil {
-		if abort(); errors.Is(err, resume.ErrRefused) {
-			return c.http.Do(r)
+		abort()
+		if errors.Is(err, resume.ErrRefused) {
+			return c.http.Do(r) // fall back to an ordinary connection
 		}
 		return nil, err
 	}
 
 	finish := func() {
-		defer time.AfterFunc(closeTimeout, abort).Stop()
+		timer := time.AfterFunc(closeTimeout, abort)
+		defer timer.Stop()
+
 		_ = conn.Close() // never fails
 		<-conn.Done()
 	}

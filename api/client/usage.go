@@ -57,7 +57,8 @@ func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.Ledge
 	q.By = nil
 	return func(yield func(model.LedgerEntry, error) bool) {
 		r := request{method: http.MethodGet, path: "/ledger", query: q.params()}
-		if err := requestLines(ctx, c, r, func(e model.LedgerEntry) bool { return yield(e, nil) }); err != nil {
+		err := requestLines(ctx, c, r, func(e model.LedgerEntry) bool { return yield(e, nil) })
+		if err != nil {
 			yield(model.LedgerEntry{}, err)
 		}
 	}

@@ -46,9 +46,14 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 		return v, nil
 	}
 
-	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Incoming == nil || !x.Incoming.Since.Equal(v.Incoming.Since) })
-	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Incoming.Node; !hasFailed {
-		return last, err
+	last, err := c.Volumes.poll(ctx, v.ID, progress, func(current *model.Volume) bool {
+		return current.Incoming == nil || !current.Incoming.Since.Equal(v.Incoming.Since)
+	})
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return nil, err
+	}
+	if err == nil && last.Node == v.Incoming.Node {
+		return last, nil
 	}
 
 	// Look for the cause in the events, because a failed restore leaves no volume to record it on.
@@ -64,9 +69,12 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 
 // WaitForBackup waits until a backup is complete. The error has CodeConflict if the backup has failed.
 func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.Backup, error) {
-	last, err := c.Backups.poll(ctx, open.ID, nil, func(x *model.Backup) bool { return x.Phase != model.BackupOpen })
-	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
-		return last, err
+	last, err := c.Backups.poll(ctx, open.ID, nil, func(b *model.Backup) bool { return b.Phase != model.BackupOpen })
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return nil, err
+	}
+	if err == nil && last.IsUsable() {
+		return last, nil
 	}
 
 	// The backup is gone or unusable. If it failed, the cause is recorded on the volume.
@@ -86,25 +94,39 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 // The returned node lists the volumes that are stuck there.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
 	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
-		return !n.DrainsVolumes || n.BackupsLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
+		if !n.DrainsVolumes {
+			return true
+		}
+		moving := slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
+		return n.BackupsLeft == 0 && !moving
 	})
-	if err == nil && !n.DrainsVolumes {
-		err = model.Errorf(model.CodeConflict, "drain of node %s was canceled, so its volumes won't be moved", n.Name)
+	if err != nil {
+		return nil, err
 	}
-	return n, err
+
+	if !n.DrainsVolumes {
+		return n, model.Errorf(model.CodeConflict,
+			"drain of node %s was canceled, so its volumes won't be moved", n.Name)
+	}
+	return n, nil
 }
 
 // poll fetches an object repeatedly until isDone returns true. Like Wait, it survives a restart of the daemon.
 func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
-	answered := time.Now()
-	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, pullPollInterval) {
+	lastResponse := time.Now()
+	pause := 10 * time.Millisecond
+	for {
 		object, err := c.Get(ctx, ref)
 		switch {
-		case model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime:
-		case err != nil || isDone(object):
-			return object, err
+		case model.CodeOf(err) == model.CodeUnavailable && time.Since(lastResponse) < reconnectTime:
+			// The daemon may be restarting, so try again.
+		case err != nil:
+			return nil, err
+		case isDone(object):
+			return object, nil
 		default:
-			if answered = time.Now(); progress != nil {
+			lastResponse = time.Now()
+			if progress != nil {
 				progress(object)
 			}
 		}
@@ -112,5 +134,6 @@ func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), 
 		if !retry.Sleep(ctx, pause, nil) {
 			return nil, ctx.Err()
 		}
+		pause = min(pause*3/2, pullPollInterval)
 	}
 }

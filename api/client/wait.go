@@ -25,21 +25,29 @@ func pollTime(inst *model.Instance) time.Duration {
 	return maxPoll
 }
 
-// Wait waits until an instance is "running", "stopped" or "deleted". progress, if not nil, is
-// called with each earlier state. If the connection breaks after the first answer, Wait tries for up to reconnectTime
-// to continue.
+// pollTimeout returns the timeout parameter for a long-polling request: poll, shortened to end by the deadline.
+func pollTimeout(poll time.Duration, deadline time.Time) string {
+	remaining := max(time.Until(deadline), 0)
+	return min(poll, remaining).String()
+}
+
+// Wait waits until an instance is "running", "stopped" or "deleted". progress, if not nil, is called with each
+// intermediate state. If the connection breaks after the first response, Wait tries to reconnect for up to
+// reconnectTime.
 //
-// Errors: CodeConflict if the instance has failed or can't reach the phase; CodeUnavailable after
-// the timeout; the context's error after the end of ctx. If the phase is "deleted", a missing
-// instance is a success; the result is then the last state seen, or nil.
-func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Duration, progress func(*model.Instance)) (*model.Instance, error) {
+// The error has CodeConflict if the instance has failed or can't reach the phase, and CodeUnavailable if the timeout
+// expires. If ctx is done, Wait returns its error. When waiting for "deleted", a missing instance counts as success,
+// and the result is the last state seen, or nil.
+func (c *Client) Wait(
+	ctx context.Context, ref, phase string, timeout time.Duration, progress func(*model.Instance),
+) (*model.Instance, error) {
 	deadline := time.Now().Add(timeout)
 	var last *model.Instance
-	var answered time.Time // time of the last answer
+	var lastResponse time.Time
 	for {
 		query := params{"phase": phase, "timeout": "0s"} // the first request returns the current state
 		if last != nil {
-			query["timeout"] = max(min(time.Until(deadline), pollTime(last)), 0).String()
+			query["timeout"] = pollTimeout(pollTime(last), deadline)
 			query["after"] = last.ModifyIndex
 		}
 
@@ -52,27 +60,30 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 			return last, nil
 		}
 
-		mayReconnect := model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0
-		if mayReconnect && retry.Sleep(ctx, reconnectPause, nil) {
+		brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(lastResponse) < reconnectTime
+		canReconnect := brieflyDown && time.Until(deadline) > 0
+		if canReconnect && retry.Sleep(ctx, reconnectPause, nil) {
 			continue
 		}
 		if err != nil {
 			return last, err
 		}
 
-		answered = time.Now()
+		lastResponse = time.Now()
 		if hasReached(inst, phase) {
 			return inst, nil
 		}
 
-		if progress != nil && (last == nil || inst.ModifyIndex != last.ModifyIndex || inst.Message != last.Message) {
+		changed := last == nil || inst.ModifyIndex != last.ModifyIndex || inst.Message != last.Message
+		if progress != nil && changed {
 			progress(inst)
 		}
 
 		last = inst
 		ref = inst.ID
 		if time.Until(deadline) <= 0 {
-			return inst, model.Errorf(model.CodeUnavailable, "timed out after %[3]s waiting for %[1]s to be %[2]s: it %[4]s",
+			return inst, model.Errorf(model.CodeUnavailable,
+				"timed out after %[3]s waiting for %[1]s to be %[2]s: it %[4]s",
 				inst.Name, phase, words.Duration(timeout), inst.DescribeStatus(inst.LatestRun))
 		}
 	}
