@@ -47,6 +47,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST "+keysPath, "create-api-key", "Create a workspace API key. The key is only returned in this response", createKey)
 	api.AddRoute(r, "GET "+keysPath, "list-api-keys", "List workspace and admin API keys, including expired and revoked ones", listKeys)
 	api.AddRoute(r, "POST "+keysPath+"/{id}/revoke", "revoke-api-key", "Revoke an API key", revokeKey)
+
 	api.AddRoute(r, "GET "+basePath+"/admin/usage", "list-usage", "Get usage by hour or day", listUsage)
 	api.AddRoute(r, "GET "+basePath+"/auth/me", "get-caller", "Get the authenticated caller", getCaller)
 	api.AddRoute(r, "GET "+basePath+"/cli/version", "get-cli-version", "Check whether a Boltz CLI version is supported. All versions are supported", getVersion)
@@ -56,11 +57,11 @@ func register(r *api.Router) {
 type Error struct {
 	Code    string            `json:"code"`
 	Message string            `json:"message"`
-	Details map[string]string `json:"details,omitempty"` // path of a field → broken rule
+	Details map[string]string `json:"details,omitempty"` // validation errors, keyed by field path
 }
 
-// errorCodes are the codes of Boltz's API by HTTP status. All other client errors are
-// bad_request, all other server errors are internal_error.
+// errorCodes maps HTTP statuses to Boltz's error codes. Any other client error is bad_request, and any other server
+// error is internal_error.
 var errorCodes = map[int]string{
 	http.StatusUnauthorized:       "unauthorized",
 	http.StatusForbidden:          "forbidden",
@@ -81,8 +82,8 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	}
 
 	if p.Status == http.StatusConflict {
-		// Boltz's clients retry after a conflict, as if another request held a lock. No
-		// conflict of berth ends by itself.
+		// Boltz's clients retry after a conflict, assuming that another request held a lock.
+		// In berth, a conflict never resolves on its own.
 		r.Header = http.Header{"X-Should-Retry": {"false"}}
 	}
 	return r

@@ -8,9 +8,8 @@ import (
 	"berth/model"
 )
 
-// Caller describes the credentials of a request. This package imitates the API of the product Boltz, in which callers
-// belong to organizations. Here the cluster is the only organization. An API key has the first group of optional fields,
-// a user has the second group.
+// Caller describes a request's credentials. In Boltz, callers belong to organizations; here the cluster is the only
+// organization. The first group of optional fields is set for an API key, and the second for a user.
 type Caller struct {
 	Type     string `json:"principal_type" enum:"api_key,user"`
 	Selected string `json:"selected_organization_id" doc:"cluster ID"`
@@ -34,8 +33,8 @@ type Membership struct {
 	Role             string `json:"compute_role" enum:"admin,member"`
 }
 
-// getCaller returns a Caller of type api_key for the key of one workspace or of a cluster admin. All other callers have
-// the type user, also users with a key for all their workspaces.
+// getCaller reports a workspace key or a cluster admin key as type api_key. Every other caller is reported as type
+// user, including a user whose key covers all their workspaces.
 func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
 	cluster := v.Cluster()
 	caller := v.Caller
@@ -50,7 +49,6 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 			OrganizationName: cluster.Name,
 			Workspace:        model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)},
 		}
-
 		if k.ReadOnly {
 			out.Mode = "test"
 		}
@@ -77,7 +75,7 @@ type versionInput struct {
 	Platform string `query:"platform"`
 }
 
-// Version tells Boltz's command line whether the server accepts its version. berth accepts all versions.
+// Version tells the Boltz CLI whether the server accepts its version. berth accepts all versions.
 type Version struct {
 	Latest          string            `json:"latest"`
 	Minimum         string            `json:"minimum_supported"`

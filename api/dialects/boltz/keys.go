@@ -47,8 +47,7 @@ type listKeysInput struct {
 	Workspace string `query:"workspace_id" doc:"filter by workspace ID"`
 }
 
-// isBoltzKey reports whether Boltz's API knows keys of this kind: keys of one workspace and keys of
-// cluster admins.
+// isBoltzKey reports whether k is one of the two kinds that exist in Boltz's API: a workspace key or an admin key.
 func isBoltzKey(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Kind == model.KeyAdmin }
 
 func keyOf(v *api.View, k *model.Key) *Key {
@@ -68,7 +67,7 @@ func keyOf(v *api.View, k *model.Key) *Key {
 	}
 }
 
-// createKey creates a service key, since keys of Boltz belong to a workspace and not to a person.
+// createKey creates a service key, because Boltz's keys belong to a workspace rather than a person.
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Response[*IssuedKey], error) {
 	b := &in.Body
 	request := &model.CreateKeyRequest{
@@ -79,7 +78,6 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Respo
 		AllowedIPs: b.AllowedIPs,
 		ReadOnly:   b.Mode == "test",
 	}
-
 	if b.Days != nil {
 		request.TTLSeconds = *b.Days * int64(24*time.Hour/time.Second)
 	}
@@ -112,6 +110,7 @@ func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[
 	if k := v.Key(id); k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
 		return nil, model.Errorf(model.CodeNotFound, "API key %.40q not found among workspace and admin keys", id)
 	}
+
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {
 		return nil, err
 	}

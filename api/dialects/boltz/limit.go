@@ -12,12 +12,10 @@ import (
 	"berth/state"
 )
 
-// The product Boltz, whose API this package imitates, allows higher spending limits than berth can count
-// (model.MaxMoney). Such an amount becomes the workspace's nominal limit: berth stores and returns it, but doesn't
-// enforce it.
+// Boltz allows spending limits above the largest amount that berth tracks (model.MaxMoney). Such a limit becomes the
+// workspace's nominal limit, which berth stores and returns, but doesn't enforce.
 
-// Money is an amount in thousandths of a USD. The state counts in millionths; amounts
-// are rounded up.
+// Money is an amount in thousandths of a US dollar. berth counts in millionths, so amounts are rounded up.
 type Money struct {
 	Amount   int64  `json:"amount" required:"true" minimum:"0" maximum:"9007199254740991"`
 	Currency string `json:"currency" required:"true" enum:"MILLI_USD"`
@@ -26,11 +24,13 @@ type Money struct {
 const (
 	currency      = "MILLI_USD"
 	microPerMilli = 1000
-	// unlimited is the amount that means "count the spending, but never block". Boltz stores each amount above unlimited/2
-	// as unlimited.
+
+	// unlimited is the amount that means "count the spending, but never block". Boltz treats any amount above
+	// unlimited/2 as unlimited.
 	unlimited = 1<<53 - 1
 )
 
+// milliUSD converts millionths of a dollar to Money, rounding up.
 func milliUSD(micro int64) Money {
 	return Money{Amount: (micro + microPerMilli - 1) / microPerMilli, Currency: currency}
 }
@@ -41,7 +41,7 @@ type Limit struct {
 	Limit Money  `json:"limit" required:"true" doc:"spending limit; amounts above 9007199254740 are treated as unlimited, and amounts of 2^52 or more are returned as 2^53-1"`
 }
 
-// command returns the command that gives a workspace the limit.
+// command returns the command that applies the limit to a workspace.
 func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
 	c := &state.UpdateWorkspace{ID: workspaceID}
 	c.Limits.SpendingLimit.Set = true
@@ -56,7 +56,7 @@ func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
 	return c
 }
 
-// Spending is a limit and the amount that counts towards the limit.
+// Spending is a limit and the amount spent toward it.
 type Spending struct {
 	Type    string `json:"type" enum:"lifetime"`
 	Limit   Money  `json:"limit"`
@@ -88,8 +88,7 @@ func setLimit(ctx context.Context, v *api.View, w *model.Workspace, in *setLimit
 	return getLimit(ctx, v, w, nil)
 }
 
-// nullable describes an object that may be null. A plain reference to the object's schema can't
-// say so.
+// nullable provides the schema of a T that can be null, which a plain reference to T's schema can't express.
 type nullable[T any] struct{}
 
 // Schema implements huma.SchemaProvider.

@@ -19,7 +19,7 @@ type Page[T any] struct {
 
 type pageResponse[T any] struct{ Body Page[T] }
 
-// newPage returns one page of rows. The rows must be in the order of their ids.
+// newPage returns one page of rows, each converted with show. The rows must be sorted by ID.
 func newPage[R, T any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string, show func(R) T) *pageResponse[T] {
 	found, hasMore := rowsBetween(rows, cursor, idOf)
 	p := &pageResponse[T]{Page[T]{Data: []T{}, HasMore: hasMore}}
@@ -36,12 +36,11 @@ func newPage[R, T any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string, sh
 	return p
 }
 
-// rowsBetween returns the rows with ids between After and Before, at most Limit, and whether there are
-// more such rows. If only Before is set, the result has the last of these rows, otherwise the first.
+// rowsBetween returns up to Limit rows with IDs between After and Before, and reports whether there are more.
+// It returns the last such rows if only Before is set, and the first ones otherwise.
 //
-// Boltz's clients page backward with before_id and forward with after_id. The older package
-// boltz-compute-api always pages forward: if its first request has a before_id, each later request has
-// this before_id and an after_id.
+// Boltz's clients page backward with before_id and forward with after_id. The older boltz-compute-api package
+// always pages forward: if its first request has a before_id, it keeps sending that, along with an after_id.
 func rowsBetween[R any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string) (found []R, hasMore bool) {
 	backward := cursor.Before != "" && cursor.After == ""
 	for row := range rows {

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// Usage is the usage in one window of time.
+// Usage is the usage during one time window.
 type Usage struct {
 	Start     time.Time `json:"start_time"`
 	End       time.Time `json:"end_time"`
@@ -41,19 +41,19 @@ type usageResponse struct {
 	}
 }
 
-// window is a kind of time windows for which usage is summed. The windows begin at full hours or at
-// midnight UTC.
+// window describes the time windows over which usage is summed. Windows start on the hour, or at midnight UTC.
 type window struct {
-	dimension string // of model.UsageQuery
+	dimension string // what to group by in model.UsageQuery
 	size      time.Duration
-	maxDays   int // longest range of a request
+	maxDays   int // the longest range that a request can cover
 }
 
 var windows = map[string]window{"HOUR": {"hour", time.Hour, 31}, "DAY": {"day", 24 * time.Hour, 365}}
 
-// timeRange is the time from start to end. end itself isn't part of the range.
+// timeRange is the time from start up to, but not including, end.
 type timeRange struct{ start, end time.Time }
 
+// timeRange parses and validates the requested range.
 func (in *usageInput) timeRange() (r timeRange, err error) {
 	if r.start, err = time.Parse(time.RFC3339, in.StartingAt); err != nil || r.start.Unix() < 0 {
 		return r, model.InvalidField("starting_at", "invalid timestamp %.40q (must be 1970 or later and include a time zone, e.g. 2026-04-08T18:56:46Z)", in.StartingAt)
@@ -84,6 +84,7 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 		return nil, err
 	}
 
+	// berth doesn't track usage by application, so that filter matches nothing.
 	sums := map[string]*Usage{}
 	if len(in.Applications) == 0 {
 		if sums, err = in.sum(v, during); err != nil {
@@ -111,9 +112,9 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 	return out, nil
 }
 
-// sum returns the usage by window and, if the request says so, by workspace. The map keys have the form
-// START/WORKSPACE_ID, with an empty id if the usage isn't grouped by workspace. listUsage sorts by these keys and uses
-// them as page cursors.
+// sum totals the usage per window and, if requested, per workspace. The map keys have the form START/WORKSPACE_ID,
+// with an empty ID if the usage isn't grouped by workspace. listUsage sorts by these keys and uses them as page
+// cursors.
 func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, error) {
 	ids, err := in.workspaceIDs(v)
 	if err != nil {
@@ -161,8 +162,8 @@ func (u *Usage) add(row *model.UsageRow) {
 	u.Quantity = (u.ms + 999) / 1000
 }
 
-// workspaceIDs returns the requested workspaces that the caller may see. An empty id stands for all
-// workspaces, also deleted ones.
+// workspaceIDs returns the IDs of the requested workspaces that the caller can see. An empty ID stands for all
+// workspaces, including deleted ones.
 func (in *usageInput) workspaceIDs(v *api.View) (ids []string, err error) {
 	if len(in.Workspaces) == 0 {
 		// v.Chosen is set if the URL limits the request to one workspace.

@@ -43,8 +43,8 @@ type updateBoltzInput struct {
 	}
 }
 
-// maxRetentionDays is the limit in the API of the product Boltz, which this package imitates. It applies only to
-// requests. Answers have the true retention, which berth's own API may have made longer.
+// maxRetentionDays is the longest retention that Boltz's API allows. It applies only to requests. Responses show the
+// actual retention, which may have been set higher through the native API.
 const maxRetentionDays = 14
 
 var defaultRetention = model.Retention{Unit: model.RetentionDays, Value: 7}
@@ -73,6 +73,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*w
 	if err := checkRetention(b.Retention); err != nil {
 		return nil, err
 	}
+
 	create := &state.CreateWorkspace{Name: b.Name, Retention: cmp.Or(b.Retention, &defaultRetention)}
 	if b.SpendingLimit != nil {
 		create.With = b.SpendingLimit.command("")
@@ -133,12 +134,13 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageRespons
 	return newPage(rows, &cursor, func(w *model.Workspace) string { return w.ID }, workspaceOf), nil
 }
 
-// parseID accepts any UUID, in lower or upper case. The workspace needn't exist, because it may have been
-// deleted after the client got the id.
+// parseID accepts any UUID, in lowercase or uppercase. The workspace doesn't have to exist, because it may have been
+// deleted since the client got the ID.
 func parseID(field, text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
+
 	id, err := uuid.Parse(text)
 	if err != nil {
 		return "", model.InvalidField(field, "invalid workspace ID %.40q", text)

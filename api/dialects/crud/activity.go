@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// Activity is an event of a workspace in responses.
+// Activity is a workspace event as it appears in responses.
 type Activity struct {
 	ID         string          `json:"id"`
 	Workspace  string          `json:"workspace_id"`
@@ -25,7 +25,7 @@ type Activity struct {
 	CreatedAt  time.Time       `json:"created_at"`
 }
 
-// ActivityDetails describe an event for people.
+// ActivityDetails holds a human-readable description of an event.
 type ActivityDetails struct {
 	Message string `json:"message"`
 }

@@ -52,7 +52,7 @@ func register(r *api.Router) {
 	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "Get a project's run counts by status", api.WithTarget(projectStats))
 }
 
-// addRoute registers an operation with and without a slash at the end of its path.
+// addRoute registers an operation both with and without a trailing slash.
 func addRoute[I, O any](r *api.Router, pattern, id, summary string,
 	handle func(context.Context, *api.View, *I) (*O, error), options ...func(*huma.Operation)) {
 	withDetails := func(ctx context.Context, v *api.View, in *I) (*O, error) {
@@ -60,18 +60,19 @@ func addRoute[I, O any](r *api.Router, pattern, id, summary string,
 		return out, withInput(ctx, err)
 	}
 	api.AddRoute(r, pattern, id, summary, withDetails, append(options, describeErrors(r))...)
+
 	if !strings.HasSuffix(pattern, "/") {
 		hidden := func(op *huma.Operation) { op.Hidden = true }
 		api.AddRoute(r, pattern+"/{$}", id, summary, withDetails, append(options, hidden)...)
 	}
 }
 
-// WorkspaceTarget is the workspace in the path of a request.
+// WorkspaceTarget identifies the workspace in a request's path.
 type WorkspaceTarget struct {
 	Workspace string `path:"workspace_id"`
 }
 
-// Find returns the workspace. The error is the same for a missing workspace and for a workspace that the caller may not see.
+// Find returns the workspace. It returns the same error whether the workspace is missing or the caller can't see it.
 func (t WorkspaceTarget) Find(v *api.View) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(t.Workspace)
 	return w, asNotMember(err)
@@ -83,13 +84,14 @@ type Paging struct {
 	Offset int `query:"offset" minimum:"0" doc:"number of items to skip (default: 0)"`
 }
 
-// Resolve implements huma.Resolver and sets the default of the limit. PraisonAI documents the default 10,
-// and callers that send an offset rely on this page size. PraisonAI's own client sends neither a limit nor
-// an offset and shows only the first response, so the response to such a request is longer.
+// Resolve implements huma.Resolver by setting the default limit. PraisonAI documents a default of 10, and callers
+// that send an offset rely on that page size. PraisonAI's own client sends neither a limit nor an offset and shows
+// only the first page, so such requests get a longer page.
 func (p *Paging) Resolve(ctx huma.Context) []error {
 	if ctx.Query("limit") != "" {
 		return nil
 	}
+
 	p.Limit = 50
 	if ctx.Query("offset") != "" {
 		p.Limit = 10

@@ -27,8 +27,7 @@ type Invalid struct {
 	Detail []Issue `json:"detail"`
 }
 
-// Issue is one error in a request, in the form of FastAPI. This package imitates the API of PraisonAI, whose client
-// expects that form.
+// Issue is one validation error in FastAPI's format, which the PraisonAI client expects.
 type Issue struct {
 	Type  string   `json:"type" doc:"validation error type, e.g. missing"`
 	Loc   []string `json:"loc" doc:"error location: body or query, followed by the field"`
@@ -36,6 +35,7 @@ type Issue struct {
 	Input any      `json:"input"`
 }
 
+// describeErrors returns an option that adds the error responses to an operation's OpenAPI description.
 func describeErrors(r *api.Router) func(*huma.Operation) {
 	response := func(name string, schema *huma.Schema) *huma.Response {
 		return &huma.Response{Description: name, Content: map[string]*huma.MediaType{"application/json": {Schema: schema}}}
@@ -46,21 +46,23 @@ func describeErrors(r *api.Router) func(*huma.Operation) {
 	}
 }
 
-// workspaceField marks errors of asNotMember among all errors with CodeNotFound.
+// workspaceField is the field name that distinguishes asNotMember's errors from other CodeNotFound errors.
 const workspaceField = "workspace_id"
 
-// asNotMember marks an error with CodeNotFound, so that errorResponse sends 403 instead of 404: this API treats a
-// missing workspace like a workspace in which the caller isn't a member. Other errors and nil stay unchanged.
+// asNotMember marks a CodeNotFound error so that errorResponse sends 403 instead of 404, because this API treats a
+// missing workspace like one that the caller isn't a member of. It returns other errors, and nil, unchanged.
 func asNotMember(err error) error {
 	if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+
 	e := model.Errorf(model.CodeNotFound, "you aren't a member of a workspace with this ID")
 	e.Fields = map[string]string{workspaceField: e.Message}
 	return e
 }
 
-// withInput adds the invalid values from the request body to the errors of the state.
+// withInput adds the offending values from the request body to a validation error, as FastAPI does.
+// It returns other errors unchanged.
 func withInput(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*model.Error](err)
 	if !ok || e.Code != model.CodeInvalid {
@@ -69,6 +71,7 @@ func withInput(ctx context.Context, err error) error {
 
 	var body map[string]any
 	_ = json.Unmarshal(api.RequestOf(ctx).Body, &body) // huma has already parsed the body
+
 	p := api.ProblemOf(err)
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		name := field
@@ -104,9 +107,9 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	return &api.ErrorResponse{Status: http.StatusUnprocessableEntity, Body: body}
 }
 
-// rules translates messages of huma, berth's HTTP framework, to FastAPI's types and messages. huma 2.37 tells which rule
-// is broken only by the text of its messages; testdata/transcripts/crud.txt has each of them. Where msg ends in a space,
-// the rest of huma's message follows.
+// rules translates the validation messages of huma, berth's HTTP framework, to FastAPI's error types and messages.
+// huma 2.37 identifies the failed rule only in its message text; testdata/transcripts/crud.txt covers each one.
+// If msg ends in a space, the rest of huma's message is appended to it.
 var rules = []struct{ humaPrefix, kind, msg string }{
 	{validation.MsgExpectedString, "string_type", "Input should be a valid string"},
 	{validation.MsgExpectedObject, "dict_type", "Input should be a valid dictionary"},
@@ -117,6 +120,8 @@ var rules = []struct{ humaPrefix, kind, msg string }{
 	{"request body is required", "missing", "Field required"},
 }
 
+// issueOf converts one of huma's validation errors to FastAPI's format. malformed means that the request couldn't
+// be parsed.
 func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 	i := Issue{
 		Type:  "value_error",

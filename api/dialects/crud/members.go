@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// Member is a member of a workspace in responses.
+// Member is a workspace member as it appears in responses.
 type Member struct {
 	ID        string     `json:"id" doc:"membership ID; member URLs take the user ID, not this one"`
 	Workspace string     `json:"workspace_id"`
@@ -35,7 +35,7 @@ type addMemberInput struct {
 	}
 }
 
-// MemberTarget is the member in the path of a request.
+// MemberTarget identifies the member in a request's path.
 type MemberTarget struct {
 	WorkspaceTarget
 	User string `path:"user_id"`

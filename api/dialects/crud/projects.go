@@ -11,7 +11,7 @@ import (
 	"berth/state"
 )
 
-// Project is a project of a workspace in responses.
+// Project is a project as it appears in responses.
 type Project struct {
 	ID          string    `json:"id"`
 	Workspace   string    `json:"workspace_id"`
@@ -40,7 +40,7 @@ func projectOf(p *model.Project) Project {
 	}
 }
 
-// ProjectTarget is the project in the path of a request.
+// ProjectTarget identifies the project in a request's path.
 type ProjectTarget struct {
 	WorkspaceTarget
 	Project string `path:"project_id"`
@@ -126,6 +126,7 @@ func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *upd
 }
 
 func deleteProject(ctx context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*struct{}, error) {
+	// ProposeDeletion returns findErr, unless this request repeats a successful deletion.
 	p, findErr := native.FindProject(v, w, in.Project)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }

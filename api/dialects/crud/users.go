@@ -8,7 +8,7 @@ import (
 	"berth/api"
 )
 
-// User is a user in responses. berth knows only the names of users.
+// User is a user as it appears in responses. berth knows nothing about users but their names.
 type User struct {
 	ID        string    `json:"id" doc:"user ID, as shown in member lists"`
 	Name      string    `json:"name"`

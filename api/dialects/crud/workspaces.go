@@ -15,7 +15,7 @@ import (
 	"berth/state"
 )
 
-// Workspace is a workspace in responses.
+// Workspace is a workspace as it appears in responses.
 type Workspace struct {
 	ID          string    `json:"id"`
 	Name        string    `json:"name"`
@@ -101,7 +101,7 @@ func deleteWorkspace(ctx context.Context, v *api.View, in *WorkspaceTarget) (*st
 	return nil, asNotMember(v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, Idle: true} }))
 }
 
-// settings is a JSON object of the client. nil stands for an absent value and for null.
+// settings is an arbitrary JSON object supplied by the client. It's nil if the value was absent or null.
 type settings json.RawMessage
 
 // Schema implements huma.SchemaProvider.
@@ -109,7 +109,7 @@ func (settings) Schema(huma.Registry) *huma.Schema {
 	return &huma.Schema{Type: huma.TypeObject, AdditionalProperties: true, Nullable: true}
 }
 
-// UnmarshalJSON keeps the JSON text.
+// UnmarshalJSON stores the raw JSON.
 func (s *settings) UnmarshalJSON(text []byte) error {
 	*s = bytes.Clone(text)
 	if string(text) == "null" {

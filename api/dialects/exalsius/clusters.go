@@ -11,8 +11,8 @@ import (
 	"berth/state"
 )
 
-// The exalsius command line reads clusters, nodes and templates before it creates a workspace. Some fields
-// have different names in the versions of the API, so responses contain these fields under both names.
+// The exalsius CLI reads clusters, nodes and templates before it creates a workspace. Some fields were renamed
+// between API versions, so responses include them under both names.
 
 type clustersInput struct {
 	Status string `query:"cluster_status" doc:"filter by cluster status"`
@@ -22,7 +22,7 @@ type clusterInput struct {
 	ID string `path:"cluster_id"`
 }
 
-// Find fails if the path has another id than that of the cluster.
+// Find returns the cluster, or an error if the ID in the path isn't the cluster's.
 func (in clusterInput) Find(v *api.View) (*model.Cluster, error) {
 	if !isCluster(v, in.ID) {
 		return nil, noCluster(in.ID)
@@ -70,7 +70,7 @@ type clusterNodes struct {
 	}
 }
 
-// NodeResources is the free and the used hardware of a node.
+// NodeResources describes how much of a node's hardware is free, and how much is in use.
 type NodeResources struct {
 	NodeID    string   `json:"node_id" format:"uuid"`
 	NodeName  string   `json:"node_name"`
@@ -123,6 +123,7 @@ func listClusters(_ context.Context, v *api.View, in *clustersInput) (*clusters,
 	if c := clusterOf(v); in.Status == "" || strings.EqualFold(in.Status, c.Status) {
 		out.Body.Clusters = append(out.Body.Clusters, c)
 	}
+
 	out.Total = len(out.Body.Clusters)
 	out.Body.Total = out.Total
 	return out, nil

@@ -10,8 +10,7 @@ import (
 	"berth/model"
 )
 
-// New is the body of a request that creates a "workspace" of the product exalsius, which is an instance in berth. In this
-// file, "ours" in a doc tag marks a field that berth adds to the published API.
+// New is the body of a request to create an exalsius workspace, which is an instance in berth.
 type New struct {
 	Name          string   `json:"name" required:"true" doc:"DNS label (max 60 characters)"`
 	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`
@@ -56,12 +55,13 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	return idResponse(native.CreateInstance(ctx, v, in.Workspace, request))
 }
 
-// webAppsWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
-// such as Jupyter's token. Clients of exalsius connect directly to a port of the host, where berth checks no login.
+// webAppsWithLogin returns the ports to publish on the host: those of the template's web apps that check a secret
+// themselves, such as Jupyter's token. exalsius clients connect directly to a host port, bypassing berth's login.
 func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 	if t == nil {
-		return nil // CreateInstance refuses the request
+		return nil // CreateInstance will reject the request
 	}
+
 	for i := range t.Ports {
 		if t.HasSecretPath(&t.Ports[i]) {
 			ports = append(ports, model.Port{Name: t.Ports[i].Name, Publish: true})
@@ -70,7 +70,7 @@ func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 	return ports
 }
 
-// request converts the body to a request of the native API.
+// request converts the body to a native API request.
 func (b *New) request() (*model.CreateInstanceRequest, error) {
 	n := &model.CreateInstanceRequest{
 		Name:          b.Name,
@@ -119,8 +119,8 @@ func parseDeletionTime(text string) (time.Time, error) {
 	return model.ParseTime(field, text)
 }
 
-// variableText accepts several JSON types, since the published document doesn't say which
-// type a variable has.
+// variableText converts a template variable's value to a string. It accepts several JSON types, because the
+// exalsius specification doesn't say which type variables have.
 func variableText(name string, value any) (string, error) {
 	switch v := value.(type) {
 	case string:

@@ -80,7 +80,7 @@ type Problem struct {
 	} `json:"detail"`
 }
 
-// problemKinds has the last part of a problem's type by HTTP status.
+// problemKinds maps an HTTP status to the last segment of a problem's type.
 var problemKinds = map[int]string{
 	http.StatusNotFound:           "not-found",
 	http.StatusConflict:           "conflict",
@@ -89,8 +89,8 @@ var problemKinds = map[int]string{
 	http.StatusServiceUnavailable: "unavailable",
 }
 
-// errorResponse returns a Problem with a status that the API specification of exalsius lists for the operation: for
-// invalid values 422 in lists of nodes and requests for SSH keys, and 400 in all other operations.
+// errorResponse returns a Problem with a status that the exalsius specification allows for the operation.
+// Invalid values get 422 in the node list and SSH key operations, and 400 everywhere else.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
 	status := p.Status
 	kind := "bad-request"

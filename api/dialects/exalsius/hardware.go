@@ -21,6 +21,7 @@ type Hardware struct {
 	StorageGB *int32  `json:"storage_gb,omitempty" minimum:"0" maximum:"1048576"`
 }
 
+// request converts h to a native resource request.
 func (h *Hardware) request() model.ResourceRequest {
 	q := model.ResourceRequest{
 		GPUVendor:    h.GPUVendor,
@@ -37,7 +38,7 @@ func (h *Hardware) request() model.ResourceRequest {
 	return q
 }
 
-// multiply returns nil for nil.
+// multiply returns n times factor, or nil if n is nil.
 func multiply(n *int32, factor int64) *int64 {
 	if n == nil {
 		return nil
@@ -45,7 +46,7 @@ func multiply(n *int32, factor int64) *int64 {
 	return new(int64(*n) * factor)
 }
 
-// requestedHardware rounds up to whole cores and GB.
+// requestedHardware converts r to Hardware, rounding up to whole cores and GB.
 func requestedHardware(r model.Resources) Hardware {
 	h := Hardware{
 		GPUCount:  int32p(int64(r.GPUCount)),
@@ -85,7 +86,7 @@ func splitCapacity(used, total, unit int64) (occupied, available *int32) {
 	return int32p(divideUp(used, unit)), int32p(max(0, total-used) / unit)
 }
 
-// usableGPUs returns the working GPUs of a node: the free GPUs, and the GPUs that are in use or reserved.
+// usableGPUs returns a node's working GPUs, split into those that are free and those that are in use or reserved.
 func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	for d := range v.NodeDevices(n.ID) {
 		switch {
@@ -99,8 +100,8 @@ func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	return free, used
 }
 
-// gpuHardware describes GPUs. GPUType has all their types, separated by "|", because clients copy this text into the
-// request for a new instance (which exalsius calls a workspace). GPUMemory is the memory of the smallest GPU.
+// gpuHardware summarizes a set of GPUs. GPUType lists all their types, separated by "|", because clients copy it
+// into their request for a new instance. GPUMemory is the memory of the smallest GPU.
 func gpuHardware(devices []*gpu.Device) Hardware {
 	h := Hardware{GPUCount: int32p(int64(len(devices)))}
 	if len(devices) == 0 {

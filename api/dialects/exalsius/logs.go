@@ -15,8 +15,6 @@ import (
 	"berth/model"
 )
 
-// logsInput is a request for logs. "ours" in a doc tag marks a parameter that berth adds to the published API of the
-// product exalsius, which calls an instance a workspace.
 type logsInput struct {
 	Target
 	api.RawConnection
@@ -35,7 +33,8 @@ type Line struct {
 func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
 	run, err := native.FindRunWithLogs(v, inst)
 	if model.CodeOf(err) == model.CodeConflict {
-		err = model.Errorf(model.CodeNotFound, "%s", api.ProblemOf(err).Detail) // the published document has no 409 here
+		// The exalsius specification doesn't allow a 409 for this operation.
+		err = model.Errorf(model.CodeNotFound, "%s", api.ProblemOf(err).Detail)
 	}
 	if model.CodeOf(err) == model.CodeDenied {
 		err = withExalsiusTerms(err, inst.ID)
@@ -59,14 +58,14 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, ndjsonType, toLines)
 }
 
-// maxLine is the number of bytes after which a line without a newline is sent in parts.
+// maxLine is how many bytes of an unfinished line are buffered before they're sent as a line of their own.
 const maxLine = 64 << 10
 
-// lineWriter encodes each line, which begins with its time, as a JSON object. Close sends a last line without a newline.
+// lineWriter encodes each timestamped log line as a JSON object. Close flushes a final line that has no newline.
 type lineWriter struct {
 	to      *json.Encoder
 	line    Line         // the last line that was sent
-	partial bytes.Buffer // of a line whose end hasn't come yet
+	partial bytes.Buffer // the start of a line that's still waiting for its newline
 }
 
 func (l *lineWriter) Write(p []byte) (int, error) {
@@ -90,6 +89,7 @@ func (l *lineWriter) Close() error {
 	return l.send()
 }
 
+// send encodes the buffered line and empties the buffer.
 func (l *lineWriter) send() error {
 	l.line.Message = strings.TrimSuffix(l.partial.String(), "\r")
 	written, rest, _ := strings.Cut(l.line.Message, " ")

@@ -14,8 +14,8 @@ import (
 	"berth/model"
 )
 
-// Node is a node of berth in the API of the product exalsius. The specification of that API requires Username and SSHKey,
-// because exalsius logs in to its nodes. berth logs in to no node, so Username is empty and SSHKey is a UUID of zeros.
+// Node is a node as it appears in responses. The specification requires Username and SSHKey, because exalsius logs
+// in to its nodes. berth doesn't, so Username is empty and SSHKey is the nil UUID.
 type Node struct {
 	ID         string    `json:"id" format:"uuid"`
 	Type       string    `json:"node_type" doc:"always SELF_MANAGED"`
@@ -28,7 +28,7 @@ type Node struct {
 	Endpoint string      `json:"endpoint"`
 	Username string      `json:"username" doc:"always empty"`
 	SSHKey   string      `json:"ssh_key_id" format:"uuid" doc:"always the nil UUID"`
-	Hardware             // early versions of the API have these fields here
+	Hardware             // early API versions have these fields at the top level
 	Nested   Hardware    `json:"hardware"`
 	Software Software    `json:"software"`
 	System   System      `json:"system"`
@@ -70,12 +70,13 @@ func listNodes(_ context.Context, v *api.View, in *nodesInput) (*nodes, error) {
 		out.Body.Nodes = nodesOf(v)
 	}
 	in.sort(out.Body.Nodes)
+
 	out.Total = len(out.Body.Nodes)
 	out.Body.Total = out.Total
 	return out, nil
 }
 
-// sort puts the nodes into the requested order.
+// sort sorts the nodes in the requested order.
 func (in *nodesInput) sort(all []Node) {
 	switch in.SortField {
 	case "CREATED_AT":

@@ -14,9 +14,9 @@ import (
 	"berth/model"
 )
 
-// An "organization" of exalsius is a model.Workspace, and a "workspace" of exalsius is an instance.
+// An exalsius "organization" is a model.Workspace, and an exalsius "workspace" is an instance.
 
-// SSHKey is an SSH key of the caller.
+// SSHKey is one of the caller's SSH keys.
 type SSHKey struct {
 	ID    string `json:"id" format:"uuid"`
 	Name  string `json:"name"`
@@ -30,8 +30,8 @@ type sshKeys struct {
 	}
 }
 
-// newSSHKey is the body of a request that adds an SSH key. Clients send the private key, because exalsius
-// logs in to its nodes with the key. berth stores only the public key, which opens the caller's workspaces.
+// newSSHKey is the body of a request to add an SSH key. Clients send the private key, because exalsius uses it to
+// log in to its nodes. berth stores only the public key, which grants access to the caller's instances.
 type newSSHKey struct {
 	Name       string `json:"name" required:"true"`
 	PrivateKey string `json:"private_key_b64" required:"true" doc:"Base64-encoded private or public key; only the public key is stored"`
@@ -77,17 +77,19 @@ func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHK
 	if err != nil {
 		return nil, err
 	}
+
 	k, err := native.AddSSHKey(ctx, v, w, &model.AddSSHKeyRequest{Name: in.Body.Name, PublicKey: key})
 	if err != nil {
 		return nil, err
 	}
+
 	out := &addedSSHKey{}
 	out.Body.ID = k.ID
 	return out, nil
 }
 
-// publicKeyOf returns the public key of a private key in Base64, as a line of authorized_keys. A public
-// key is returned as it is. The errors don't contain the key.
+// publicKeyOf takes a Base64-encoded private key and returns its public key in authorized_keys format.
+// A public key is only decoded. Errors never include the key.
 func publicKeyOf(encoded string) (string, error) {
 	text, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(encoded), ""))
 	if err != nil {
@@ -114,8 +116,8 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 		return nil, err
 	}
 
-	// If no organization has the key, the deletion is still sent, to the first organization: the request may repeat a
-	// successful deletion, and must then get the same answer.
+	// If no organization has the key, still send the deletion to the first one. The request may be a retry of a
+	// successful deletion, which must get the same response.
 	at := max(0, slices.IndexFunc(organizations, func(w *model.Workspace) bool {
 		return slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == model.CanonicalID(in.ID) })
 	}))

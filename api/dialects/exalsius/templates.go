@@ -14,17 +14,17 @@ type Template struct {
 	Variables   map[string]any `json:"variables" required:"false" doc:"template variables (strings, numbers or booleans)"`
 }
 
-// alias is a second name of a built-in template, with other names for its variables. The exalsius command
-// line requires these names.
+// alias presents a built-in template under the template and variable names that the exalsius CLI requires.
 type alias struct {
-	template  string            // name in berth
-	variables map[string]string // name in the alias → name in the template
-	// unsupported has the variables that the template lacks, each with the error message for a value that
-	// isn't empty.
+	template  string            // the template's name in berth
+	variables map[string]string // maps the alias's variable names to the template's
+
+	// unsupported holds the variables that the template lacks, each with the error message to return if a request
+	// sets it to a non-empty value.
 	unsupported map[string]string
 }
 
-// aliases has the aliases by name. If the cluster has a template with the same name, that template is used.
+// aliases is keyed by name. If the cluster has a real template with the same name, it takes precedence.
 var aliases = map[string]alias{
 	"jupyter-notebook-template": {template: "jupyter-notebook", variables: map[string]string{"notebookPassword": "token"}},
 	"vscode-devcontainer-template": {template: "ssh-dev", variables: map[string]string{"sshPublicKey": "public_key"},
@@ -64,7 +64,7 @@ func templateOf(t *model.Template) Template {
 	return out
 }
 
-// rename returns a template with the given name and with the variables of the alias.
+// rename returns t under the given name, with the alias's variable names.
 func (a alias) rename(name string, t Template) Template {
 	t.Name = name
 	for shown, variable := range a.variables {
@@ -77,7 +77,7 @@ func (a alias) rename(name string, t Template) Template {
 	return t
 }
 
-// resolveAlias replaces an alias in a request, and the names of its variables, by the names in berth.
+// resolveAlias translates an alias in a request, along with its variable names, to the names that berth uses.
 func resolveAlias(v *api.View, choice *model.TemplateChoice) error {
 	a, ok := aliases[choice.Name]
 	if !ok || v.Template(choice.Name) != nil {

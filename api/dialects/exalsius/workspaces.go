@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// exalsius is another product, whose API this package offers. Its words differ from those of berth: its "workspace" is a
-// model.Instance, and its "organization" is a model.Workspace.
+// exalsius and berth use different terms: an exalsius "workspace" is a model.Instance, and an exalsius
+// "organization" is a model.Workspace.
 
 type listInput struct {
 	Caller
@@ -27,13 +27,13 @@ type getInput struct {
 	Target
 }
 
-// Target is the exalsius workspace (in berth: an instance) in the path of a request. Unlike in the native API, only the
-// id is accepted, not the name.
+// Target identifies the exalsius workspace (a berth instance) in a request's path. Unlike the native API, this one
+// accepts only the ID, not the name.
 type Target struct {
 	ID string `path:"workspace_id"`
 }
 
-// Find returns the instance of berth that the path names.
+// Find returns the instance that the path refers to.
 func (t Target) Find(v *api.View) (*model.Instance, error) {
 	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) {
 		return inst, nil
@@ -41,7 +41,7 @@ func (t Target) Find(v *api.View) (*model.Instance, error) {
 	return nil, noWorkspace(t.ID)
 }
 
-// named is the response to every change. It has only the id of the changed workspace.
+// named is the response to every change. It contains only the ID of the changed workspace.
 type named struct {
 	Body struct {
 		ID string `json:"workspace_id" format:"uuid"`
@@ -104,6 +104,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 }
 
 func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *getInput) (_ *one, err error) {
+	// The endpoints contain secrets, so other callers get the workspace without them.
 	var endpoints []model.Endpoint
 	if v.CheckOwner(inst) == nil {
 		if endpoints, err = native.InstanceEndpoints(ctx, v, inst); err != nil {

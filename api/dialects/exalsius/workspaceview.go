@@ -10,9 +10,8 @@ import (
 	"berth/model"
 )
 
-// Workspace describes an instance of berth: the API of the product exalsius calls an instance a workspace. Its published
-// schema doesn't allow null in any field. In the doc tags, "ours" marks a field that berth adds, and "since 1.46" names
-// a version of the published API.
+// Workspace describes a berth instance, which exalsius calls a workspace. The published schema doesn't allow null in
+// any field. In the doc tags, "since 1.46" refers to a version of the exalsius API.
 type Workspace struct {
 	ID            string       `json:"id" format:"uuid"`
 	Name          string       `json:"name"`
@@ -46,15 +45,15 @@ type Access struct {
 	ExternalIPs []string `json:"external_ips"`
 }
 
-// Caller has the request parameters that tell for which API version a client was made. The clients of exalsius send the
-// version in their User-Agent.
+// Caller holds the request parameters that reveal which API version a client was built for. exalsius's own clients
+// send the version in their User-Agent.
 type Caller struct {
 	API    string `query:"api" doc:"API version, e.g. 1.46 (default: 1.23)"`
 	Header string `header:"X-Exalsius-Api" doc:"API version; alternative to the api parameter"`
 	Agent  string `header:"User-Agent"`
 }
 
-// knowsSSH reports whether the client accepts the protocols SSH and TCP.
+// knowsSSH reports whether the client accepts the SSH and TCP protocols, which were added in version 1.34.4.
 func (c *Caller) knowsSSH() bool {
 	version := make([]int, 3) // stays 0, an old version, when the text is no version
 	text := cmp.Or(c.API, c.Header, strings.TrimPrefix(c.Agent, "OpenAPI-Generator/"))
@@ -94,7 +93,7 @@ func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Work
 	return out
 }
 
-// accessOf returns the ports of an instance. Without knowsSSH, the result has no ports with the protocols SSH and TCP.
+// accessOf returns an instance's ports. It leaves out SSH and TCP ports unless knowsSSH is set.
 // endpoints[i] describes inst.Access[i]; if endpoints is nil, the ports have no descriptions.
 func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) []Access {
 	var all []Access

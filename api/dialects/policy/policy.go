@@ -36,6 +36,7 @@ func Dialect() *api.Dialect {
 
 func register(r *api.Router) {
 	describeUSD(r.OpenAPI().Components.Schemas)
+
 	api.AddRoute(r, "GET /v1/workspace/", "get-workspace", "Get the key's workspace", api.WithTarget(getWorkspace))
 	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Update the workspace. A null budget means unlimited", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch",
@@ -56,9 +57,9 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List model prices", listPrices)
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing",
 		"Set a model's price. Set is_active to false to remove it. Requires cluster admin rights", setPrice)
-
 	api.AddRoute(r, "PUT /v1/model-pricing/{provider}/{name...}", "set-provider-model-pricing",
 		"Set the price of a model whose name has a slash", setPrice, joinModelName)
+
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the caller's API key, without its secret", getKey)
 	api.AddRoute(r, "POST /v1/api-keys/regenerate", "regenerate-api-key",
 		"Regenerate the caller's API key. The old secret stops working immediately", regenerateKey)

@@ -14,7 +14,7 @@ import (
 	"berth/state"
 )
 
-// modelPrice is the price of the tokens of a language model.
+// modelPrice is a language model's price per token.
 type modelPrice struct {
 	ID     string      `json:"id"`
 	Model  string      `json:"model"`
@@ -33,7 +33,7 @@ type setPriceInput struct {
 }
 
 func newModelPrice(p *model.ModelPrice, active bool) modelPrice {
-	id := uuid.NewSHA1(uuid.Nil, []byte("model "+p.Model)) // the state identifies prices by the model
+	id := uuid.NewSHA1(uuid.Nil, []byte("model "+p.Model)) // berth's prices have no IDs, so derive one from the name
 	return modelPrice{
 		ID:     id.String(),
 		Model:  p.Model,
@@ -86,6 +86,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 		}
 		return &api.Response[modelPrice]{Body: newModelPrice(p, false)}, nil
 	}
+
 	if _, err := v.Propose(ctx, &state.SetModelPrice{Model: p.Model, Input: p.Input, Output: p.Output}); err != nil {
 		return nil, err
 	}

@@ -13,18 +13,18 @@ import (
 	"berth/state"
 )
 
-// This package serves the API of the product Pikarc. Its runs are external runs: programs outside of berth, without a
-// container. Such a program asks for permission to start and reports its end, so that the budgets and the kill switch
-// (an emergency stop for all runs) of a workspace apply to it.
+// Pikarc's runs are external runs: apps that run outside berth, without a container. An app asks for permission to
+// start and reports when it's done, so that it's subject to the workspace's budgets and its kill switch, the
+// emergency stop for all runs.
 
-// renewAfter is the minimum age of a lease before a request about the run renews it. (An external run ends when its
-// lease expires.) Some callers send a request every second, and each renewal is an entry in the Raft log.
+// renewAfter is how old a run's lease must be before a request about the run renews it. An external run ends when
+// its lease expires. Some callers send a request every second, and each renewal is an entry in the Raft log.
 const renewAfter = time.Hour
 
 // commitTimeout is how long a handler waits for a command that has to outlive the request.
 const commitTimeout = time.Minute
 
-// codeRunEnded denies a step (such as a call of a language model) because its run has already ended.
+// codeRunEnded is the reason for denying a step, such as an LLM call, in a run that has already ended.
 const codeRunEnded model.Code = "RUN_ALREADY_ENDED"
 
 type startPolicyInput struct {
@@ -35,7 +35,7 @@ type startPolicyInput struct {
 	}
 }
 
-// ignoredObject is an object or null that a request may contain and that isn't stored.
+// ignoredObject is a request field that accepts an object or null, but isn't stored.
 type ignoredObject struct{}
 
 // Schema implements huma.SchemaProvider.
@@ -43,7 +43,7 @@ func (ignoredObject) Schema(huma.Registry) *huma.Schema {
 	return &huma.Schema{Type: huma.TypeObject, Nullable: true, AdditionalProperties: true}
 }
 
-// UnmarshalJSON accepts every value. The schema refuses other types.
+// UnmarshalJSON discards the value. The schema has already rejected other types.
 func (ignoredObject) UnmarshalJSON([]byte) error { return nil }
 
 type runAnswer struct {
@@ -71,12 +71,12 @@ type runDetails struct {
 	Tokens    int64      `json:"total_tokens"`
 }
 
-// RunTarget is the run in the path of a request.
+// RunTarget identifies the run in a request's path.
 type RunTarget struct {
 	ID string `path:"id"`
 }
 
-// Find returns an external run. Runs with a container get an error with CodeNotFound, because this API doesn't have them.
+// Find returns an external run. Runs with a container aren't part of this API, so they're reported as not found.
 func (t RunTarget) Find(v *api.View) (*model.Run, error) {
 	run, err := v.FindRun(t.ID)
 	if err == nil && run.Kind != model.KindExternal {
@@ -131,6 +131,7 @@ func startRun(ctx context.Context, v *api.View, w *model.Workspace, in *startPol
 	if err != nil {
 		return nil, err
 	}
+
 	out := &runAnswer{}
 	out.Body.ID = run.ID
 	out.Body.Status, out.Body.Decision = statusOf(v, run)
@@ -205,8 +206,7 @@ func proposeDetached(ctx context.Context, v *api.View, cmd state.Command) (state
 	return v.Propose(ctx, cmd)
 }
 
-// renewLease renews the lease of a running run if the caller may do so and the lease is older than
-// renewAfter.
+// renewLease renews a running run's lease, if the caller is allowed to and the lease is older than renewAfter.
 func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 	if run.Phase != model.PhaseRunning || v.CheckOwner(run) != nil || run.ExpiresAt.Sub(v.Now()) >= model.ExternalLease-renewAfter {
 		return nil
@@ -217,6 +217,9 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 	// The renewal has no Idempotency-Key: the key of the request belongs to the command that follows.
 	_, err := v.Service.Cluster.Propose(ctx, &state.RenewExternal{Run: run.ID}, v.NewRequestCaller())
 	v.Refresh()
+
+	// The renewal is refused if the run has just ended or a kill switch is on. That doesn't fail the request,
+	// because the response will show the reason.
 	if model.CodeOf(err) == model.CodeUnavailable {
 		return err
 	}
@@ -233,10 +236,12 @@ func detailsOf(v *api.View, run *model.Run) runDetails {
 	return d
 }
 
+// statusOf returns a run's status and decision in Pikarc's terms.
 func statusOf(v *api.View, run *model.Run) (string, Decision) {
 	if code := denialOf(v, run); code != "" {
 		return "BLOCKED", Decision{"DENY", &code}
 	}
+
 	switch {
 	case run.Phase == model.PhaseSucceeded:
 		return "COMPLETED", Decision{Outcome: "ALLOW"}
@@ -246,8 +251,8 @@ func statusOf(v *api.View, run *model.Run) (string, Decision) {
 	return "RUNNING", Decision{Outcome: "ALLOW"}
 }
 
-// denialOf returns why a run may not start or continue. For permitted runs and for runs ended
-// by the caller, the code is empty.
+// denialOf returns the reason why a run can't start or continue. It returns an empty code if the run is allowed,
+// or if the caller has ended it.
 func denialOf(v *api.View, run *model.Run) model.Code {
 	w := v.Workspace(run.Workspace)
 	switch {

@@ -58,9 +58,8 @@ type endStepAnswer struct {
 	}
 }
 
-// startStep asks for permission for a step: a part of an external run (work outside of the cluster that counts against
-// its budgets), such as one call of a language model. The estimated cost is reserved in the budgets until endStep reports
-// the real cost.
+// startStep asks for permission to perform one step of an external run, such as an LLM call. The estimated cost is
+// reserved in the budgets until endStep reports the actual cost.
 func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepInput) (*stepAnswer, error) {
 	b := &in.Body
 	estimate, err := microUSD("estimated_cost_usd", b.Estimate)
@@ -89,14 +88,14 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 		return nil, err
 	}
 
-	// A denied step isn't stored, but clients expect an id.
+	// A denied step isn't stored, but clients expect an ID.
 	out.Body.ID = uuid.NewSHA1(uuid.Nil, fmt.Appendf(nil, "%s step %d", run.ID, b.Sequence)).String()
 	out.Body.Status = "BLOCKED"
 	out.Body.Decision = Decision{"DENY", &code}
 	return out, nil
 }
 
-// stepDenialOf returns the reason of a denied step, and an empty code for other errors.
+// stepDenialOf returns the reason why a step was denied, or an empty code if err isn't a denial.
 func stepDenialOf(v *api.View, runID string, err error) model.Code {
 	code := model.CodeOf(err)
 	if code.IsAdmission() {

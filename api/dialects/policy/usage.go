@@ -54,6 +54,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 	count := func(user string, day model.Day, s sum) {
 		users[user] = cmp.Or(users[user], &sum{})
 		users[user].add(s)
+
 		b.Month.add(s)
 		if day > today-7 {
 			b.Week.add(s)
@@ -67,9 +68,9 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 		count(row.User, *row.Day, sum{Total: usd(row.Spent), Tokens: row.PromptTokens + row.CompletionTokens})
 	}
 
-	// The numbers of runs don't come from the ledger, which counts a run on each day on which the run is charged.
+	// Run counts can't come from the ledger, which counts a run once for every day that it's charged.
 	for run := range v.Runs(w.ID, "") {
-		// Month is the month for whose run limit the run counts. Restarts don't count.
+		// Month says which month's run limit the run counts toward. Restarts don't count, so they have none.
 		isRestart := run.Month == 0
 		if day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running)); !isRestart && day >= since {
 			count(run.User, day, sum{Runs: 1})

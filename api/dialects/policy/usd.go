@@ -33,7 +33,7 @@ func (u usdPerToken) MarshalJSON() ([]byte, error) {
 	return formatScaled(int64(u), tokenPriceDecimals), nil
 }
 
-// formatScaled returns n / 10^decimals.
+// formatScaled formats n / 10^decimals as a decimal number.
 func formatScaled(n int64, decimals int) []byte {
 	digits := fmt.Sprintf("%0*d", decimals+1, n)
 	whole := digits[:len(digits)-decimals]
@@ -50,11 +50,12 @@ func describeUSD(schemas huma.Registry) {
 	schemas.RegisterTypeAlias(reflect.TypeFor[model.Optional[json.Number]](), reflect.TypeFor[*float64]())
 }
 
-// microUSD converts a number of USD that isn't negative to micro-USD. The result is nil for an absent number.
+// microUSD converts a non-negative amount of USD to micro-USD. It returns nil if n is nil.
 func microUSD(field string, n *json.Number) (*int64, error) {
 	if n == nil {
 		return nil, nil
 	}
+
 	micro, ok := scale(*n, usdDecimals, model.MaxMoney)
 	if !ok {
 		return nil, model.InvalidField(field, "%.40s exceeds the maximum of %s (use null for unlimited)", *n, words.ExactMoney(model.MaxMoney))
@@ -62,8 +63,9 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 	return &micro, nil
 }
 
-// scale returns n × 10^decimals for a number that isn't negative. The result is rounded to the nearest
-// integer, because programs send sums such as 110.00000000000001. ok is false if the result is above limit.
+// scale returns n × 10^decimals for a non-negative n. The result is rounded to the nearest integer, because clients
+// send sums such as 110.00000000000001. ok is false if the result is above limit.
+//
 // scale works on the digits, because a float64 can't represent amounts such as 0.1 exactly.
 func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(n.String(), "-")), "e")
