@@ -33,24 +33,33 @@ func Dialect() *api.Dialect {
 }
 
 func register(r *api.Router) {
-	r.OpenAPI().Components.Schemas.RegisterTypeAlias(reflect.TypeFor[model.Optional[Spending]](), reflect.TypeFor[nullable[Spending]]())
+	r.OpenAPI().Components.Schemas.RegisterTypeAlias(
+		reflect.TypeFor[model.Optional[Spending]](), reflect.TypeFor[nullable[Spending]]())
+
 	api.AddRoute(r, "POST "+workspacesPath, "create-workspace", "Create a workspace", createWorkspace)
-	api.AddRoute(r, "GET "+workspacesPath, "list-workspaces", "List workspaces, including archived ones", listWorkspaces)
+	api.AddRoute(r, "GET "+workspacesPath, "list-workspaces",
+		"List workspaces, including archived ones", listWorkspaces)
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
-	api.AddRoute(r, "POST "+workspacesPath+"/{id}", "update-workspace", "Update a workspace", api.WithTarget(updateWorkspace))
+	api.AddRoute(r, "POST "+workspacesPath+"/{id}", "update-workspace",
+		"Update a workspace", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}/archive", "archive-workspace",
 		"Permanently archive a workspace and revoke its API keys", api.WithTarget(archiveWorkspace))
 
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}/spending-limit", "get-spending-limit",
 		"Get a workspace's spending limit (null if none is set)", api.WithTarget(getLimit))
-	api.AddRoute(r, "PUT "+workspacesPath+"/{id}/spending-limit", "set-spending-limit", "Set a workspace's spending limit", api.WithTarget(setLimit))
-	api.AddRoute(r, "POST "+keysPath, "create-api-key", "Create a workspace API key. The key is only returned in this response", createKey)
-	api.AddRoute(r, "GET "+keysPath, "list-api-keys", "List workspace and admin API keys, including expired and revoked ones", listKeys)
+	api.AddRoute(r, "PUT "+workspacesPath+"/{id}/spending-limit", "set-spending-limit",
+		"Set a workspace's spending limit", api.WithTarget(setLimit))
+
+	api.AddRoute(r, "POST "+keysPath, "create-api-key",
+		"Create a workspace API key. The key is only returned in this response", createKey)
+	api.AddRoute(r, "GET "+keysPath, "list-api-keys",
+		"List workspace and admin API keys, including expired and revoked ones", listKeys)
 	api.AddRoute(r, "POST "+keysPath+"/{id}/revoke", "revoke-api-key", "Revoke an API key", revokeKey)
 
 	api.AddRoute(r, "GET "+basePath+"/admin/usage", "list-usage", "Get usage by hour or day", listUsage)
 	api.AddRoute(r, "GET "+basePath+"/auth/me", "get-caller", "Get the authenticated caller", getCaller)
-	api.AddRoute(r, "GET "+basePath+"/cli/version", "get-cli-version", "Check whether a Boltz CLI version is supported. All versions are supported", getVersion)
+	api.AddRoute(r, "GET "+basePath+"/cli/version", "get-cli-version",
+		"Check whether a Boltz CLI version is supported. All versions are supported", getVersion)
 }
 
 // Error is the body of every error response.
@@ -71,14 +80,14 @@ var errorCodes = map[int]string{
 }
 
 func errorResponse(p *api.Problem) *api.ErrorResponse {
-	other := "bad_request"
+	fallback := "bad_request"
 	if p.Status >= http.StatusInternalServerError {
-		other = "internal_error"
+		fallback = "internal_error"
 	}
 
 	r := &api.ErrorResponse{
 		Status: p.Status,
-		Body:   &Error{Code: cmp.Or(errorCodes[p.Status], other), Message: p.Detail, Details: p.Fields},
+		Body:   &Error{Code: cmp.Or(errorCodes[p.Status], fallback), Message: p.Detail, Details: p.Fields},
 	}
 
 	if p.Status == http.StatusConflict {

@@ -55,9 +55,9 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 		return &api.Response[Caller]{Body: out}, nil
 	}
 
-	m := Membership{Organization: cluster.ID, OrganizationName: cluster.Name, Role: "member"}
+	membership := Membership{Organization: cluster.ID, OrganizationName: cluster.Name, Role: "member"}
 	if v.IsClusterAdmin() {
-		m.Role = "admin"
+		membership.Role = "admin"
 	}
 
 	user := Caller{
@@ -65,7 +65,7 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 		Selected:    cluster.ID,
 		User:        caller.User,
 		Active:      cluster.ID,
-		Memberships: []Membership{m},
+		Memberships: []Membership{membership},
 	}
 	return &api.Response[Caller]{Body: user}, nil
 }

@@ -48,7 +48,9 @@ type listKeysInput struct {
 }
 
 // isBoltzKey reports whether k is one of the two kinds that exist in Boltz's API: a workspace key or an admin key.
-func isBoltzKey(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Kind == model.KeyAdmin }
+func isBoltzKey(k *model.Key) bool {
+	return k.Kind == model.KeyWorkspace || k.Kind == model.KeyAdmin
+}
 
 func keyOf(v *api.View, k *model.Key) *Key {
 	const prefixLength = 12
@@ -79,7 +81,8 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Respo
 		ReadOnly:   b.Mode == "test",
 	}
 	if b.Days != nil {
-		request.TTLSeconds = *b.Days * int64(24*time.Hour/time.Second)
+		const secondsPerDay = 24 * 60 * 60
+		request.TTLSeconds = *b.Days * secondsPerDay
 	}
 
 	k, err := native.CreateKey(ctx, v, request)
@@ -99,15 +102,20 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 		workspace = w.ID
 	}
 
+	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool {
+		return isBoltzKey(k) && (workspace == "" || k.Workspace == workspace)
+	})
+
 	cursor := Cursor{Limit: in.Limit, After: strings.ToLower(in.After), Before: strings.ToLower(in.Before)}
-	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool { return isBoltzKey(k) && (workspace == "" || k.Workspace == workspace) })
-	return newPage(keys, &cursor, func(k *model.Key) string { return k.ID },
-		func(k *model.Key) *Key { return keyOf(v, k) }), nil
+	idOf := func(k *model.Key) string { return k.ID }
+	show := func(k *model.Key) *Key { return keyOf(v, k) }
+	return newPage(keys, &cursor, idOf, show), nil
 }
 
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
-	if k := v.Key(id); k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
+	k := v.Key(id)
+	if k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
 		return nil, model.Errorf(model.CodeNotFound, "API key %.40q not found among workspace and admin keys", id)
 	}
 

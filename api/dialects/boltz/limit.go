@@ -44,8 +44,10 @@ type Limit struct {
 // command returns the command that applies the limit to a workspace.
 func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
 	c := &state.UpdateWorkspace{ID: workspaceID}
-	c.Limits.SpendingLimit.Set = true
-	switch amount := l.Limit.Amount; {
+	c.Limits.SpendingLimit.Set = true // a nominal limit removes the enforced one
+
+	amount := l.Limit.Amount
+	switch {
 	case amount > unlimited/2:
 		c.NominalLimit = unlimited
 	case amount > model.MaxMoney/microPerMilli:
@@ -73,9 +75,14 @@ type setLimitInput struct {
 func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*spendingResponse, error) {
 	r := &spendingResponse{}
 	if s := v.WithSpending(w).Limits.Spending; s != nil {
-		r.Body.Value = &Spending{"lifetime", milliUSD(s.Amount), milliUSD(s.Accrued)}
-	} else if l := w.NominalLimit; l != nil {
-		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.LiveCosts().Account(w.ID).Spent - l.SpentBefore)}
+		r.Body.Value = &Spending{Type: "lifetime", Limit: milliUSD(s.Amount), Accrued: milliUSD(s.Accrued)}
+	} else if nominal := w.NominalLimit; nominal != nil {
+		spent := v.LiveCosts().Account(w.ID).Spent - nominal.SpentBefore
+		r.Body.Value = &Spending{
+			Type:    "lifetime",
+			Limit:   Money{Amount: nominal.MilliUSD, Currency: currency},
+			Accrued: milliUSD(spent),
+		}
 	}
 	return r, nil
 }

@@ -48,28 +48,46 @@ type window struct {
 	maxDays   int // the longest range that a request can cover
 }
 
-var windows = map[string]window{"HOUR": {"hour", time.Hour, 31}, "DAY": {"day", 24 * time.Hour, 365}}
+// windows is keyed by the window_size parameter.
+var windows = map[string]window{
+	"HOUR": {dimension: "hour", size: time.Hour, maxDays: 31},
+	"DAY":  {dimension: "day", size: 24 * time.Hour, maxDays: 365},
+}
 
 // timeRange is the time from start up to, but not including, end.
 type timeRange struct{ start, end time.Time }
 
 // timeRange parses and validates the requested range.
 func (in *usageInput) timeRange() (r timeRange, err error) {
-	if r.start, err = time.Parse(time.RFC3339, in.StartingAt); err != nil || r.start.Unix() < 0 {
-		return r, model.InvalidField("starting_at", "invalid timestamp %.40q (must be 1970 or later and include a time zone, e.g. 2026-04-08T18:56:46Z)", in.StartingAt)
+	r.start, err = time.Parse(time.RFC3339, in.StartingAt)
+	if err != nil || r.start.Unix() < 0 {
+		return r, model.InvalidField("starting_at",
+			"invalid timestamp %.40q (must be 1970 or later and include a time zone, e.g. 2026-04-08T18:56:46Z)",
+			in.StartingAt)
 	}
-	if r.end, err = time.Parse(time.RFC3339, in.EndingAt); err != nil || !r.end.After(r.start) {
-		return r, model.InvalidField("ending_at", "invalid timestamp %.40q (must be after starting_at and include a time zone, e.g. 2026-04-08T18:56:46Z)", in.EndingAt)
+
+	r.end, err = time.Parse(time.RFC3339, in.EndingAt)
+	if err != nil || !r.end.After(r.start) {
+		return r, model.InvalidField("ending_at",
+			"invalid timestamp %.40q (must be after starting_at and include a time zone, e.g. 2026-04-08T18:56:46Z)",
+			in.EndingAt)
 	}
-	if days := windows[in.Window].maxDays; r.end.Sub(r.start) > time.Duration(days)*24*time.Hour {
-		return r, model.InvalidField("ending_at", "must be within %d days of starting_at for window_size %s", days, in.Window)
+
+	days := windows[in.Window].maxDays
+	if r.end.Sub(r.start) > time.Duration(days)*24*time.Hour {
+		return r, model.InvalidField("ending_at",
+			"must be within %d days of starting_at for window_size %s", days, in.Window)
 	}
 	return r, nil
 }
 
 func (in *usageInput) validatePage() error {
+	if in.Page == "" {
+		return nil
+	}
+
 	start, _, _ := strings.Cut(in.Page, "/")
-	if _, err := time.Parse(time.RFC3339, start); in.Page != "" && err != nil {
+	if _, err := time.Parse(time.RFC3339, start); err != nil {
 		return model.InvalidField("page", "invalid page token %.40q", in.Page)
 	}
 	return nil
@@ -87,7 +105,8 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 	// berth doesn't track usage by application, so that filter matches nothing.
 	sums := map[string]*Usage{}
 	if len(in.Applications) == 0 {
-		if sums, err = in.sum(v, during); err != nil {
+		sums, err = in.sum(v, during)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +146,7 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 		q := model.UsageQuery{
 			Workspace: id,
 			Since:     model.DayOf(during.start),
-			Until:     model.DayOf(during.end.Add(-1)),
+			Until:     model.DayOf(during.end.Add(-time.Nanosecond)), // Until is inclusive
 			By:        []string{by.dimension, "workspace"},
 		}
 
@@ -136,9 +155,10 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 			if row.Day != nil {
 				u.Start = row.Day.Start()
 			}
-
 			u.End = u.Start.Add(by.size)
-			if !u.End.After(during.start) || !u.Start.Before(during.end) {
+
+			overlaps := u.End.After(during.start) && u.Start.Before(during.end)
+			if !overlaps {
 				continue
 			}
 

@@ -81,12 +81,17 @@ func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*w
 	return changeWorkspace(ctx, v, create)
 }
 
-func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*workspaceResponse, error) {
+func getWorkspace(
+	_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceTarget,
+) (*workspaceResponse, error) {
 	return &workspaceResponse{Body: workspaceOf(w)}, nil
 }
 
-func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateBoltzInput) (*workspaceResponse, error) {
-	if r := in.Body.Retention; r != nil && *r != w.Retention { // a client may send back what it has read
+func updateWorkspace(
+	ctx context.Context, v *api.View, w *model.Workspace, in *updateBoltzInput,
+) (*workspaceResponse, error) {
+	// Don't validate an unchanged retention, so that a client can send back what it has read.
+	if r := in.Body.Retention; r != nil && *r != w.Retention {
 		if err := checkRetention(r); err != nil {
 			return nil, err
 		}
@@ -101,7 +106,9 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	})
 }
 
-func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*workspaceResponse, error) {
+func archiveWorkspace(
+	ctx context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget,
+) (*workspaceResponse, error) {
 	return changeWorkspace(ctx, v, &state.ArchiveWorkspace{ID: w.ID})
 }
 
@@ -119,17 +126,20 @@ type listInput struct {
 }
 
 func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageResponse[*Workspace], error) {
-	cursor := in.Cursor
-	var err error
-	if cursor.After, err = parseID("after_id", in.After); err != nil {
+	after, err := parseID("after_id", in.After)
+	if err != nil {
 		return nil, err
 	}
-	if cursor.Before, err = parseID("before_id", in.Before); err != nil {
+	before, err := parseID("before_id", in.Before)
+	if err != nil {
 		return nil, err
 	}
+	cursor := Cursor{Limit: in.Limit, After: after, Before: before}
 
+	prefix := strings.ToLower(in.Name)
 	rows := api.Filter(v.VisibleWorkspaces(), func(w *model.Workspace) bool {
-		return strings.HasPrefix(strings.ToLower(model.TextOf(w.Name)), strings.ToLower(in.Name))
+		name := strings.ToLower(model.TextOf(w.Name))
+		return strings.HasPrefix(name, prefix)
 	})
 	return newPage(rows, &cursor, func(w *model.Workspace) string { return w.ID }, workspaceOf), nil
 }

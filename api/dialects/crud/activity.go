@@ -35,7 +35,9 @@ type listActivityInput struct {
 	Paging
 }
 
-func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listActivityInput) (*api.Response[[]Activity], error) {
+func listActivity(
+	_ context.Context, v *api.View, w *model.Workspace, in *listActivityInput,
+) (*api.Response[[]Activity], error) {
 	convert := func(e *model.Event) Activity {
 		entity, action, _ := strings.Cut(e.Type, ".")
 		a := Activity{
@@ -54,5 +56,7 @@ func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listAc
 		}
 		return a
 	}
-	return &api.Response[[]Activity]{Body: page(slices.Values(native.WorkspaceEvents(v, w.ID)), in.Paging, convert)}, nil
+
+	events := slices.Values(native.WorkspaceEvents(v, w.ID))
+	return &api.Response[[]Activity]{Body: page(events, in.Paging, convert)}, nil
 }

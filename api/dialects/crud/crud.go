@@ -28,33 +28,49 @@ func Dialect() *api.Dialect {
 }
 
 func register(r *api.Router) {
+	const (
+		workspace = basePath + "/{workspace_id}"
+		members   = workspace + "/members"
+		projects  = workspace + "/projects"
+	)
+
 	addRoute(r, "GET /api/v1/auth/me", "get_me", "Get the current user", getUser)
 
-	const one, members, projects = basePath + "/{workspace_id}", basePath + "/{workspace_id}/members", basePath + "/{workspace_id}/projects"
-	addRoute(r, "POST "+basePath+"/", "create_workspace", "Create a workspace that you own", createWorkspace, api.ReturnCreated)
+	addRoute(r, "POST "+basePath+"/", "create_workspace",
+		"Create a workspace that you own", createWorkspace, api.ReturnCreated)
 	addRoute(r, "GET "+basePath+"/", "list_workspaces", "List your workspaces, oldest first", listWorkspaces)
-	addRoute(r, "GET "+one, "get_workspace", "Get a workspace", api.WithTarget(getWorkspace))
-	addRoute(r, "PATCH "+one, "update_workspace", "Update a workspace. Omitted and null fields are left unchanged", api.WithTarget(updateWorkspace))
-	addRoute(r, "DELETE "+one, "delete_workspace", "Delete a workspace that has nothing running", deleteWorkspace)
+	addRoute(r, "GET "+workspace, "get_workspace", "Get a workspace", api.WithTarget(getWorkspace))
+	addRoute(r, "PATCH "+workspace, "update_workspace",
+		"Update a workspace. Omitted and null fields are left unchanged", api.WithTarget(updateWorkspace))
+	addRoute(r, "DELETE "+workspace, "delete_workspace", "Delete a workspace that has nothing running", deleteWorkspace)
 
-	addRoute(r, "GET "+one+"/activity", "list_activity", "List workspace activity, newest first", api.WithTarget(listActivity))
+	addRoute(r, "GET "+workspace+"/activity", "list_activity",
+		"List workspace activity, newest first", api.WithTarget(listActivity))
 
 	addRoute(r, "POST "+members, "add_member", "Add a workspace member", api.WithTarget(addMember), api.ReturnCreated)
 	addRoute(r, "GET "+members, "list_members", "List workspace members", api.WithTarget(listMembers))
-	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role", "Change a member's role", api.WithTarget(changeMember))
-	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member", "Remove a workspace member", api.WithTarget(removeMember))
+	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role",
+		"Change a member's role", api.WithTarget(changeMember))
+	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member",
+		"Remove a workspace member", api.WithTarget(removeMember))
 
-	addRoute(r, "POST "+projects+"/", "create_project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
+	addRoute(r, "POST "+projects+"/", "create_project",
+		"Create a project", api.WithTarget(createProject), api.ReturnCreated)
 	addRoute(r, "GET "+projects+"/", "list_projects", "List projects, oldest first", api.WithTarget(listProjects))
 	addRoute(r, "GET "+projects+"/{project_id}", "get_project", "Get a project", api.WithTarget(getProject))
-	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project", "Update a project. Omitted and null fields are left unchanged", api.WithTarget(updateProject))
-	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project", "Delete a project that has no instances", api.WithTarget(deleteProject))
-	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "Get a project's run counts by status", api.WithTarget(projectStats))
+	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project",
+		"Update a project. Omitted and null fields are left unchanged", api.WithTarget(updateProject))
+	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project",
+		"Delete a project that has no instances", api.WithTarget(deleteProject))
+	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats",
+		"Get a project's run counts by status", api.WithTarget(projectStats))
 }
 
 // addRoute registers an operation both with and without a trailing slash.
-func addRoute[I, O any](r *api.Router, pattern, id, summary string,
-	handle func(context.Context, *api.View, *I) (*O, error), options ...func(*huma.Operation)) {
+func addRoute[I, O any](
+	r *api.Router, pattern, id, summary string,
+	handle func(context.Context, *api.View, *I) (*O, error), options ...func(*huma.Operation),
+) {
 	withDetails := func(ctx context.Context, v *api.View, in *I) (*O, error) {
 		out, err := handle(ctx, v, in)
 		return out, withInput(ctx, err)

@@ -38,7 +38,10 @@ type Issue struct {
 // describeErrors returns an option that adds the error responses to an operation's OpenAPI description.
 func describeErrors(r *api.Router) func(*huma.Operation) {
 	response := func(name string, schema *huma.Schema) *huma.Response {
-		return &huma.Response{Description: name, Content: map[string]*huma.MediaType{"application/json": {Schema: schema}}}
+		return &huma.Response{
+			Description: name,
+			Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}},
+		}
 	}
 	return func(op *huma.Operation) {
 		op.Responses["422"] = response("Invalid", api.SchemaOf[Invalid](r))
@@ -88,10 +91,12 @@ func withInput(ctx context.Context, err error) error {
 }
 
 func errorResponse(p *api.Problem) *api.ErrorResponse {
-	switch {
-	case p.Code == model.CodeNotFound && p.Fields[workspaceField] != "":
+	if p.Code == model.CodeNotFound && p.Fields[workspaceField] != "" {
 		return &api.ErrorResponse{Status: http.StatusForbidden, Body: Error{p.Detail}}
-	case p.Status != http.StatusUnprocessableEntity && p.Status != http.StatusBadRequest:
+	}
+
+	malformed := p.Status == http.StatusBadRequest
+	if !malformed && p.Status != http.StatusUnprocessableEntity {
 		return &api.ErrorResponse{Status: p.Status, Body: Error{p.Detail}}
 	}
 
@@ -102,7 +107,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 
 	var body Invalid
 	for _, d := range details {
-		body.Detail = append(body.Detail, issueOf(d, p.Status == http.StatusBadRequest))
+		body.Detail = append(body.Detail, issueOf(d, malformed))
 	}
 	return &api.ErrorResponse{Status: http.StatusUnprocessableEntity, Body: body}
 }
@@ -113,8 +118,14 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 var rules = []struct{ humaPrefix, kind, msg string }{
 	{validation.MsgExpectedString, "string_type", "Input should be a valid string"},
 	{validation.MsgExpectedObject, "dict_type", "Input should be a valid dictionary"},
-	{strings.TrimSuffix(validation.MsgExpectedMinimumNumber, "%v"), "greater_than_equal", "Input should be greater than or equal to "},
-	{strings.TrimSuffix(validation.MsgExpectedMaximumNumber, "%v"), "less_than_equal", "Input should be less than or equal to "},
+	{
+		strings.TrimSuffix(validation.MsgExpectedMinimumNumber, "%v"),
+		"greater_than_equal", "Input should be greater than or equal to ",
+	},
+	{
+		strings.TrimSuffix(validation.MsgExpectedMaximumNumber, "%v"),
+		"less_than_equal", "Input should be less than or equal to ",
+	},
 	{strings.TrimSuffix(validation.MsgExpectedOneOf, `"%s"`), "literal_error", "Input should be one of "},
 	{"invalid integer", "int_parsing", "Input should be a valid integer, unable to parse string as an integer"},
 	{"request body is required", "missing", "Field required"},
@@ -123,7 +134,7 @@ var rules = []struct{ humaPrefix, kind, msg string }{
 // issueOf converts one of huma's validation errors to FastAPI's format. malformed means that the request couldn't
 // be parsed.
 func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
-	i := Issue{
+	issue := Issue{
 		Type:  "value_error",
 		Loc:   strings.Split(d.Location, "."),
 		Msg:   "Value error, " + d.Message,
@@ -131,34 +142,34 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 	}
 
 	switch {
-	case i.Loc[0] == "query": // every value of a query is a text
-		i.Input = fmt.Sprint(d.Value)
-	case d.Location == "body" && d.Value != nil: // the whole body may contain secrets
-		i.Input = struct{}{}
+	case issue.Loc[0] == "query": // query values are always strings
+		issue.Input = fmt.Sprint(d.Value)
+	case d.Location == "body" && d.Value != nil: // don't echo the whole body, which may contain secrets
+		issue.Input = struct{}{}
 	}
 
 	var missing string
 	if _, err := fmt.Sscanf(d.Message, validation.MsgExpectedRequiredProperty, &missing); err == nil {
-		i.Type = "missing"
-		i.Loc = append(i.Loc, missing)
-		i.Msg = "Field required"
-		return i
+		issue.Type = "missing"
+		issue.Loc = append(issue.Loc, missing)
+		issue.Msg = "Field required"
+		return issue
 	}
 
 	for _, r := range rules {
 		if rest, ok := strings.CutPrefix(d.Message, r.humaPrefix); ok {
-			i.Type = r.kind
-			i.Msg = r.msg
+			issue.Type = r.kind
+			issue.Msg = r.msg
 			if strings.HasSuffix(r.msg, " ") {
-				i.Msg += rest
+				issue.Msg += rest
 			}
-			return i
+			return issue
 		}
 	}
 
 	if malformed {
-		i.Type = "json_invalid"
-		i.Msg = "JSON decode error: " + d.Message
+		issue.Type = "json_invalid"
+		issue.Msg = "JSON decode error: " + d.Message
 	}
-	return i
+	return issue
 }

@@ -51,7 +51,9 @@ type changeMemberInput struct {
 	Body MemberChange
 }
 
-func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*api.Response[Member], error) {
+func addMember(
+	ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput,
+) (*api.Response[Member], error) {
 	return setMember(ctx, v, w, &state.SetMember{
 		Workspace: w.ID,
 		User:      in.Body.User,
@@ -60,16 +62,25 @@ func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemb
 	})
 }
 
-func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*api.Response[Member], error) {
+func changeMember(
+	ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput,
+) (*api.Response[Member], error) {
 	return setMember(ctx, v, w, &state.SetMember{Workspace: w.ID, User: in.User, Role: in.Body.Role})
 }
 
-func setMember(ctx context.Context, v *api.View, w *model.Workspace, cmd *state.SetMember) (*api.Response[Member], error) {
+func setMember(
+	ctx context.Context, v *api.View, w *model.Workspace, cmd *state.SetMember,
+) (*api.Response[Member], error) {
 	m, err := native.ChangeMember(ctx, v, w, cmd.User, cmd)
-	return &api.Response[Member]{Body: memberOf(m)}, err
+	if err != nil {
+		return nil, err
+	}
+	return &api.Response[Member]{Body: memberOf(m)}, nil
 }
 
-func listMembers(_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget) (*api.Response[[]Member], error) {
+func listMembers(
+	_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget,
+) (*api.Response[[]Member], error) {
 	all := []Member{}
 	for m := range v.Members(w.ID) {
 		if m.Role != "" { // an entry without a role is a blocked user, not a member

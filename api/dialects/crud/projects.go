@@ -77,7 +77,9 @@ type listProjectsInput struct {
 	Paging
 }
 
-func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*api.Response[Project], error) {
+func createProject(
+	ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput,
+) (*api.Response[Project], error) {
 	b := &in.Body
 	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.CreateProject{
 		Workspace:   w.ID,
@@ -98,7 +100,9 @@ func projectResponse(p *model.Project, err error) (*api.Response[Project], error
 	return &api.Response[Project]{Body: projectOf(p)}, nil
 }
 
-func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *listProjectsInput) (*api.Response[[]Project], error) {
+func listProjects(
+	_ context.Context, v *api.View, w *model.Workspace, in *listProjectsInput,
+) (*api.Response[[]Project], error) {
 	return &api.Response[[]Project]{Body: page(v.Projects(w.ID), in.Paging, projectOf)}, nil
 }
 
@@ -106,7 +110,9 @@ func getProject(_ context.Context, v *api.View, w *model.Workspace, in *ProjectT
 	return projectResponse(native.FindProject(v, w, in.Project))
 }
 
-func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *updateProjectInput) (*api.Response[Project], error) {
+func updateProject(
+	ctx context.Context, v *api.View, w *model.Workspace, in *updateProjectInput,
+) (*api.Response[Project], error) {
 	p, err := native.FindProject(v, w, in.Project)
 	if err != nil {
 		return nil, err
@@ -137,7 +143,9 @@ type ProjectStats struct {
 	ByStatus map[string]int `json:"by_status" doc:"run counts by phase"`
 }
 
-func projectStats(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*api.Response[ProjectStats], error) {
+func projectStats(
+	_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget,
+) (*api.Response[ProjectStats], error) {
 	p, err := native.FindProject(v, w, in.Project)
 	if err != nil {
 		return nil, err

@@ -78,11 +78,15 @@ func listWorkspaces(_ context.Context, v *api.View, in *Paging) (*api.Response[[
 	return &api.Response[[]Workspace]{Body: page(v.VisibleWorkspaces(), *in, workspaceOf)}, nil
 }
 
-func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *WorkspaceTarget) (*api.Response[Workspace], error) {
+func getWorkspace(
+	_ context.Context, _ *api.View, w *model.Workspace, _ *WorkspaceTarget,
+) (*api.Response[Workspace], error) {
 	return &api.Response[Workspace]{Body: workspaceOf(w)}, nil
 }
 
-func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateInput) (*api.Response[Workspace], error) {
+func updateWorkspace(
+	ctx context.Context, v *api.View, w *model.Workspace, in *updateInput,
+) (*api.Response[Workspace], error) {
 	b := &in.Body
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:          w.ID,
@@ -97,8 +101,12 @@ func deleteWorkspace(ctx context.Context, v *api.View, in *WorkspaceTarget) (*st
 	// ProposeDeletion returns findErr, unless this request repeats a successful deletion. It builds the command only if
 	// w was found. Idle makes the deletion fail while the workspace has active or pending runs.
 	w, findErr := in.Find(v)
-	// This API answers 403 for a missing workspace, also if the workspace was deleted after Find.
-	return nil, asNotMember(v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, Idle: true} }))
+	err := v.ProposeDeletion(ctx, findErr, func() state.Command {
+		return &state.DeleteWorkspace{ID: w.ID, Idle: true}
+	})
+
+	// This API returns 403 for a missing workspace, even if it was deleted after Find.
+	return nil, asNotMember(err)
 }
 
 // settings is an arbitrary JSON object supplied by the client. It's nil if the value was absent or null.

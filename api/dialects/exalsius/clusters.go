@@ -1,7 +1,6 @@
 package exalsius
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -118,10 +117,12 @@ func nodeIDsOf(v *api.View) nodeIDs {
 }
 
 func listClusters(_ context.Context, v *api.View, in *clustersInput) (*clusters, error) {
+	cluster := clusterOf(v)
+
 	out := &clusters{}
 	out.Body.Clusters = []Cluster{}
-	if c := clusterOf(v); in.Status == "" || strings.EqualFold(in.Status, c.Status) {
-		out.Body.Clusters = append(out.Body.Clusters, c)
+	if in.Status == "" || strings.EqualFold(in.Status, cluster.Status) {
+		out.Body.Clusters = append(out.Body.Clusters, cluster)
 	}
 
 	out.Total = len(out.Body.Clusters)
@@ -138,7 +139,9 @@ func getCluster(_ context.Context, v *api.View, _ *model.Cluster, _ *clusterInpu
 func getClusterNodes(_ context.Context, v *api.View, c *model.Cluster, _ *clusterInput) (*clusterNodes, error) {
 	out := &clusterNodes{}
 	b := &out.Body
-	b.ClusterID, b.nodeIDs, b.Nodes = c.ID, nodeIDsOf(v), nodesOf(v)
+	b.ClusterID = c.ID
+	b.nodeIDs = nodeIDsOf(v)
+	b.Nodes = nodesOf(v)
 	b.Total = len(b.Nodes)
 	b.TotalNodes = len(b.Nodes)
 	return out, nil
@@ -148,9 +151,14 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 	out := &clusterResources{}
 	out.Body.Resources = []NodeResources{}
 
-	// If the caller has no default workspace, only the nodes that all workspaces may use have available hardware.
-	workspace := cmp.Or(v.VisibleWorkspace(""), &model.Workspace{})
-	rule := state.NodeRuleOf(v.View, workspace.ID, &model.Resources{})
+	// Hardware is available only on the nodes that the caller's default workspace can use. If there's no such
+	// workspace, that leaves the nodes that are open to all workspaces.
+	workspaceID := ""
+	if w := v.VisibleWorkspace(""); w != nil {
+		workspaceID = w.ID
+	}
+	rule := state.NodeRuleOf(v.View, workspaceID, &model.Resources{})
+
 	for n := range v.Nodes() {
 		available, occupied := nodeHardware(v, n)
 		if !rule.Allows(n) {

@@ -31,13 +31,16 @@ type createInput struct {
 
 func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named, error) {
 	if !isCluster(v, in.Body.ClusterID) {
-		return nil, model.InvalidField("cluster_id", "cluster %q not found. To get the cluster ID: GET /v1/clusters", in.Body.ClusterID)
+		return nil, model.InvalidField("cluster_id",
+			"cluster %q not found. To get the cluster ID: GET /v1/clusters", in.Body.ClusterID)
 	}
 
-	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
-		// The published document has no 404 for this operation.
+	_, err := in.Find(v)
+	if model.CodeOf(err) == model.CodeNotFound {
+		// The exalsius specification doesn't allow a 404 for this operation.
 		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -72,20 +75,23 @@ func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 
 // request converts the body to a native API request.
 func (b *New) request() (*model.CreateInstanceRequest, error) {
-	n := &model.CreateInstanceRequest{
-		Name:          b.Name,
-		Description:   b.Description,
-		PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy},
-		Resources:     b.Resources.request(),
-		Template:      model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
-	}
-	// The native API takes 0 for the part of the host that the GPUs bring, which this client wouldn't expect to pay for.
+	// In the native API, 0 asks for a share of the node in proportion to the GPUs. An exalsius client that sends 0
+	// wouldn't expect to pay for that.
 	if cores := b.Resources.CPUCores; cores != nil && *cores == 0 {
 		return nil, model.InvalidField("resources.cpu_cores", "must be at least 1 if set")
 	}
 	if memory := b.Resources.MemoryGB; memory != nil && *memory == 0 {
 		return nil, model.InvalidField("resources.memory_gb", "must be at least 1 if set")
 	}
+
+	req := &model.CreateInstanceRequest{
+		Name:          b.Name,
+		Description:   b.Description,
+		PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy},
+		Resources:     b.Resources.request(),
+		Template:      model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
+	}
+
 	for name, value := range b.Template.Variables {
 		if value == nil {
 			continue
@@ -94,18 +100,17 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.Template.Variables[name] = text
-	}
-	if b.ToBeDeletedAt == "" {
-		return n, nil
+		req.Template.Variables[name] = text
 	}
 
-	at, err := parseDeletionTime(b.ToBeDeletedAt)
-	if err != nil {
-		return nil, err
+	if b.ToBeDeletedAt != "" {
+		at, err := parseDeletionTime(b.ToBeDeletedAt)
+		if err != nil {
+			return nil, err
+		}
+		req.ToBeDeletedAt = at
 	}
-	n.ToBeDeletedAt = at
-	return n, nil
+	return req, nil
 }
 
 // parseDeletionTime requires a time zone. The Python client sends datetime.now() as local time without one, and

@@ -24,7 +24,12 @@ func Dialect() *api.Dialect {
 		Streams:       []string{logsPath},
 		Register:      register,
 		ErrorResponse: errorResponse,
-		FieldNames:    strings.NewReplacer("gpu_memory_mib", "gpu_memory", "memory_mib", "memory_gb", "storage_mib", "storage_gb", "cpu_milli", "cpu_cores"),
+		FieldNames: strings.NewReplacer(
+			"gpu_memory_mib", "gpu_memory",
+			"memory_mib", "memory_gb",
+			"storage_mib", "storage_gb",
+			"cpu_milli", "cpu_cores",
+		),
 	}
 }
 
@@ -39,34 +44,48 @@ const (
 
 func register(r *api.Router) {
 	r.OpenAPI().Components.Schemas.RegisterTypeAlias(reflect.TypeFor[json.Number](), reflect.TypeFor[float64]())
-	errors := func(op *huma.Operation) {
+	withErrors := func(op *huma.Operation) {
 		op.Responses["default"] = &huma.Response{
 			Description: "Error",
 			Content:     map[string]*huma.MediaType{problemType: {Schema: api.SchemaOf[Problem](r)}},
 		}
 	}
 
-	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create and start a workspace", createWorkspace, api.ReturnCreated, errors)
-	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
-	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", api.WithTarget(getWorkspace), errors)
-	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace", "Delete a workspace", commandHandler(native.FinalDeleteCommand), errors)
-	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace", "Start a workspace", commandHandler(native.StartCommand), errors)
-	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", commandHandler(native.StopCommand), errors)
-	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "Stream workspace logs", api.WithTarget(getLogs), errors,
+	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace",
+		"Create and start a workspace", createWorkspace, api.ReturnCreated, withErrors)
+	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces",
+		"List all workspaces, oldest first", listWorkspaces, withErrors)
+	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace",
+		"Get details of a single workspace", api.WithTarget(getWorkspace), withErrors)
+	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace",
+		"Delete a workspace", commandHandler(native.FinalDeleteCommand), withErrors)
+	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace",
+		"Start a workspace", commandHandler(native.StartCommand), withErrors)
+	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace",
+		"Stop a workspace", commandHandler(native.StopCommand), withErrors)
+	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs",
+		"Stream workspace logs", api.WithTarget(getLogs), withErrors,
 		api.ReturnContent("one JSON object per line", ndjsonType, api.SchemaOf[Line](r)))
 
-	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
-	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
-	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key for your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
-	api.AddRoute(r, "DELETE /v1/management/ssh-key/{ssh_key_id}", "deleteSshKey", "Delete an SSH key", deleteSSHKey, errors)
-	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List clusters (always exactly one)", listClusters, errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster", "Get details of the cluster", api.WithTarget(getCluster), errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "List the cluster's nodes", api.WithTarget(getClusterNodes), errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources",
-		"Get available and used resources for each node", api.WithTarget(getClusterResources), errors)
+	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates",
+		"List all workspace templates", listTemplates, withErrors)
 
-	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, errors)
-	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, errors)
+	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, withErrors)
+	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey",
+		"Add an SSH key for your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, withErrors)
+	api.AddRoute(r, "DELETE /v1/management/ssh-key/{ssh_key_id}", "deleteSshKey",
+		"Delete an SSH key", deleteSSHKey, withErrors)
+
+	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List clusters (always exactly one)", listClusters, withErrors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster",
+		"Get details of the cluster", api.WithTarget(getCluster), withErrors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes",
+		"List the cluster's nodes", api.WithTarget(getClusterNodes), withErrors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources",
+		"Get available and used resources for each node", api.WithTarget(getClusterResources), withErrors)
+
+	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, withErrors)
+	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, withErrors)
 }
 
 // Problem is a problem document (RFC 9457) inside a field called detail.
@@ -93,15 +112,16 @@ var problemKinds = map[int]string{
 // Invalid values get 422 in the node list and SSH key operations, and 400 everywhere else.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
 	status := p.Status
-	kind := "bad-request"
-	text := p.Detail
-	if p.Code == model.CodeInvalid && !strings.HasSuffix(p.Instance, nodesPath) && !strings.HasSuffix(p.Instance, sshKeysPath) {
+	allows422 := strings.HasSuffix(p.Instance, nodesPath) || strings.HasSuffix(p.Instance, sshKeysPath)
+	if p.Code == model.CodeInvalid && !allows422 {
 		status = http.StatusBadRequest
 	}
 	if p.Code == model.CodeIdempotencyKeyReused {
 		status = http.StatusConflict
 	}
 
+	kind := "bad-request"
+	text := p.Detail
 	switch {
 	case p.Code.IsAdmission(): // a limit, a budget or a similar rule prevents the start
 		kind = string(p.Code)
@@ -112,8 +132,11 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 		kind = "server-error"
 	}
 
-	body := Problem{}
-	d := &body.Detail
-	d.Type, d.Title, d.Status, d.Detail, d.Instance = "/errors/"+kind, http.StatusText(status), status, text, p.Instance
+	var body Problem
+	body.Detail.Type = "/errors/" + kind
+	body.Detail.Title = http.StatusText(status)
+	body.Detail.Status = status
+	body.Detail.Detail = text
+	body.Detail.Instance = p.Instance
 	return &api.ErrorResponse{Status: status, MediaType: problemType, Body: body}
 }

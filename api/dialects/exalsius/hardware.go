@@ -10,6 +10,12 @@ import (
 	"berth/state"
 )
 
+// exalsius counts whole cores and GB, while berth counts thousandths of a core and MiB.
+const (
+	milliPerCore = 1000
+	mibPerGB     = 1024
+)
+
 // Hardware is an amount of hardware that is requested, free or in use. 1 GB is 1024 MiB.
 type Hardware struct {
 	GPUCount  *int32  `json:"gpu_count,omitempty" minimum:"0" maximum:"64"`
@@ -26,10 +32,10 @@ func (h *Hardware) request() model.ResourceRequest {
 	q := model.ResourceRequest{
 		GPUVendor:    h.GPUVendor,
 		GPUType:      h.GPUType,
-		GPUMemoryMiB: multiply(h.GPUMemory, 1024),
-		CPUMilli:     multiply(h.CPUCores, 1000),
-		MemoryMiB:    multiply(h.MemoryGB, 1024),
-		StorageMiB:   multiply(h.StorageGB, 1024),
+		GPUMemoryMiB: multiply(h.GPUMemory, mibPerGB),
+		CPUMilli:     multiply(h.CPUCores, milliPerCore),
+		MemoryMiB:    multiply(h.MemoryGB, mibPerGB),
+		StorageMiB:   multiply(h.StorageGB, mibPerGB),
 	}
 
 	if h.GPUCount != nil {
@@ -50,15 +56,15 @@ func multiply(n *int32, factor int64) *int64 {
 func requestedHardware(r model.Resources) Hardware {
 	h := Hardware{
 		GPUCount:  int32p(int64(r.GPUCount)),
-		CPUCores:  int32p(divideUp(r.CPUMilli, 1000)),
-		MemoryGB:  int32p(divideUp(r.MemoryMiB, 1024)),
-		StorageGB: int32p(divideUp(r.StorageMiB, 1024)),
+		CPUCores:  int32p(divideUp(r.CPUMilli, milliPerCore)),
+		MemoryGB:  int32p(divideUp(r.MemoryMiB, mibPerGB)),
+		StorageGB: int32p(divideUp(r.StorageMiB, mibPerGB)),
 		GPUVendor: api.NilIfZero(r.GPUVendor),
 		GPUType:   api.NilIfZero(r.GPUType),
 	}
 
 	if r.GPUMemoryMiB > 0 {
-		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, 1024))
+		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, mibPerGB))
 	}
 	return h
 }
@@ -73,27 +79,36 @@ func int32p(n int64) *int32 {
 // nodeHardware returns the free and the used hardware of a node in whole units. Free hardware is rounded
 // down, used hardware is rounded up.
 func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
-	sum := state.UsedCapacity(v.View, n)
-	free, used := usableGPUs(v, n)
-	occupied, available = gpuHardware(used), gpuHardware(free)
-	occupied.CPUCores, available.CPUCores = splitCapacity(sum.CPUMilli, n.Facts.CPUMilli, 1000)
-	occupied.MemoryGB, available.MemoryGB = splitCapacity(sum.MemoryMiB, n.Facts.MemoryMiB, 1024)
-	occupied.StorageGB, available.StorageGB = splitCapacity(sum.StorageMiB, n.Facts.StorageMiB, 1024)
+	total := n.Facts
+	used := state.UsedCapacity(v.View, n)
+	freeGPUs, usedGPUs := usableGPUs(v, n)
+
+	occupied = gpuHardware(usedGPUs)
+	available = gpuHardware(freeGPUs)
+	occupied.CPUCores, available.CPUCores = splitCapacity(used.CPUMilli, total.CPUMilli, milliPerCore)
+	occupied.MemoryGB, available.MemoryGB = splitCapacity(used.MemoryMiB, total.MemoryMiB, mibPerGB)
+	occupied.StorageGB, available.StorageGB = splitCapacity(used.StorageMiB, total.StorageMiB, mibPerGB)
 	return available, occupied
 }
 
 func splitCapacity(used, total, unit int64) (occupied, available *int32) {
-	return int32p(divideUp(used, unit)), int32p(max(0, total-used) / unit)
+	free := max(0, total-used)
+	return int32p(divideUp(used, unit)), int32p(free / unit)
 }
 
 // usableGPUs returns a node's working GPUs, split into those that are free and those that are in use or reserved.
 func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	for d := range v.NodeDevices(n.ID) {
-		switch {
-		case d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained() || n.NoRuns && len(d.Holders) == 0:
-		case state.WithReservation(v.View, d).State == gpu.Free:
+		if d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained() {
+			continue
+		}
+		if n.NoRuns && len(d.Holders) == 0 {
+			continue // the GPU is idle, but its node doesn't take runs
+		}
+
+		if state.WithReservation(v.View, d).State == gpu.Free {
 			free = append(free, d)
-		default:
+		} else {
 			used = append(used, d)
 		}
 	}
@@ -117,6 +132,8 @@ func gpuHardware(devices []*gpu.Device) Hardware {
 		memory = min(memory, d.MemoryMiB)
 	}
 
-	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, new(strings.Join(types, "|")), int32p(memory/1024)
+	h.GPUVendor = &devices[0].Vendor
+	h.GPUType = new(strings.Join(types, "|"))
+	h.GPUMemory = int32p(memory / mibPerGB)
 	return h
 }

@@ -54,8 +54,8 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		}
 	}
 
-	return native.StreamLogs(ctx, v, &in.RawConnection, run,
-		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, ndjsonType, toLines)
+	spec := model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}
+	return native.StreamLogs(ctx, v, &in.RawConnection, run, spec, ndjsonType, toLines)
 }
 
 // maxLine is how many bytes of an unfinished line are buffered before they're sent as a line of their own.
@@ -70,10 +70,11 @@ type lineWriter struct {
 
 func (l *lineWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
-		part, after, hasEnd := bytes.Cut(rest, []byte("\n"))
+		part, after, complete := bytes.Cut(rest, []byte("\n"))
 		l.partial.Write(part)
 		rest = after
-		if hasEnd || l.partial.Len() >= maxLine {
+
+		if complete || l.partial.Len() >= maxLine {
 			if err := l.send(); err != nil {
 				return 0, err
 			}
@@ -92,11 +93,13 @@ func (l *lineWriter) Close() error {
 // send encodes the buffered line and empties the buffer.
 func (l *lineWriter) send() error {
 	l.line.Message = strings.TrimSuffix(l.partial.String(), "\r")
-	written, rest, _ := strings.Cut(l.line.Message, " ")
-	if at, err := time.Parse(time.RFC3339, written); err == nil { // a further part of a long line has no time
+	l.partial.Reset()
+
+	// The later parts of a long line have no timestamp, so they keep the previous one.
+	timestamp, rest, _ := strings.Cut(l.line.Message, " ")
+	if at, err := time.Parse(time.RFC3339, timestamp); err == nil {
 		l.line.Timestamp = at
 		l.line.Message = rest
 	}
-	l.partial.Reset()
 	return l.to.Encode(&l.line)
 }

@@ -109,7 +109,11 @@ func nodeOf(v *api.View, n *model.Node) Node {
 	free, used := usableGPUs(v, n)
 	devices := append(free, used...)
 	h := gpuHardware(devices)
-	h.CPUCores, h.MemoryGB, h.StorageGB = int32p(n.Facts.CPUMilli/1000), int32p(n.Facts.MemoryMiB/1024), int32p(n.Facts.StorageMiB/1024)
+	h.CPUCores = int32p(n.Facts.CPUMilli / milliPerCore)
+	h.MemoryGB = int32p(n.Facts.MemoryMiB / mibPerGB)
+	h.StorageGB = int32p(n.Facts.StorageMiB / mibPerGB)
+
+	price := v.Costs(v.At()).NodePrice(n, devices)
 	out := Node{
 		ID:         n.ID,
 		Type:       "SELF_MANAGED",
@@ -118,7 +122,7 @@ func nodeOf(v *api.View, n *model.Node) Node {
 		ImportTime: n.CreatedAt,
 		Endpoint:   n.Address,
 		SSHKey:     uuid.Nil.String(),
-		Price:      json.Number(words.DecimalMoney(v.Costs(v.At()).NodePrice(n, devices))),
+		Price:      json.Number(words.DecimalMoney(price)),
 		Hardware:   h,
 		Nested:     h,
 		Software:   Software{NVIDIA: n.Facts.DriverVersion},

@@ -91,7 +91,8 @@ func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHK
 // publicKeyOf takes a Base64-encoded private key and returns its public key in authorized_keys format.
 // A public key is only decoded. Errors never include the key.
 func publicKeyOf(encoded string) (string, error) {
-	text, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(encoded), ""))
+	encoded = strings.Join(strings.Fields(encoded), "")
+	text, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {
 		return "", model.InvalidField("private_key_b64", "must be Base64-encoded")
 	}
@@ -100,7 +101,8 @@ func publicKeyOf(encoded string) (string, error) {
 	}
 
 	signer, err := ssh.ParsePrivateKey(text)
-	if missing := (*ssh.PassphraseMissingError)(nil); errors.As(err, &missing) && missing.PublicKey != nil {
+	if missing, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok && missing.PublicKey != nil {
+		// The private key is encrypted, but the file includes the public key in the clear.
 		return string(ssh.MarshalAuthorizedKey(missing.PublicKey)), nil
 	}
 	if err != nil {
@@ -118,18 +120,23 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 
 	// If no organization has the key, still send the deletion to the first one. The request may be a retry of a
 	// successful deletion, which must get the same response.
-	at := max(0, slices.IndexFunc(organizations, func(w *model.Workspace) bool {
-		return slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == model.CanonicalID(in.ID) })
-	}))
-
 	workspace := ""
 	if len(organizations) > 0 {
-		workspace = organizations[at].ID
+		workspace = organizations[0].ID
+	}
+
+	id := model.CanonicalID(in.ID)
+	for _, w := range organizations {
+		if slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == id }) {
+			workspace = w.ID
+			break
+		}
 	}
 
 	err = native.RemoveSSHKey(ctx, v, workspace, in.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
-		err = model.Errorf(model.CodeNotFound, "SSH key %q not found. To list your keys: GET /v1/management/ssh-keys", in.ID)
+		err = model.Errorf(model.CodeNotFound,
+			"SSH key %q not found. To list your keys: GET /v1/management/ssh-keys", in.ID)
 	}
 	return nil, err
 }

@@ -26,9 +26,17 @@ type alias struct {
 
 // aliases is keyed by name. If the cluster has a real template with the same name, it takes precedence.
 var aliases = map[string]alias{
-	"jupyter-notebook-template": {template: "jupyter-notebook", variables: map[string]string{"notebookPassword": "token"}},
-	"vscode-devcontainer-template": {template: "ssh-dev", variables: map[string]string{"sshPublicKey": "public_key"},
-		unsupported: map[string]string{"sshPassword": "password login isn't supported. Leave the password empty and set sshPublicKey"}},
+	"jupyter-notebook-template": {
+		template:  "jupyter-notebook",
+		variables: map[string]string{"notebookPassword": "token"},
+	},
+	"vscode-devcontainer-template": {
+		template:  "ssh-dev",
+		variables: map[string]string{"sshPublicKey": "public_key"},
+		unsupported: map[string]string{
+			"sshPassword": "password login isn't supported. Leave the password empty and set sshPublicKey",
+		},
+	},
 }
 
 type templates struct {
@@ -52,7 +60,8 @@ func listTemplates(_ context.Context, v *api.View, _ *struct{}) (*templates, err
 		}
 	}
 
-	out.Total, b.Total = len(b.Templates), len(b.Templates)
+	out.Total = len(b.Templates)
+	b.Total = out.Total
 	return out, nil
 }
 

@@ -90,14 +90,21 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	out := &list{}
 	out.Body.Workspaces = []Workspace{}
 	for _, w := range organizations {
-		for inst := range api.Filter(v.Instances(w.ID, ""), func(i *model.Instance) bool { return !i.IsPart() }) {
+		for inst := range v.Instances(w.ID, "") {
+			if inst.IsPart() {
+				continue
+			}
+
+			// Pass no endpoints, because they contain secrets that a list must not show.
 			shown := native.PresentInstance(v, inst)
-			// The endpoints (nil here) contain secrets, which a list must not show.
-			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))
+			access := accessOf(shown, in.knowsSSH(), nil)
+			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, access))
 		}
 	}
 
-	slices.SortStableFunc(out.Body.Workspaces, func(a, b Workspace) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
+	slices.SortStableFunc(out.Body.Workspaces, func(a, b Workspace) int {
+		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
+	})
 	out.Total = len(out.Body.Workspaces)
 	out.Body.Total = out.Total
 	return out, nil
@@ -107,13 +114,17 @@ func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *ge
 	// The endpoints contain secrets, so other callers get the workspace without them.
 	var endpoints []model.Endpoint
 	if v.CheckOwner(inst) == nil {
-		if endpoints, err = native.InstanceEndpoints(ctx, v, inst); err != nil {
+		endpoints, err = native.InstanceEndpoints(ctx, v, inst)
+		if err != nil {
 			return nil, err
 		}
 	}
-	out := &one{Cache: "no-store"}
+
 	shown := native.PresentInstance(v, inst)
-	out.Body.Workspace = workspaceOf(v.Workspace(inst.Workspace), shown, accessOf(shown, in.knowsSSH(), endpoints))
+	access := accessOf(shown, in.knowsSSH(), endpoints)
+
+	out := &one{Cache: "no-store"}
+	out.Body.Workspace = workspaceOf(v.Workspace(inst.Workspace), shown, access)
 	return out, nil
 }
 

@@ -55,8 +55,10 @@ type Caller struct {
 
 // knowsSSH reports whether the client accepts the SSH and TCP protocols, which were added in version 1.34.4.
 func (c *Caller) knowsSSH() bool {
-	version := make([]int, 3) // stays 0, an old version, when the text is no version
 	text := cmp.Or(c.API, c.Header, strings.TrimPrefix(c.Agent, "OpenAPI-Generator/"))
+
+	// Parts that can't be parsed stay 0, so an unknown client counts as an old one.
+	version := make([]int, 3)
 	_, _ = fmt.Sscanf(text, "%d.%d.%d", &version[0], &version[1], &version[2])
 	return slices.Compare(version, []int{1, 34, 4}) >= 0
 }

@@ -68,20 +68,19 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 		return nil, model.InvalidField("model", "%q must not end with a slash", in.Model)
 	}
 
-	p := &model.ModelPrice{Model: in.Model}
-	for field, amount := range map[string]struct {
-		sent json.Number
-		to   *int64
-	}{"input_cost_per_token": {in.Body.Input, &p.Input}, "output_cost_per_token": {in.Body.Output, &p.Output}} {
-		scaled, ok := scale(amount.sent, tokenPriceDecimals, model.MaxTokenPrice)
-		if !ok {
-			return nil, model.InvalidField(field, "%.40s exceeds the maximum token price of %s USD",
-				amount.sent, formatScaled(model.MaxTokenPrice, tokenPriceDecimals))
-		}
-		*amount.to = scaled
+	input, err := parseTokenPrice("input_cost_per_token", in.Body.Input)
+	if err != nil {
+		return nil, err
 	}
-	if isActive := in.Body.Active; isActive != nil && !*isActive {
-		if _, err := v.Propose(ctx, &state.RemoveModelPrice{Model: p.Model}); err != nil && model.CodeOf(err) != model.CodeNotFound {
+	output, err := parseTokenPrice("output_cost_per_token", in.Body.Output)
+	if err != nil {
+		return nil, err
+	}
+	p := &model.ModelPrice{Model: in.Model, Input: input, Output: output}
+
+	if active := in.Body.Active; active != nil && !*active {
+		_, err := v.Propose(ctx, &state.RemoveModelPrice{Model: p.Model})
+		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}
 		return &api.Response[modelPrice]{Body: newModelPrice(p, false)}, nil
@@ -91,4 +90,14 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 		return nil, err
 	}
 	return &api.Response[modelPrice]{Body: newModelPrice(p, true)}, nil
+}
+
+// parseTokenPrice converts a price in USD per token to micro-USD per million tokens.
+func parseTokenPrice(field string, price json.Number) (int64, error) {
+	scaled, ok := scale(price, tokenPriceDecimals, model.MaxTokenPrice)
+	if !ok {
+		return 0, model.InvalidField(field, "%.40s exceeds the maximum token price of %s USD",
+			price, formatScaled(model.MaxTokenPrice, tokenPriceDecimals))
+	}
+	return scaled, nil
 }

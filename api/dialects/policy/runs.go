@@ -79,10 +79,14 @@ type RunTarget struct {
 // Find returns an external run. Runs with a container aren't part of this API, so they're reported as not found.
 func (t RunTarget) Find(v *api.View) (*model.Run, error) {
 	run, err := v.FindRun(t.ID)
-	if err == nil && run.Kind != model.KindExternal {
-		err = model.Errorf(model.CodeNotFound, "run %s wasn't created through this API (it belongs to an instance or job)", t.ID)
+	if err != nil {
+		return nil, err
 	}
-	return run, err
+	if run.Kind != model.KindExternal {
+		return nil, model.Errorf(model.CodeNotFound,
+			"run %s wasn't created through this API (it belongs to an instance or job)", t.ID)
+	}
+	return run, nil
 }
 
 type endPolicyInput struct {
@@ -148,16 +152,21 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, erro
 	for _, w := range workspaces {
 		for run := range v.ExternalRuns(w.ID) {
 			status, _ := statusOf(v, run)
-			if (in.Status == "" || status == in.Status) && (in.User == "" || run.User == in.User) {
+			statusMatches := in.Status == "" || status == in.Status
+			userMatches := in.User == "" || run.User == in.User
+			if statusMatches && userMatches {
 				found = append(found, run)
 			}
 		}
 	}
 
-	slices.SortFunc(found, func(a, b *model.Run) int { return cmp.Compare(b.ID, a.ID) }) // ids are in the order of creation
+	// IDs sort by creation time, so this puts the newest run first.
+	slices.SortFunc(found, func(a, b *model.Run) int { return cmp.Compare(b.ID, a.ID) })
+
+	start := min(in.Offset, len(found))
+	end := min(start+in.Limit, len(found))
 	out := &runList{Total: len(found), Body: []runDetails{}}
-	found = found[min(in.Offset, len(found)):]
-	for _, run := range found[:min(in.Limit, len(found))] {
+	for _, run := range found[start:end] {
 		out.Body = append(out.Body, detailsOf(v, run))
 	}
 	return out, nil
@@ -167,7 +176,11 @@ func getRun(ctx context.Context, v *api.View, run *model.Run, _ *RunTarget) (*ap
 	if err := renewLease(ctx, v, run); err != nil {
 		return nil, err
 	}
-	return &api.Response[runDetails]{Body: detailsOf(v, cmp.Or(v.Run(run.ID), run))}, nil
+
+	if updated := v.Run(run.ID); updated != nil {
+		run = updated
+	}
+	return &api.Response[runDetails]{Body: detailsOf(v, run)}, nil
 }
 
 // endRun must accept everything that Pikarc's SDK sends. The SDK ignores the response and never retries, so a refusal
@@ -181,9 +194,13 @@ func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput
 		return nil, err
 	}
 
-	run = cmp.Or(v.Run(run.ID), run)
+	if updated := v.Run(run.ID); updated != nil {
+		run = updated
+	}
+
 	out := &endAnswer{}
-	out.Body.ID, out.Body.EndedAt = run.ID, api.NilIfZero(run.Times.Ended)
+	out.Body.ID = run.ID
+	out.Body.EndedAt = api.NilIfZero(run.Times.Ended)
 	out.Body.Status, _ = statusOf(v, run)
 	return out, nil
 }
@@ -208,13 +225,17 @@ func proposeDetached(ctx context.Context, v *api.View, cmd state.Command) (state
 
 // renewLease renews a running run's lease, if the caller is allowed to and the lease is older than renewAfter.
 func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
-	if run.Phase != model.PhaseRunning || v.CheckOwner(run) != nil || run.ExpiresAt.Sub(v.Now()) >= model.ExternalLease-renewAfter {
+	canRenew := run.Phase == model.PhaseRunning && v.CheckOwner(run) == nil
+	if !canRenew {
 		return nil
 	}
 
-	// The state refuses to renew a run that has just ended, or while a kill switch is on. The
-	// response then shows the reason.
-	// The renewal has no Idempotency-Key: the key of the request belongs to the command that follows.
+	remaining := run.ExpiresAt.Sub(v.Now())
+	if remaining >= model.ExternalLease-renewAfter {
+		return nil
+	}
+
+	// Propose the renewal without the request's Idempotency-Key, which belongs to the command that follows.
 	_, err := v.Service.Cluster.Propose(ctx, &state.RenewExternal{Run: run.ID}, v.NewRequestCaller())
 	v.Refresh()
 
@@ -239,7 +260,7 @@ func detailsOf(v *api.View, run *model.Run) runDetails {
 // statusOf returns a run's status and decision in Pikarc's terms.
 func statusOf(v *api.View, run *model.Run) (string, Decision) {
 	if code := denialOf(v, run); code != "" {
-		return "BLOCKED", Decision{"DENY", &code}
+		return "BLOCKED", Decision{Outcome: "DENY", Reason: &code}
 	}
 
 	switch {

@@ -76,8 +76,9 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 	out.Body.Sequence = b.Sequence
 	out.Body.Status = "RUNNING"
 	out.Body.Decision = Decision{Outcome: "ALLOW"}
-	called := cmp.Or(model.TextOf(b.Model), model.TextOf(b.Tool), b.Type)
-	res, err := v.Propose(ctx, &state.StartStep{Run: run.ID, Model: called, Estimate: orZero(estimate)})
+
+	name := cmp.Or(model.TextOf(b.Model), model.TextOf(b.Tool), b.Type)
+	res, err := v.Propose(ctx, &state.StartStep{Run: run.ID, Model: name, Estimate: orZero(estimate)})
 	if err == nil {
 		out.Body.ID = res.Object
 		return out, nil
@@ -91,7 +92,7 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 	// A denied step isn't stored, but clients expect an ID.
 	out.Body.ID = uuid.NewSHA1(uuid.Nil, fmt.Appendf(nil, "%s step %d", run.ID, b.Sequence)).String()
 	out.Body.Status = "BLOCKED"
-	out.Body.Decision = Decision{"DENY", &code}
+	out.Body.Decision = Decision{Outcome: "DENY", Reason: &code}
 	return out, nil
 }
 
@@ -101,7 +102,9 @@ func stepDenialOf(v *api.View, runID string, err error) model.Code {
 	if code.IsAdmission() {
 		return code
 	}
-	if run := v.Run(runID); code == model.CodeConflict && run != nil && run.Phase.IsTerminal() {
+
+	run := v.Run(runID)
+	if code == model.CodeConflict && run != nil && run.Phase.IsTerminal() {
 		return codeRunEnded
 	}
 	return ""
@@ -128,13 +131,26 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 	}
 
 	out := &endStepAnswer{}
-	out.Body.ID, out.Body.Run, out.Body.Status = cmd.ID, run.ID, *cmp.Or(b.Status, new("COMPLETED"))
+	out.Body.ID = cmd.ID
+	out.Body.Run = run.ID
 	out.Body.PromptTokens = b.PromptTokens
 	out.Body.CompletionTokens = b.CompletionTokens
-	if cost := usd(res.Cost); cost > 0 || cmd.Cost != nil {
-		out.Body.Cost.Value = &cost
+
+	out.Body.Status = "COMPLETED"
+	if b.Status != nil {
+		out.Body.Status = *b.Status
+	}
+
+	// A cost of zero means that it's unknown, unless the client reported it.
+	if res.Cost > 0 || cmd.Cost != nil {
+		out.Body.Cost.Value = new(usd(res.Cost))
 	}
 	return out, nil
 }
 
-func orZero(n *int64) int64 { return *cmp.Or(n, new(int64)) }
+func orZero(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}

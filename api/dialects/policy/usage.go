@@ -47,16 +47,21 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 	b := &out.Body
 	b.Runs = usage.MonthlyRuns.Runs
 	b.RunsLimit = usage.MonthlyRuns.Limit
-	b.ByUser = []userSum{}
-	users := map[string]*sum{}
+
 	today := model.DayOf(usage.At)
-	since := today - 29
+	weekStart := today - 6
+	monthStart := today - 29
+
+	// count adds s to the user's total, and to each period that includes day.
+	users := map[string]*sum{}
 	count := func(user string, day model.Day, s sum) {
-		users[user] = cmp.Or(users[user], &sum{})
+		if users[user] == nil {
+			users[user] = &sum{}
+		}
 		users[user].add(s)
 
 		b.Month.add(s)
-		if day > today-7 {
+		if day >= weekStart {
 			b.Week.add(s)
 		}
 		if day == today {
@@ -64,28 +69,38 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 		}
 	}
 
-	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"user", "day"}}) {
+	byUserAndDay := model.UsageQuery{Workspace: w.ID, Since: monthStart, By: []string{"user", "day"}}
+	for _, row := range v.LiveCosts().Usage(byUserAndDay) {
 		count(row.User, *row.Day, sum{Total: usd(row.Spent), Tokens: row.PromptTokens + row.CompletionTokens})
 	}
 
 	// Run counts can't come from the ledger, which counts a run once for every day that it's charged.
 	for run := range v.Runs(w.ID, "") {
 		// Month says which month's run limit the run counts toward. Restarts don't count, so they have none.
-		isRestart := run.Month == 0
-		if day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running)); !isRestart && day >= since {
+		restart := run.Month == 0
+		day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running))
+		if !restart && day >= monthStart {
 			count(run.User, day, sum{Runs: 1})
 		}
 	}
 
 	b.ByModel = []modelSum{}
-	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"model"}}) {
-		if row.Model != "" {
-			b.ByModel = append(b.ByModel, modelSum{row.Model, usd(row.Spent), row.PromptTokens, row.CompletionTokens})
+	byModel := model.UsageQuery{Workspace: w.ID, Since: monthStart, By: []string{"model"}}
+	for _, row := range v.LiveCosts().Usage(byModel) {
+		if row.Model == "" {
+			continue
 		}
+		b.ByModel = append(b.ByModel, modelSum{
+			Model:            row.Model,
+			Total:            usd(row.Spent),
+			PromptTokens:     row.PromptTokens,
+			CompletionTokens: row.CompletionTokens,
+		})
 	}
 
+	b.ByUser = []userSum{}
 	for _, user := range slices.Sorted(maps.Keys(users)) {
-		b.ByUser = append(b.ByUser, userSum{user, users[user].Total, users[user].Runs})
+		b.ByUser = append(b.ByUser, userSum{User: user, Total: users[user].Total, Runs: users[user].Runs})
 	}
 	return out, nil
 }

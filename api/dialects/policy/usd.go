@@ -58,7 +58,8 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 
 	micro, ok := scale(*n, usdDecimals, model.MaxMoney)
 	if !ok {
-		return nil, model.InvalidField(field, "%.40s exceeds the maximum of %s (use null for unlimited)", *n, words.ExactMoney(model.MaxMoney))
+		return nil, model.InvalidField(field, "%.40s exceeds the maximum of %s (use null for unlimited)",
+			*n, words.ExactMoney(model.MaxMoney))
 	}
 	return &micro, nil
 }
@@ -68,20 +69,30 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 //
 // scale works on the digits, because a float64 can't represent amounts such as 0.1 exactly.
 func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
-	mantissa, exponent, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(n.String(), "-")), "e")
+	text := strings.TrimPrefix(n.String(), "-") // allow -0
+	mantissa, exponent, _ := strings.Cut(strings.ToLower(text), "e")
 	whole, fraction, _ := strings.Cut(mantissa, ".")
 	digits := strings.TrimLeft(whole+fraction, "0")
-	shift, _ := strconv.ParseInt(exponent, 10, 32)                // none: 0; out of range: the nearest value
-	length := len(digits) + decimals - len(fraction) + int(shift) // number of digits of the result
-	switch {
-	case digits == "" || length < 0:
+
+	// When it fails, ParseInt returns just what's needed: 0 if there's no exponent, and the nearest value if it's
+	// out of range.
+	shift, _ := strconv.ParseInt(exponent, 10, 32)
+
+	// length is the number of digits in the result.
+	length := len(digits) + decimals - len(fraction) + int(shift)
+	if digits == "" || length < 0 {
 		return 0, true
-	case length > len(strconv.FormatInt(limit, 10)):
+	}
+	if length > len(strconv.FormatInt(limit, 10)) {
 		return 0, false
 	}
 
-	digits += strings.Repeat("0", max(0, length+1-len(digits)))
-	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // fits: it has no more digits than limit
+	// Pad with zeros to one digit more than the result has. That digit decides the rounding.
+	if len(digits) <= length {
+		digits += strings.Repeat("0", length+1-len(digits))
+	}
+
+	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // can't overflow: it has no more digits than limit
 	if digits[length] >= '5' {
 		scaled++
 	}

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"math"
@@ -30,10 +29,19 @@ func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.Wor
 	b := &out.Body
 	b.ID = w.ID
 	b.Slug = w.Slug
-	b.Name = *cmp.Or(w.Name, &w.Slug)
 	b.KillSwitch = w.KillSwitch
-	b.MaxConcurrentRuns = *cmp.Or(w.Limits.MaxConcurrentRuns, new(int64(math.MaxInt32)))
-	b.DailyBudget.Value, b.UserDailyBudget.Value = (*usd)(w.Limits.DailyBudget), (*usd)(w.Limits.UserDailyBudget)
+	b.DailyBudget.Value = (*usd)(w.Limits.DailyBudget)
+	b.UserDailyBudget.Value = (*usd)(w.Limits.UserDailyBudget)
+
+	b.Name = w.Slug
+	if w.Name != nil {
+		b.Name = *w.Name
+	}
+
+	b.MaxConcurrentRuns = math.MaxInt32 // stands for unlimited
+	if limit := w.Limits.MaxConcurrentRuns; limit != nil {
+		b.MaxConcurrentRuns = *limit
+	}
 	return out, nil
 }
 
