@@ -11,14 +11,14 @@ import (
 	"berth/model"
 )
 
-// The limits are those of the alerts in packaging/prometheus/alerts.yml.
+// These thresholds match the alerts in packaging/prometheus/alerts.yml.
 const (
-	minLeaseLeft     = 10 * time.Minute // a lease is the time of a run that is already paid for
-	maxDenials       = 30               // for each workspace, day and error code
-	nearlyAllPercent = 90               // of a budget, or of the storage of a node
+	minLeaseLeft     = 10 * time.Minute // a lease is run time that has been paid for in advance
+	maxDenials       = 30               // per workspace, day and error code
+	nearlyAllPercent = 90               // applies to budgets and to a node's storage
 )
 
-// checkBudgets finds leases that aren't renewed, budgets that are nearly used, and workspaces with many denied starts.
+// checkBudgets warns about overdue lease renewals, nearly exhausted budgets, and workspaces with many denied starts.
 func (f *findings) checkBudgets(v *api.View) {
 	costs := v.CachedCosts()
 	if leases := costs.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {

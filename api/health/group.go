@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// Codes that are the cause or the effect of another warning.
+// These warning codes appear in the effects table, as the cause or the effect of another warning.
 const (
 	codeNoLeader        = "no_leader"
 	codeNodeSilent      = "node_silent"
@@ -18,8 +18,8 @@ const (
 	codeLeaseOverdue    = "lease_overdue"
 )
 
-// effects maps the code of a warning to the warnings that only follow from it, each written as "code" or "code/reason".
-// A cause on a node hides its effects on that node. A cause without a node hides them on all nodes.
+// effects maps a warning's code to the warnings that are mere consequences of it, written as "code" or "code/reason".
+// A cause on a node hides its effects on that node. A cause that isn't tied to a node hides them on all nodes.
 var effects = map[string][]string{
 	codeNoLeader:            {"server_without_leader", "reports_fail", codeLeaseOverdue, codeDeviceReleasing},
 	"node_unreachable":      {codeStartsFail, codeDeviceReleasing},
@@ -30,10 +30,11 @@ var effects = map[string][]string{
 	"weak_isolation":        {"node_check/runc-cves", "node_check/containerd-cves"},
 }
 
+// severities lists the valid severities, most severe first.
 var severities = []model.Severity{model.SeverityError, model.SeverityWarning, model.SeverityInfo}
 
-// Arrange drops the warnings whose cause is in the list too, and sorts the remaining warnings by severity. Within a
-// severity, the warnings about the whole cluster come first, and then the warnings are in the order of node names.
+// Arrange drops warnings whose cause is also in the list, and sorts the rest by severity. Within a severity,
+// cluster-wide warnings come first, and the others are sorted by node name.
 func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
 	type effect struct{ node, code string }
 	hidden := map[effect]bool{}
@@ -58,7 +59,7 @@ func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
 	return warnings
 }
 
-// rank orders the warnings of one severity.
+// rank orders warnings of the same severity. Lower ranks come first.
 func rank(w *model.StatusWarning) int {
 	switch {
 	case w.Kind == "cluster" && w.Code == codeNoLeader:
@@ -77,12 +78,12 @@ func firstNode(w *model.StatusWarning) string {
 }
 
 const (
-	minGroup      = 3 // objects with the same problem; fewer objects keep their own lines
-	maxGroupNames = 8 // in the message
+	minGroup      = 3 // it takes this many objects with the same problem to form a group
+	maxGroupNames = 8 // a group's message names at most this many objects
 )
 
-// Group replaces the warnings of three or more objects that have the same severity, code and reason by one warning.
-// That warning names the objects and quotes the message of the first. The argument is a result of Arrange.
+// Group merges warnings with the same severity, code and reason into one, if they affect at least three objects.
+// The merged warning names the objects and quotes the first one's message. warnings must come from Arrange.
 func Group(warnings []model.StatusWarning) []model.StatusWarning {
 	type key struct {
 		severity           model.Severity
@@ -90,6 +91,8 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 	}
 
 	keyOf := func(w *model.StatusWarning) key { return key{w.Severity, w.Kind, w.Code, w.Reason} }
+
+	// Collect the names of the objects that have each problem.
 	names := map[key][]string{}
 	for i := range warnings {
 		w := &warnings[i]
@@ -98,6 +101,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 		}
 	}
 
+	// Turn the first warning of each group into its summary, and drop the others.
 	grouped := []model.StatusWarning{}
 	isShown := map[key]bool{}
 	for _, w := range warnings {

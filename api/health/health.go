@@ -13,13 +13,13 @@ import (
 	"berth/model"
 )
 
-// askTimeout limits the wait for the leader and for the nodes, which answer from their memory.
+// askTimeout limits the wait for the leader and the nodes. It can be short, because they respond from memory.
 const askTimeout = 2 * time.Second
 
-// findings is a list of warnings that is being built.
+// findings accumulates warnings.
 type findings []model.StatusWarning
 
-// add appends a copy of about with a message.
+// add appends a warning with the fields of about and the given message.
 func (f *findings) add(about model.StatusWarning, text message.Text) {
 	about.Text = text
 	*f = append(*f, about)
@@ -33,8 +33,8 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 	return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name}
 }
 
-// Check returns the warnings for the caller of a view. Most warnings are only for cluster admins: the messages name
-// the vulnerabilities of hosts, and quote the runs of all workspaces.
+// Check returns the warnings that the view's caller is allowed to see. Most are only for cluster admins, because
+// they reveal host vulnerabilities and mention runs from all workspaces.
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
 	var all, ofServers findings
 	if server.Leader == "" {
@@ -67,7 +67,6 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 		all.checkStorage(v, n)
 		all.checkReleases(v, n)
 	}
-
 	all.checkBudgets(v)
 	all.checkRecovery(v)
 	return append(ofServers, all...)

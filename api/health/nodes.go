@@ -14,9 +14,10 @@ import (
 	"berth/state"
 )
 
-// maxHostWarnings limits the warnings of one node, which an attacker may control.
+// maxHostWarnings limits how many warnings are accepted from one node, which an attacker may control.
 const maxHostWarnings = 32
 
+// codePattern matches the codes and reasons that are accepted from a node.
 var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 
 // askHosts adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
@@ -56,11 +57,12 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 					Advise("Check berthd on that node (systemctl status berthd) and its connection to this server"))
 		}
 	}
+
 	f.mergeSnapshotWarnings(servers)
 }
 
-// addHostWarnings adds the answer of a node within limits. Each message begins with the name of the node, so that
-// a node can't speak for the cluster or for another node.
+// addHostWarnings sanitizes and adds the warnings that a node reported. Each message is prefixed with the node's
+// name, so that a node can't speak for the cluster or for another node.
 func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning) {
 	for _, w := range warnings[:min(len(warnings), maxHostWarnings)] {
 		isAboutSnapshots := w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
@@ -82,11 +84,12 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 	}
 }
 
+// limitToLine reduces text to a single line of valid UTF-8, at most model.MaxReportText bytes long.
 func limitToLine(text string) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(text[:min(len(text), model.MaxReportText)], "")), " ")
 }
 
-// checkStorage finds lost volumes, and a disk that is nearly all assigned.
+// checkStorage warns if a node has lost volumes, or if nearly all its storage is allocated.
 func (f *findings) checkStorage(v *api.View, n *model.Node) {
 	if lost := state.StorageOn(v, n.ID).Lost.Count; lost > 0 {
 		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),

@@ -6,7 +6,7 @@ import (
 	"berth/model"
 )
 
-// checkRecovery finds what would prevent a recovery from the backups.
+// checkRecovery warns about problems that would prevent recovering from backups.
 func (f *findings) checkRecovery(v *api.View) {
 	switch c := v.Cluster(); {
 	case v.IsBucketReadOnly():

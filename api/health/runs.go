@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// The limits are those of the alerts in packaging/prometheus/alerts.yml.
+// These thresholds match the alerts in packaging/prometheus/alerts.yml.
 const (
 	startFailureWindow = 30 * time.Minute
 	minStartFailures   = 3
@@ -21,15 +21,15 @@ const (
 	unpaidWindow       = time.Hour
 )
 
-// hasStartFailed reports whether a run has recently failed to start, or its node tries the start again.
+// hasStartFailed reports whether a run recently failed to start, or its node is retrying a failed start.
 func hasStartFailed(run *model.Run, now time.Time) bool {
 	hasFailed := run.Phase == model.PhaseFailed && now.Sub(run.Times.Ended) < startFailureWindow
 	retried := run.Phase.IsActive() && run.Times.Running.IsZero()
 	return (hasFailed || retried) && model.IsStartFailure(run.Reason)
 }
 
-// checkRuns finds nodes where starts fail, runs that have run longer than the budgets had paid for, and runs that have
-// waited long in the queue.
+// checkRuns warns about nodes on which starts fail, runs that exceeded their budgeted time, and runs that have been
+// queued for a long time.
 func (f *findings) checkRuns(v *api.View) {
 	now, failures := v.Now(), map[string][]*model.Run{} // by node
 	var unpaid time.Duration
@@ -68,8 +68,8 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 }
 
-// checkStarts adds a warning for each reason of failed starts on a node. A single failure counts only if users can't
-// cause it, and if no run has started on the node since.
+// checkStarts adds one warning for each reason why starts have failed on a node. Fewer than minStartFailures failures
+// count only if users can't cause them, and no run has started on the node since.
 func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run) {
 	byReason := map[string][]*model.Run{}
 	for _, run := range failures {
@@ -100,7 +100,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 	}
 }
 
-// checkReleases finds a GPU that an ended run has held for long.
+// checkReleases warns if one of a node's GPUs is still held by a run that finished long ago.
 func (f *findings) checkReleases(v *api.View, n *model.Node) {
 	for d := range v.NodeDevices(n.ID) {
 		for _, holder := range d.Holders {

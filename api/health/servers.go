@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// Beyond these limits, a server is behind the leader, or has a wrong clock. The autopilot, which manages the Raft voters,
-// has the same limits.
+// Beyond these limits, a server counts as lagging behind the leader or as having a wrong clock. The autopilot, which
+// manages the Raft voters, uses the same limits.
 const (
 	maxMissingEntries = 1000
 	maxClockOffset    = time.Second
@@ -20,7 +20,7 @@ const (
 
 const serversCommand = "berth admin cluster status"
 
-// checkServers asks the leader about the servers.
+// checkServers asks the leader for the servers' status, and warns about unhealthy servers and a quorum at risk.
 func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	servers, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
@@ -77,9 +77,9 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	}
 }
 
-// mergeSnapshotWarnings replaces the warnings of single servers about the place of their snapshots. Each server saves the
-// whole state, so the cluster gets a warning only if all servers have answered, and no server keeps snapshots apart from
-// its data. servers is the number of all servers.
+// mergeSnapshotWarnings replaces the individual servers' snapshot warnings with at most one for the cluster.
+// Every server's snapshots contain the whole state, so it warns only if all servers have responded and none keeps
+// snapshots separate from its data. servers is the total number of servers.
 func (f *findings) mergeSnapshotWarnings(servers int) {
 	if servers < 2 {
 		return
