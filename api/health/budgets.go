@@ -21,16 +21,18 @@ const (
 // checkBudgets warns about overdue lease renewals, nearly exhausted budgets, and workspaces with many denied starts.
 func (f *findings) checkBudgets(v *api.View) {
 	costs := v.CachedCosts()
-	if leases := costs.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
+	leases := costs.LeaseGauges()
+	if leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
 		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
 			message.New("couldn't reserve more budget for %s in time; the first will be stopped in %s",
 				words.Count(leases.Overdue, "run"), words.Duration(max(leases.OverdueLeft, 0))).
 				Advise("Check for an exhausted budget or an unreachable node"))
 	}
 
-	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
+	checkSpending := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range costs.Gauges(workspace) {
-			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
+			used := b.Spent + b.Reserved
+			if b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
 				about.Reason = b.Budget
 				f.add(about, message.New("%s has spent or reserved %s of its %s budget (%s)",
 					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
@@ -39,7 +41,9 @@ func (f *findings) checkBudgets(v *api.View) {
 		}
 	}
 
-	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth admin cluster get"))
+	cluster := aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth admin cluster get")
+	checkSpending("", "the cluster", cluster)
+
 	for w := range v.VisibleWorkspaces() {
 		if w.IsArchived() {
 			continue
@@ -53,11 +57,12 @@ func (f *findings) checkBudgets(v *api.View) {
 			Name:     w.Slug,
 			More:     "berth workspace usage " + w.Slug,
 		}
+		checkSpending(w.ID, "workspace "+w.Slug, about)
 
-		checkBudgets(w.ID, "workspace "+w.Slug, about)
 		denials := costs.Denials(w.ID, model.DayOf(v.Now()))
 		for _, code := range slices.Sorted(maps.Keys(denials)) {
-			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
+			hasOwnWarning := code == model.CodeKillSwitch || code == model.CodeCostTooHigh
+			if denials[code] > maxDenials && !hasOwnWarning {
 				about.Severity = model.SeverityInfo
 				about.Code = "starts_denied"
 				about.Reason = string(code)

@@ -49,12 +49,18 @@ func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
 	}
 
 	warnings = slices.DeleteFunc(warnings, func(w model.StatusWarning) bool {
-		return hidden[effect{"", w.Code}] || hidden[effect{firstNode(&w), w.Code}] || hidden[effect{firstNode(&w), w.Code + "/" + w.Reason}]
+		node := firstNode(&w)
+		hiddenEverywhere := hidden[effect{"", w.Code}]
+		hiddenOnNode := hidden[effect{node, w.Code}] || hidden[effect{node, w.Code + "/" + w.Reason}]
+		return hiddenEverywhere || hiddenOnNode
 	})
 
 	slices.SortStableFunc(warnings, func(a, b model.StatusWarning) int {
-		return cmp.Or(cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity)),
-			cmp.Compare(rank(&a), rank(&b)), cmp.Compare(firstNode(&a), firstNode(&b)))
+		return cmp.Or(
+			cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity)),
+			cmp.Compare(rank(&a), rank(&b)),
+			cmp.Compare(firstNode(&a), firstNode(&b)),
+		)
 	})
 	return warnings
 }
@@ -96,29 +102,39 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 	names := map[key][]string{}
 	for i := range warnings {
 		w := &warnings[i]
-		if name := cmp.Or(firstNode(w), w.Name); w.Code != "" && name != "" && !slices.Contains(names[keyOf(w)], name) {
-			names[keyOf(w)] = append(names[keyOf(w)], name)
+		name := cmp.Or(firstNode(w), w.Name)
+		if w.Code == "" || name == "" {
+			continue
+		}
+
+		k := keyOf(w)
+		if !slices.Contains(names[k], name) {
+			names[k] = append(names[k], name)
 		}
 	}
 
 	// Turn the first warning of each group into its summary, and drop the others.
 	grouped := []model.StatusWarning{}
-	isShown := map[key]bool{}
+	shown := map[key]bool{}
 	for _, w := range warnings {
 		k := keyOf(&w)
-		if all := names[k]; len(all) >= minGroup {
-			if isShown[k] {
-				continue
-			}
-
-			isShown[k] = true
-			noun := w.Kind
-			if len(w.Nodes) > 0 {
-				noun = "node"
-				w.Nodes = all
-			}
-			w.Text = w.Prefix("%d %ss (%s), e.g. ", len(all), noun, namesText(all))
+		all := names[k]
+		if len(all) < minGroup {
+			grouped = append(grouped, w)
+			continue
 		}
+
+		if shown[k] {
+			continue
+		}
+		shown[k] = true
+
+		noun := w.Kind
+		if len(w.Nodes) > 0 {
+			noun = "node"
+			w.Nodes = all
+		}
+		w.Text = w.Prefix("%d %ss (%s), e.g. ", len(all), noun, namesText(all))
 		grouped = append(grouped, w)
 	}
 	return grouped
@@ -128,5 +144,6 @@ func namesText(names []string) string {
 	if len(names) <= maxGroupNames {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more; see berth status --all", strings.Join(names[:maxGroupNames], ", "), len(names)-maxGroupNames)
+	return fmt.Sprintf("%s and %d more; see berth status --all",
+		strings.Join(names[:maxGroupNames], ", "), len(names)-maxGroupNames)
 }

@@ -36,8 +36,9 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 // Check returns the warnings that the view's caller is allowed to see. Most are only for cluster admins, because
 // they reveal host vulnerabilities and mention runs from all workspaces.
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
-	var all, ofServers findings
-	if server.Leader == "" {
+	var all findings
+	hasLeader := server.Leader != ""
+	if !hasLeader {
 		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
 			message.New("the cluster has been read-only for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
@@ -55,13 +56,16 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 
+	// Query the leader and the nodes in parallel.
+	var serverWarnings findings
 	var requests sync.WaitGroup
-	if server.Leader != "" {
-		requests.Go(func() { ofServers.checkServers(ctx, v) })
+	if hasLeader {
+		requests.Go(func() { serverWarnings.checkServers(ctx, v) })
 	}
-
-	all.askHosts(ctx, v, server.Leader != "")
+	all.askHosts(ctx, v, hasLeader)
 	requests.Wait()
+
+	// The remaining checks only read the state.
 	all.checkRuns(v)
 	for n := range v.Nodes() {
 		all.checkStorage(v, n)
@@ -69,5 +73,6 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	}
 	all.checkBudgets(v)
 	all.checkRecovery(v)
-	return append(ofServers, all...)
+
+	return append(serverWarnings, all...)
 }

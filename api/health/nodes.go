@@ -23,7 +23,7 @@ var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 // askHosts adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
 func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 	nodes := slices.Collect(v.Nodes())
-	answers := make([][]model.StatusWarning, len(nodes))
+	responses := make([][]model.StatusWarning, len(nodes))
 	errs := make([]error, len(nodes))
 	var requests sync.WaitGroup
 	for i, n := range nodes {
@@ -33,14 +33,16 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 		}
 
 		requests.Go(func() {
-			var agent model.NodeService
-			if agent, errs[i] = v.Service.Cluster.Node(n.ID); errs[i] == nil {
-				answers[i], errs[i] = agent.Warnings(ctx)
+			agent, err := v.Service.Cluster.Node(n.ID)
+			if err != nil {
+				errs[i] = err
+				return
 			}
+			responses[i], errs[i] = agent.Warnings(ctx)
 		})
 	}
-
 	requests.Wait()
+
 	servers := 0
 	for i, n := range nodes {
 		isServer := n.Role == model.NodeServer
@@ -48,10 +50,14 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 			servers++
 		}
 
-		switch {
-		case errs[i] == nil:
-			f.addHostWarnings(n, answers[i])
-		case n.Reachable && (hasLeader || !isServer): // the warning no_leader names the silent servers
+		if errs[i] == nil {
+			f.addHostWarnings(n, responses[i])
+			continue
+		}
+
+		// Without a leader, the no_leader warning already names the servers that don't respond.
+		alreadyReported := isServer && !hasLeader
+		if n.Reachable && !alreadyReported {
 			f.add(aboutNode(n, model.SeverityWarning, codeNodeSilent, ""),
 				message.New("node %s isn't responding to this server, so its health is unknown", n.Name).
 					Advise("Check berthd on that node (systemctl status berthd) and its connection to this server"))
@@ -64,9 +70,13 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 // addHostWarnings sanitizes and adds the warnings that a node reported. Each message is prefixed with the node's
 // name, so that a node can't speak for the cluster or for another node.
 func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning) {
-	for _, w := range warnings[:min(len(warnings), maxHostWarnings)] {
-		isAboutSnapshots := w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
-		if isAboutSnapshots && n.Role != model.NodeServer {
+	if len(warnings) > maxHostWarnings {
+		warnings = warnings[:maxHostWarnings]
+	}
+
+	for _, w := range warnings {
+		aboutSnapshots := w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
+		if aboutSnapshots && n.Role != model.NodeServer {
 			continue
 		}
 
@@ -86,7 +96,11 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 
 // limitToLine reduces text to a single line of valid UTF-8, at most model.MaxReportText bytes long.
 func limitToLine(text string) string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(text[:min(len(text), model.MaxReportText)], "")), " ")
+	if len(text) > model.MaxReportText {
+		text = text[:model.MaxReportText]
+	}
+	text = strings.ToValidUTF8(text, "")
+	return strings.Join(strings.Fields(text), " ")
 }
 
 // checkStorage warns if a node has lost volumes, or if nearly all its storage is allocated.
@@ -96,10 +110,13 @@ func (f *findings) checkStorage(v *api.View, n *model.Node) {
 			message.New("node %s lost %s; affected instances can't start", n.Name, words.Count(lost, "volume")).
 				Advise("Check that the node's data directory is mounted. To list volumes: `berth volume ls`"))
 	}
-	if used, all := state.UsedCapacity(v.View, n).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
+
+	used := state.UsedCapacity(v.View, n).StorageMiB
+	total := n.Facts.StorageMiB
+	if used*100 > total*nearlyAllPercent {
 		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
 			message.New("node %s has allocated %s of its %s of storage, so new volumes may not fit",
-				n.Name, words.Size(used), words.Size(all)).
+				n.Name, words.Size(used), words.Size(total)).
 				Advise("Delete detached volumes to free space. To list volumes: `berth volume ls`"))
 	}
 }

@@ -8,7 +8,8 @@ import (
 
 // checkRecovery warns about problems that would prevent recovering from backups.
 func (f *findings) checkRecovery(v *api.View) {
-	switch c := v.Cluster(); {
+	c := v.Cluster()
+	switch {
 	case v.IsBucketReadOnly():
 		f.add(aboutCluster(model.SeverityError, "bucket_read_only", model.TakeOverCommand),
 			message.New("backups are paused: another copy of this cluster owns %s", c.Bucket.Describe()).

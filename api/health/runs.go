@@ -23,18 +23,21 @@ const (
 
 // hasStartFailed reports whether a run recently failed to start, or its node is retrying a failed start.
 func hasStartFailed(run *model.Run, now time.Time) bool {
-	hasFailed := run.Phase == model.PhaseFailed && now.Sub(run.Times.Ended) < startFailureWindow
-	retried := run.Phase.IsActive() && run.Times.Running.IsZero()
-	return (hasFailed || retried) && model.IsStartFailure(run.Reason)
+	failedRecently := run.Phase == model.PhaseFailed && now.Sub(run.Times.Ended) < startFailureWindow
+	retrying := run.Phase.IsActive() && run.Times.Running.IsZero()
+	return (failedRecently || retrying) && model.IsStartFailure(run.Reason)
 }
 
 // checkRuns warns about nodes on which starts fail, runs that exceeded their budgeted time, and runs that have been
 // queued for a long time.
 func (f *findings) checkRuns(v *api.View) {
-	now, failures := v.Now(), map[string][]*model.Run{} // by node
+	now := v.Now()
+	since := now.Add(-max(unpaidWindow, startFailureWindow))
+
+	failures := map[string][]*model.Run{} // keyed by node ID
 	var unpaid time.Duration
 	var lateRun *model.Run
-	for run := range v.TroubledRuns(now.Add(-max(unpaidWindow, startFailureWindow))) {
+	for run := range v.TroubledRuns(since) {
 		if run.UnpaidMS > 0 && now.Sub(run.Times.Ended) < unpaidWindow {
 			unpaid += time.Duration(run.UnpaidMS) * time.Millisecond
 			lateRun = run
@@ -45,8 +48,14 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 
 	for n := range v.Nodes() {
-		retried := api.Filter(v.NodeRuns(n.ID), func(run *model.Run) bool { return run.Phase.IsActive() && hasStartFailed(run, now) })
-		f.checkStarts(v, n, slices.AppendSeq(failures[n.ID], retried))
+		// Also count the runs that the node is still retrying.
+		failed := failures[n.ID]
+		for run := range v.NodeRuns(n.ID) {
+			if run.Phase.IsActive() && hasStartFailed(run, now) {
+				failed = append(failed, run)
+			}
+		}
+		f.checkStarts(v, n, failed)
 	}
 
 	waiting := 0
@@ -86,17 +95,23 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		runs := byReason[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
-		about := aboutNode(n, model.SeverityWarning, codeStartsFail, reason)
-		about.More = "berth get " + latest.ID
-		if slices.Contains(model.HostStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest)) {
-			about.Severity = model.SeverityError
-		} else if len(runs) < minStartFailures {
+
+		nodeBroken := slices.Contains(model.HostStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest))
+		if !nodeBroken && len(runs) < minStartFailures {
 			continue
 		}
 
-		f.add(about, message.New("runs are failing to start on node %s (%s): %d in the last 30m, most recently at %s: %s",
-			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
-			Advise("Run sudo berth admin doctor on that node. To stop scheduling on it: `berth admin node cordon %s`", n.Name))
+		about := aboutNode(n, model.SeverityWarning, codeStartsFail, reason)
+		about.More = "berth get " + latest.ID
+		if nodeBroken {
+			about.Severity = model.SeverityError
+		}
+
+		f.add(about,
+			message.New("runs are failing to start on node %s (%s): %d in the last 30m, most recently at %s: %s",
+				n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
+				Advise("Run sudo berth admin doctor on that node. To stop scheduling on it: `berth admin node cordon %s`",
+					n.Name))
 	}
 }
 
@@ -105,8 +120,8 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 	for d := range v.NodeDevices(n.ID) {
 		for _, holder := range d.Holders {
 			run := v.Run(holder.Run)
-			hasEndedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
-			if d.State == gpu.Releasing && hasEndedLongAgo {
+			endedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
+			if d.State == gpu.Releasing && endedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
 				about.More = v.WithHardwareNames("berth admin device get " + d.UUID)
 				f.add(about, message.New("%s still hasn't been released, although its run finished at %s",

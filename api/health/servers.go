@@ -45,7 +45,8 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 		}
 	}
 
-	if healthy < voters && healthy == voters/2+1 {
+	quorum := voters/2 + 1
+	if healthy < voters && healthy == quorum {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
 			message.New("only %d of %d voting servers are healthy; if one more fails, the cluster loses quorum",
 				healthy, voters).
@@ -61,14 +62,17 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	}
 
 	const advice = "Check its disk, network and logs (journalctl -u berthd -e)"
-	switch offset := time.Duration(s.ClockOffsetMS) * time.Millisecond; {
-	case !s.Healthy && !n.Reachable && s.IsSilent: // the warning node_unreachable says the same
+	offset := time.Duration(s.ClockOffsetMS) * time.Millisecond
+	switch {
+	case !s.Healthy && !n.Reachable && s.IsSilent:
+		// The node_unreachable warning already covers this.
 	case !s.Healthy:
 		f.add(about(model.SeverityError, "server_silent"),
 			message.New("server %s is behind the leader: %s", n.Name, s.Message).Advise("%s", advice))
 	case s.MissingEntries > maxMissingEntries:
 		f.add(about(model.SeverityWarning, "server_behind"),
-			message.New("server %s is %d log entries behind the leader, so its responses are stale", n.Name, s.MissingEntries).
+			message.New("server %s is %d log entries behind the leader, so its responses are stale",
+				n.Name, s.MissingEntries).
 				Advise("%s", advice))
 	case offset.Abs() > maxClockOffset:
 		f.add(about(model.SeverityWarning, "server_clock"),
@@ -91,7 +95,9 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 		return w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
 	})
 
-	switch off, unsafe := counts[model.WarningSnapshotsOff], counts[model.WarningSnapshotsUnsafe]; {
+	off := counts[model.WarningSnapshotsOff]
+	unsafe := counts[model.WarningSnapshotsUnsafe]
+	switch {
 	case off >= servers:
 		f.add(aboutCluster(model.SeverityWarning, model.WarningSnapshotsOff, ""),
 			message.New("snapshots are disabled on all servers, so you can't recover from mistakes or corrupted state").
