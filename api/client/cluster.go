@@ -24,7 +24,7 @@ func (c *Client) UngroupedStatus(ctx context.Context) (*model.Overview, error) {
 
 // Version returns the daemon's version.
 func (c *Client) Version(ctx context.Context) (*model.VersionInfo, error) {
-	return requestObject[model.VersionInfo](ctx, c, request{method: http.MethodGet, path: "/version", isRootPath: true})
+	return requestObject[model.VersionInfo](ctx, c, request{method: http.MethodGet, path: "/version", atRoot: true})
 }
 
 // Servers returns the cluster's servers as the leader sees them.
@@ -51,7 +51,7 @@ func (c *Client) CreateJoinToken(
 // SaveSnapshot writes a snapshot of the cluster's state to w, in the format that RestoreSnapshot
 // reads. If it fails, discard whatever was written.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: "/cluster/snapshot", isDownload: true}, w)
+	return c.download(ctx, request{method: http.MethodGet, path: "/cluster/snapshot", download: true}, w)
 }
 
 // RestoreSnapshot replaces the cluster's state with a snapshot. If dryRun is set, it only reports what would change.

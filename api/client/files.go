@@ -13,10 +13,10 @@ import (
 // archive begin with the last element of from.
 func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) error {
 	return c.download(ctx, request{
-		method:     http.MethodGet,
-		path:       path("instances", ref, "files"),
-		query:      params{"path": from},
-		isDownload: true,
+		method:   http.MethodGet,
+		path:     path("instances", ref, "files"),
+		query:    params{"path": from},
+		download: true,
 	}, w)
 }
 
@@ -41,7 +41,7 @@ func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader)
 
 // Results writes the files that a run has left in $BERTH_RESULTS to w as a tar archive of one directory.
 func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results"), isDownload: true}, w)
+	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results"), download: true}, w)
 }
 
 // Upload stores the files for a new instance, given as a gzipped tar archive. The request is never retried.

@@ -93,7 +93,7 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			l.prefix = append(l.prefix, rest[:n]...)
 			rest = rest[n:]
 			if len(l.prefix) == logTimeWidth {
-				l.beginLine()
+				l.startLine()
 			}
 			continue
 		}
@@ -126,8 +126,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// beginLine moves to the next line, once its whole timestamp is in l.prefix.
-func (l *resumableLog) beginLine() {
+// startLine moves to the next line, once its whole timestamp is in l.prefix.
+func (l *resumableLog) startLine() {
 	timestamp := string(l.prefix[:logTimeWidth-1])
 	if timestamp != l.at.time {
 		l.at = logPosition{time: timestamp}

@@ -17,9 +17,9 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	}
 
 	view, err := requestObject[model.LocalView](ctx, c, request{
-		method:     http.MethodGet,
-		path:       "/local/runs",
-		isRootPath: true,
+		method: http.MethodGet,
+		path:   "/local/runs",
+		atRoot: true,
 	})
 	if model.CodeOf(err) == model.CodeNotFound { // the demo, or an older berthd
 		return model.LocalView{}, nil
@@ -37,9 +37,9 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 // LocalLogs writes the output of run o.Run to w, reading it directly from the node behind the control socket.
 func (c *Client) LocalLogs(ctx context.Context, o LogOptions, w io.Writer) error {
 	return c.download(ctx, request{
-		method:     http.MethodGet,
-		path:       path("local", "runs", o.Run, "logs"),
-		isRootPath: true,
-		query:      o.query(),
+		method: http.MethodGet,
+		path:   path("local", "runs", o.Run, "logs"),
+		atRoot: true,
+		query:  o.query(),
 	}, w)
 }

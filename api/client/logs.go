@@ -40,10 +40,10 @@ func (c *Client) Logs(ctx context.Context, ref string, o LogOptions, w io.Writer
 // streamLogs is like Logs, but also reports whether the daemon accepted the request.
 func (c *Client) streamLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) (opened bool, err error) {
 	res, err := c.send(ctx, request{
-		method:     http.MethodGet,
-		path:       path("instances", ref, "logs"),
-		query:      o.query(),
-		isDownload: !o.Follow,
+		method:   http.MethodGet,
+		path:     path("instances", ref, "logs"),
+		query:    o.query(),
+		download: !o.Follow,
 	})
 	if err != nil {
 		return false, err

@@ -35,15 +35,15 @@ const (
 
 // request is a request to the daemon. At most one of body and stream is set.
 type request struct {
-	method     string
-	path       string // relative to /berth/v1, unless isRootPath is set
-	isRootPath bool   // path is relative to the server's root
-	harmless   bool   // safe to repeat, so it's sent without an Idempotency-Key and needs no leader to store one
-	isDownload bool   // the response may be large, so it goes through Client.transfer
-	query      params
-	header     http.Header
-	body       any       // sent as JSON
-	stream     io.Reader // a streamed body, which can't be sent again
+	method   string
+	path     string // relative to /berth/v1, unless atRoot is set
+	atRoot   bool   // path is relative to the server's root
+	harmless bool   // safe to repeat, so it's sent without an Idempotency-Key and needs no leader to store one
+	download bool   // the response may be large, so it goes through Client.transfer
+	query    params
+	header   http.Header
+	body     any       // sent as JSON
+	stream   io.Reader // a streamed body, which can't be sent again
 }
 
 // params are the query parameters of a request. Values that are empty, false, 0 or nil are left out.
@@ -209,7 +209,7 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 	}
 
 	address := c.base + apiPath + r.path
-	if r.isRootPath {
+	if r.atRoot {
 		address = c.base + r.path
 	}
 
@@ -220,7 +220,7 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 	req.Header = header
 
 	do := c.http.Do
-	if r.stream != nil || r.isDownload {
+	if r.stream != nil || r.download {
 		do = c.transfer
 	}
 
