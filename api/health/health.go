@@ -62,7 +62,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	if hasLeader {
 		requests.Go(func() { serverWarnings.checkServers(ctx, v) })
 	}
-	all.askHosts(ctx, v, hasLeader)
+	all.askNodes(ctx, v, hasLeader)
 	requests.Wait()
 
 	// The remaining checks only read the state.

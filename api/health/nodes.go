@@ -14,14 +14,14 @@ import (
 	"berth/state"
 )
 
-// maxHostWarnings limits how many warnings are accepted from one node, which an attacker may control.
-const maxHostWarnings = 32
+// maxNodeWarnings limits how many warnings are accepted from one node, which an attacker may control.
+const maxNodeWarnings = 32
 
 // codePattern matches the codes and reasons that are accepted from a node.
 var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 
-// askHosts adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
-func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
+// askNodes adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
+func (f *findings) askNodes(ctx context.Context, v *api.View, hasLeader bool) {
 	nodes := slices.Collect(v.Nodes())
 	responses := make([][]model.StatusWarning, len(nodes))
 	errs := make([]error, len(nodes))
@@ -51,7 +51,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 		}
 
 		if errs[i] == nil {
-			f.addHostWarnings(n, responses[i])
+			f.addNodeWarnings(n, responses[i])
 			continue
 		}
 
@@ -67,11 +67,11 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 	f.mergeSnapshotWarnings(servers)
 }
 
-// addHostWarnings sanitizes and adds the warnings that a node reported. Each message is prefixed with the node's
+// addNodeWarnings sanitizes and adds the warnings that a node reported. Each message is prefixed with the node's
 // name, so that a node can't speak for the cluster or for another node.
-func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning) {
-	if len(warnings) > maxHostWarnings {
-		warnings = warnings[:maxHostWarnings]
+func (f *findings) addNodeWarnings(n *model.Node, warnings []model.StatusWarning) {
+	if len(warnings) > maxNodeWarnings {
+		warnings = warnings[:maxNodeWarnings]
 	}
 
 	for _, w := range warnings {
