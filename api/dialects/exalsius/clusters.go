@@ -24,7 +24,7 @@ type clusterInput struct {
 // Find returns the cluster, or an error if the ID in the path isn't the cluster's.
 func (in clusterInput) Find(v *api.View) (*model.Cluster, error) {
 	if !isCluster(v, in.ID) {
-		return nil, noCluster(in.ID)
+		return nil, clusterNotFound(in.ID)
 	}
 	return v.Cluster(), nil
 }
@@ -162,7 +162,7 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 	for n := range v.Nodes() {
 		available, occupied := nodeHardware(v, n)
 		if !rule.Allows(n) {
-			zero := int32p(0)
+			zero := int32Ptr(0)
 			available = Hardware{GPUCount: zero, CPUCores: zero, MemoryGB: zero, StorageGB: zero}
 		}
 
@@ -180,6 +180,6 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 
 func isCluster(v *api.View, id string) bool { return strings.EqualFold(id, v.Cluster().ID) }
 
-func noCluster(id string) error {
+func clusterNotFound(id string) error {
 	return model.Errorf(model.CodeNotFound, "cluster %q not found. To get the cluster ID: GET /v1/clusters", id)
 }

@@ -55,24 +55,24 @@ func multiply(n *int32, factor int64) *int64 {
 // requestedHardware converts r to Hardware, rounding up to whole cores and GB.
 func requestedHardware(r model.Resources) Hardware {
 	h := Hardware{
-		GPUCount:  int32p(int64(r.GPUCount)),
-		CPUCores:  int32p(divideUp(r.CPUMilli, milliPerCore)),
-		MemoryGB:  int32p(divideUp(r.MemoryMiB, mibPerGB)),
-		StorageGB: int32p(divideUp(r.StorageMiB, mibPerGB)),
+		GPUCount:  int32Ptr(int64(r.GPUCount)),
+		CPUCores:  int32Ptr(divideUp(r.CPUMilli, milliPerCore)),
+		MemoryGB:  int32Ptr(divideUp(r.MemoryMiB, mibPerGB)),
+		StorageGB: int32Ptr(divideUp(r.StorageMiB, mibPerGB)),
 		GPUVendor: api.NilIfZero(r.GPUVendor),
 		GPUType:   api.NilIfZero(r.GPUType),
 	}
 
 	if r.GPUMemoryMiB > 0 {
-		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, mibPerGB))
+		h.GPUMemory = int32Ptr(divideUp(r.GPUMemoryMiB, mibPerGB))
 	}
 	return h
 }
 
 func divideUp(n, unit int64) int64 { return (n + unit - 1) / unit }
 
-// int32p returns a pointer to n, which must be an amount of hardware in whole units.
-func int32p(n int64) *int32 {
+// int32Ptr returns a pointer to n, which must be an amount of hardware in whole units.
+func int32Ptr(n int64) *int32 {
 	return new(int32(n)) // #nosec G115 -- Resources.Validate and the size of a node keep n far below 2^31
 }
 
@@ -93,7 +93,7 @@ func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
 
 func splitCapacity(used, total, unit int64) (occupied, available *int32) {
 	free := max(0, total-used)
-	return int32p(divideUp(used, unit)), int32p(free / unit)
+	return int32Ptr(divideUp(used, unit)), int32Ptr(free / unit)
 }
 
 // usableGPUs returns a node's working GPUs, split into those that are free and those that are in use or reserved.
@@ -118,7 +118,7 @@ func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 // gpuHardware summarizes a set of GPUs. GPUType lists all their types, separated by "|", because clients copy it
 // into their request for a new instance. GPUMemory is the memory of the smallest GPU.
 func gpuHardware(devices []*gpu.Device) Hardware {
-	h := Hardware{GPUCount: int32p(int64(len(devices)))}
+	h := Hardware{GPUCount: int32Ptr(int64(len(devices)))}
 	if len(devices) == 0 {
 		return h
 	}
@@ -134,6 +134,6 @@ func gpuHardware(devices []*gpu.Device) Hardware {
 
 	h.GPUVendor = &devices[0].Vendor
 	h.GPUType = new(strings.Join(types, "|"))
-	h.GPUMemory = int32p(memory / mibPerGB)
+	h.GPUMemory = int32Ptr(memory / mibPerGB)
 	return h
 }

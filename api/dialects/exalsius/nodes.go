@@ -109,9 +109,9 @@ func nodeOf(v *api.View, n *model.Node) Node {
 	free, used := usableGPUs(v, n)
 	devices := append(free, used...)
 	h := gpuHardware(devices)
-	h.CPUCores = int32p(n.Facts.CPUMilli / milliPerCore)
-	h.MemoryGB = int32p(n.Facts.MemoryMiB / mibPerGB)
-	h.StorageGB = int32p(n.Facts.StorageMiB / mibPerGB)
+	h.CPUCores = int32Ptr(n.Facts.CPUMilli / milliPerCore)
+	h.MemoryGB = int32Ptr(n.Facts.MemoryMiB / mibPerGB)
+	h.StorageGB = int32Ptr(n.Facts.StorageMiB / mibPerGB)
 
 	price := v.Costs(v.At()).NodePrice(n, devices)
 	out := Node{

@@ -38,7 +38,7 @@ func (t Target) Find(v *api.View) (*model.Instance, error) {
 	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) {
 		return inst, nil
 	}
-	return nil, noWorkspace(t.ID)
+	return nil, workspaceNotFound(t.ID)
 }
 
 // named is the response to every change. It contains only the ID of the changed workspace.
@@ -75,7 +75,7 @@ func idResponse(inst *model.Instance, err error) (*named, error) {
 
 func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error) {
 	if in.ClusterID != "" && uuid.Validate(in.ClusterID) != nil {
-		return nil, noCluster(in.ClusterID)
+		return nil, clusterNotFound(in.ClusterID)
 	}
 
 	organizations, err := in.FindAll(v)
@@ -128,7 +128,7 @@ func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *ge
 	return out, nil
 }
 
-func noWorkspace(id string) error {
+func workspaceNotFound(id string) error {
 	return model.Errorf(model.CodeNotFound, "workspace %q not found. To list workspaces: GET /v1/workspaces", id)
 }
 
@@ -136,7 +136,7 @@ func noWorkspace(id string) error {
 func withExalsiusTerms(err error, id string) error {
 	switch model.CodeOf(err) {
 	case model.CodeNotFound:
-		return noWorkspace(id)
+		return workspaceNotFound(id)
 	case model.CodeDenied:
 		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
 			"only that user or an organization owner or admin can change it or read its logs", id)
