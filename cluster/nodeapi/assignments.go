@@ -16,9 +16,11 @@ import (
 	"berth/state"
 )
 
-// Assignments returns the work of the node. An epoch is a position in the cluster's history: the incarnation, which rises
-// with each restore from a backup, and the log index. If the argument "after" is the epoch of the last sent view,
-// Assignments waits for a change and returns only the changes. For any other epoch it returns the complete view at once.
+// Assignments returns the runs and other work assigned to the node. If after is the epoch of the last view it sent, it
+// waits for a change and returns only what changed. For any other epoch, it returns the complete view immediately.
+//
+// An epoch is a position in the cluster's history. It consists of the incarnation, which increases with each restore
+// from a backup, and the log index.
 func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,8 +42,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 			}
 		}
 
-		// TopicWorkspaces is for a new cluster, whose first entry creates the default
-		// workspace.
+		// TopicWorkspaces wakes us in a new cluster, whose first log entry creates the default workspace.
 		if err := view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
 			state.TopicBackups, state.TopicObsoleteFiles, state.TopicCacheClears,
 			state.TopicReaps, state.TopicDevices, state.TopicAuthorizedKeys, state.TopicNodes, state.TopicCluster, state.TopicImageNames); err != nil {
@@ -50,11 +51,13 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 	}
 }
 
+// hasChanges reports whether v tells the node anything new.
 func (s *Server) hasChanges(v *model.AssignmentView) bool {
 	return v.Snapshot || len(v.Upsert) > 0 || len(v.Removed) > 0 || !reflect.DeepEqual(v.NodeOrders, s.sent.NodeOrders)
 }
 
-// buildView returns the assignments of the node, or only their changes since the last view, and all runs of the node.
+// buildView returns all of the node's assignments if complete is set, and otherwise only the changes since the last
+// view. The second result always lists every run on the node.
 func (s *Server) buildView(ctx context.Context, view state.View, complete bool) (model.AssignmentView, sentRuns, error) {
 	out := model.AssignmentView{
 		Cluster:    view.Cluster().ID,
@@ -67,11 +70,12 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 	if complete || s.lastView.Changed(state.TopicCacheClears) {
 		s.generations = view.CacheGenerations()
 	}
-
 	out.Caches.Generations = s.generations
 	s.lastView = &view
+
 	runs := sentRuns{}
 	for run := range view.NodeRuns(s.node) {
+		// Skip runs that haven't changed since they were last sent.
 		keys := ownersKeys(view, run)
 		if sent, known := s.runs[run.ID]; !complete && known && sent == keys && lastChange(view, run) <= s.sent.At.Index {
 			runs[run.ID] = keys
@@ -104,11 +108,11 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 	return out, runs, nil
 }
 
-// maxViewBytes limits the assignments of one view, as JSON. A node reads answers of at most 64 MiB.
+// maxViewBytes limits the JSON size of the assignments in one view. Nodes read at most 64 MiB of a response.
 const maxViewBytes = 48 << 20
 
-// limitSize fails the runs with the largest assignments until the view fits into maxViewBytes. Otherwise the large
-// commands, secrets or SSH keys of one user would prevent the node from reading any assignment.
+// limitSize fails the runs with the largest assignments until the view fits in maxViewBytes. Otherwise, one user's
+// oversized commands, secrets or SSH keys would keep the node from reading any assignments.
 func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs sentRuns) error {
 	sizes := map[string]int{}
 	total := 0
@@ -144,7 +148,7 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	return nil
 }
 
-// ownersKeys returns the SSH keys of the owner of a run's instance; nil when there are none.
+// ownersKeys returns the SSH keys of the user who owns the run's instance, or nil if there are none.
 func ownersKeys(view state.View, run *model.Run) *model.AuthorizedKeys {
 	if inst := view.Instance(run.Instance); inst != nil {
 		return view.AuthorizedKeys(inst.Workspace, inst.Owner)
@@ -152,7 +156,7 @@ func ownersKeys(view state.View, run *model.Run) *model.AuthorizedKeys {
 	return nil
 }
 
-// lastChange returns the index of the last change to the assignment of a run.
+// lastChange returns the index of the last log entry that changed the run's assignment.
 func lastChange(view state.View, run *model.Run) uint64 {
 	index := max(run.ModifyIndex, view.LeaseIndex(run.ID))
 	if inst := view.Instance(run.Instance); inst != nil {
@@ -161,7 +165,7 @@ func lastChange(view state.View, run *model.Run) uint64 {
 	return index
 }
 
-// failRun ends a run with missing or unreadable secrets. The owner of the run sees why.
+// failRun fails a run whose secrets are missing or unreadable, with a message that tells its owner why.
 func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
 	reason := "secret_unreadable"
 	message := why.Error()
@@ -174,12 +178,13 @@ func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
 	return s.reportFailure(ctx, model.RunReport{Run: run.ID, Epoch: run.Epoch, Reason: reason, Message: message})
 }
 
-// reportFailure reports in the name of the node that a run has failed.
+// reportFailure reports, on the node's behalf, that a run has failed.
 func (s *Server) reportFailure(ctx context.Context, r model.RunReport) error {
 	node := s.cluster.View().Node(s.node)
 	if node == nil {
 		return fmt.Errorf("run %s: %s", r.Run, r.Message)
 	}
+
 	r.Phase = model.PhaseFailed
 	return s.Report(ctx, model.Report{Node: s.node, Stamp: node.Stamp, Runs: []model.RunReport{r}})
 }

@@ -16,26 +16,31 @@ import (
 	"berth/state"
 )
 
-// maxBlobWait limits the wait for other nodes, which may hang, if the image can also be pulled from a registry.
+// maxBlobWait limits how long to wait for other nodes, which may hang, when the image is also in a registry.
 const maxBlobWait = 10 * time.Second
 
+// blobSource is another node that may be able to send a blob.
 type blobSource struct {
 	node         string
-	getting      bool // the node is getting the image itself, and may have the blob soon
-	isLastResort bool // a read waits for the node during an outage
+	getting      bool // the node is still fetching the image, and may have the blob soon
+	isLastResort bool // there is no other source, so reads wait out a connection outage
 }
 
-// neededImage is an image that a node may copy from other nodes.
+// neededImage is an image that a node is allowed to copy from other nodes.
 type neededImage struct {
-	owner  oci.Scope
-	spec   *model.RunSpec // with the name and the digest of the image
-	before []*model.Node  // nodes that began to get the image before this node, so that this node may wait for them
+	owner oci.Scope
+	spec  *model.RunSpec // holds the image's name and digest
+
+	// before lists the nodes that started fetching the image before this one did. This node may wait for them.
+	before []*model.Node
 }
 
-// ReadBlob returns a part of a blob of an image, from another node that has the image or is getting the
-// image, or else from the image's backup. A node can read only the images of its own runs, and images for which the node has a pass (model.ImagePass, a
-// permission that a server has encrypted). The part is empty if the other nodes will have the next bytes later. The
-// error is CodeNotFound if no node can send the blob: then this node asks the registry.
+// ReadBlob returns part of an image blob. It reads from another node that has the image or is fetching it, and falls
+// back to the image's backup. A node can read only the images of its own runs, and images for which it holds a pass
+// (a model.ImagePass encrypted by a server).
+//
+// An empty part means that another node will have the next bytes later. CodeNotFound means that no node can send the
+// blob, so the caller should ask the registry.
 func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error) {
 	view := s.cluster.View()
 	image, err := s.findNeededImage(view, &request)
@@ -80,19 +85,23 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	return part, err
 }
 
+// findNeededImage returns the image that a request refers to, or an error if the node isn't allowed to read it.
 func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*neededImage, error) {
 	if request.Pass != nil {
 		return s.openPass(view, request.Pass)
 	}
+
 	run := view.Run(request.Run)
 	if run == nil || run.Node != s.node || run.Phase.IsTerminal() {
 		return nil, model.Errorf(model.CodeNotFound, "run %.80q not found on this node", request.Run)
 	}
+
 	getting := view.NodesGettingImage(run)
 	before := max(0, slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }))
 	return &neededImage{view.RunOwner(run), &run.Spec, getting[:before]}, nil
 }
 
+// openPass decrypts and checks an image pass, and returns the image that it gives access to.
 func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededImage, error) {
 	text, err := s.cluster.Open(*sealed)
 	if err != nil {
@@ -144,7 +153,8 @@ func (b blobSource) read(ctx context.Context, agent model.NodeService, blob oci.
 	return agent.ReadBlob(ctx, blob, offset)
 }
 
-// readFrom returns the first part that a node can send.
+// readFrom tries the sources in order and returns the first part it gets. It returns an empty part if none has the data
+// yet but one may have it later.
 func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	mayComeLater := false
 	for _, source := range sources {
@@ -171,9 +181,9 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node has the requested blob for image %.80q", blob.Image)
 }
 
-// isUsableWithoutRegistry reports whether a node may use an image without the permission of a registry: because the
-// image was imported for the owner, or because another program has stored the image on a server. Images on workers
-// don't count, because a worker may send false reports.
+// isUsableWithoutRegistry reports whether a node may use an image without a registry's permission. That's the case if
+// the image was imported for its owner, or if a tool other than berth stored it on a server. Images on workers don't
+// count, because a worker's reports can't be trusted.
 func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	digest := image.spec.ImageDigest
 	if view.IsImportedImage(digest, image.owner.Workspace, image.owner.Owner) {
@@ -190,9 +200,9 @@ func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	return false
 }
 
-// blobSources returns other reachable nodes that have an image, and then nodes that are getting the image.
-// A node that is getting the image counts only if its run was placed before the runs of this node. So no nodes
-// wait for each other, and one node at a time asks the registry.
+// blobSources returns the other reachable nodes that have an image, followed by those that are still fetching it. The
+// latter count only if their run was placed before this node's runs. That way, nodes never wait for each other in a
+// cycle, and only one at a time asks the registry.
 func (s *Server) blobSources(view state.View, image *neededImage) (sources []blobSource) {
 	var complete []*model.Node
 	for n := range view.ImageSources(image.owner, image.spec) {
@@ -213,8 +223,8 @@ func (s *Server) blobSources(view state.View, image *neededImage) (sources []blo
 	return sources
 }
 
-// selectSources returns at most oci.MaxBlobSources nodes. Servers come first, because a worker may send
-// wrong content. Each node gets another order, so that many nodes don't ask the same source.
+// selectSources sorts nodes in place and returns at most oci.MaxBlobSources of them. Servers come first, because a
+// worker may send bad data. Each requesting node gets a different order, to spread the load across the sources.
 func (s *Server) selectSources(nodes []*model.Node) []*model.Node {
 	hashRank := func(n *model.Node) uint64 {
 		h := fnv.New64a()

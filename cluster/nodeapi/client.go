@@ -9,44 +9,44 @@ import (
 	"berth/model/oci"
 )
 
-// Client calls a Server on another host. Client and Server have the same methods.
+// Client calls a Server on another node. Client and Server have the same methods.
 type Client struct {
 	call          CallFunc
 	onClusterInfo func(ClusterInfo)
 }
 
-// CallFunc sends a request to a server of the cluster. Each request may be sent again to
-// another server although the first server has carried it out.
+// CallFunc sends a request to one of the cluster's servers. It may resend the request to another server even if the
+// first one has already carried it out.
 type CallFunc func(ctx context.Context, path string, in, out any) error
 
 // IsBulk reports whether a request belongs to a bulk transfer.
 func IsBulk(path string) bool { return path == pathBlob || path == pathUpload }
 
-// NewClient returns a Client with a function for its requests. onClusterInfo gets the answer to each heartbeat.
+// NewClient returns a Client that sends its requests with call, and passes each heartbeat's response to onClusterInfo.
 func NewClient(call CallFunc, onClusterInfo func(ClusterInfo)) *Client {
 	return &Client{call: call, onClusterInfo: onClusterInfo}
 }
 
-// Assignments is Server.Assignments.
+// Assignments returns the work assigned to the node. See Server.Assignments for the meaning of after.
 func (c *Client) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	var out wireAssignments
 	err := c.call(ctx, pathAssignments, after, &out)
 	return out.view(), err
 }
 
-// Report is Server.Report.
+// Report sends the agent's observations to the cluster. If it returns nil, they have been committed.
 func (c *Client) Report(ctx context.Context, r model.Report) error {
 	return c.call(ctx, pathReport, r, &struct{}{})
 }
 
-// GoAhead asks for the permission to start the container of a run, see Server.GoAhead.
+// GoAhead asks for permission to start a run's container. See Server.GoAhead for how long the permission lasts.
 func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	var out model.GoAheadAnswer
 	err := c.call(ctx, pathGoAhead, goAheadRequest{runID, sent}, &out)
 	return out, err
 }
 
-// Heartbeat is Server.Heartbeat.
+// Heartbeat sends a heartbeat to the leader, by way of a server.
 func (c *Client) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	var out ClusterInfo
 	err := c.call(ctx, pathHeartbeat, heartbeat, &out)
@@ -56,13 +56,13 @@ func (c *Client) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error
 	return err
 }
 
-// ReadBlob is Server.ReadBlob.
+// ReadBlob returns part of an image blob from elsewhere in the cluster. See Server.ReadBlob for details.
 func (c *Client) ReadBlob(ctx context.Context, request model.BlobRequest) (part oci.BlobPart, err error) {
 	err = c.call(ctx, pathBlob, request, &part)
 	return part, err
 }
 
-// ReadUpload is Server.ReadUpload.
+// ReadUpload returns part of a run's upload, starting at offset. It returns no data at the end of the upload.
 func (c *Client) ReadUpload(ctx context.Context, runID string, offset int64) (data []byte, err error) {
 	err = c.call(ctx, pathUpload, uploadRequest{runID, offset}, (*link.RawBytes)(&data))
 	return data, err

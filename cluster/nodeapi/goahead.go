@@ -8,8 +8,8 @@ import (
 	"berth/state"
 )
 
-// GoAhead says whether a run may start now. The answer is based on a linearizable read (Cluster.Consistent). sent is
-// the time of the question on the node's boot clock. The agent may start the run until model.GoAheadWindow after sent.
+// GoAhead decides whether a run may start now, based on a linearizable read of the state. sent is when the agent sent
+// the request, by the node's boot clock. The permission expires model.GoAheadWindow after that.
 func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	view, err := s.cluster.Consistent(ctx)
 	if err != nil {
@@ -33,12 +33,13 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 	return answer, nil
 }
 
-// whyNotStart returns why a run must not start now; empty: the run may start.
+// whyNotStart returns the reason that a run must not start now, or "" if it may.
 func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTimestamp) string {
 	lease := hardLease(view, run)
 	w := view.Workspace(run.Workspace)
 	switch {
-	case run.Node != s.node: // a node learns nothing else about the runs of other nodes
+	// This comes first so that a node learns nothing else about other nodes' runs.
+	case run.Node != s.node:
 		return "run isn't assigned to this node"
 	case run.Phase.IsTerminal():
 		return fmt.Sprintf("run already finished (%s)", run.Phase)
@@ -46,27 +47,29 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 		return "run is stopping: " + run.StopReason
 	case !canStart(run):
 		return fmt.Sprintf("run already started (%s)", run.Phase)
-	// The entry for a kill switch or an archived workspace also stops the runs. The next cases
-	// make sure that no run starts even if such an entry has missed a run.
+
+	// Turning on a kill switch or archiving a workspace already stops the affected runs. These cases are a safety net
+	// in case that missed one.
 	case view.Cluster().KillSwitch:
 		return "cluster kill switch is on"
 	case w != nil && w.KillSwitch:
 		return "kill switch is on for workspace " + w.Slug
 	case w == nil || w.IsArchived():
 		return "workspace is archived"
-	// The first report after a reboot ends all runs assigned to the node by then, so no run may
-	// start before the report.
+
+	// A node's first report after a reboot terminates every run assigned to it so far, so none may start before then.
 	case view.Node(s.node) == nil || view.Node(s.node).Stamp.BootID != sent.BootID:
 		return "node hasn't registered since it booted"
-	// The lease is the time that the run may live without contact to the cluster. Its end is a time on the node's boot
-	// clock, so the node can't enforce an end from another boot.
+
+	// The lease is how long the run may continue without contacting the cluster. It expires at a time on the node's
+	// boot clock, so the node can't enforce a lease from a previous boot.
 	case lease != nil && lease.End.BootID != sent.BootID:
 		return "run's deadline hasn't been renewed since the node booted"
 	}
 	return ""
 }
 
-// canStart reports whether the state lets the container of a run be started. A run that was
+// canStart reports whether the run's phase and desired state allow its container to be started. A run that has been
 // reported as running is never started again.
 func canStart(run *model.Run) bool {
 	switch run.Phase {

@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// Paths of a Server in a session between two nodes.
+// The HTTP paths at which a Server is reached over a session between two nodes.
 const (
 	pathAssignments = "/node/assignments"
 	pathReport      = "/node/report"
@@ -20,44 +20,44 @@ const (
 	pathBlob        = "/node/blob"
 )
 
-// ServerAddress is the address of a server's port.
+// ServerAddress is the network address at which a server listens for other nodes.
 type ServerAddress struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 }
 
-// ClusterInfo is the answer to a heartbeat of a node.
+// ClusterInfo is the response to a node's heartbeat.
 type ClusterInfo struct {
 	Servers []ServerAddress `json:"servers"`
-	// ServerAddresses are where a node searches for servers whose addresses have changed. They may have DNS names.
+	// ServerAddresses are where the node looks for servers whose addresses have changed. They may be DNS names.
 	ServerAddresses []string `json:"server_addresses,omitempty"`
-	Role            string   `json:"role,omitempty"` // that the node is to have
+	// Role is the role that the node should have.
+	Role string `json:"role,omitempty"`
 }
 
-// Handler answers the HTTP requests of a Client.
+// Handler serves a Client's HTTP requests.
 type Handler struct {
+	// ClusterInfo returns the response to a node's heartbeat.
 	ClusterInfo func(node string) ClusterInfo
-	// WhileCurrent returns a context that ends when this server has lost contact with the
-	// leader. Then its assignments are old, reports don't reach the leader, and the agent must use the next
-	// server.
+	// WhileCurrent returns a context that is canceled when this server loses contact with the leader. From then on,
+	// its assignments are stale and reports can't reach the leader, so the agent must switch to another server.
 	WhileCurrent func(context.Context) (context.Context, context.CancelFunc)
 	// Reports limits the reports and heartbeats of all nodes.
 	Reports *RequestLimiter
 }
 
-// Limits for the bodies of a node's requests.
+// Size limits for request bodies.
 const (
-	MaxQuestionBytes  = 4 << 10 // of a request that isn't a report or a heartbeat
+	MaxQuestionBytes  = 4 << 10 // for everything except reports and heartbeats
 	maxHeartbeatBytes = 1 << 20
 	maxReportBytes    = model.MaxReportBytes
 )
 
-// Register answers the requests of a Client with a Server.
+// Register adds routes to mux that pass a Client's requests to s.
 func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle := func(path string, maxBytes int64, handler http.Handler) {
 		mux.Handle(path, http.MaxBytesHandler(handler, maxBytes))
 	}
-
 	quota := h.Reports.quotaOf(s.node)
 	handle(pathAssignments, MaxQuestionBytes,
 		limitOpen(quota.assignments, handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
@@ -84,7 +84,7 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	})))
 }
 
-// handleWhile is link.Handle for requests that need a context of Handler.WhileCurrent.
+// handleWhile is like link.Handle, but calls f with a context from current, which is Handler.WhileCurrent.
 func handleWhile[In, Out any](current func(context.Context) (context.Context, context.CancelFunc), f func(context.Context, In) (Out, error)) http.Handler {
 	return link.Handle(func(ctx context.Context, in In) (Out, error) {
 		ctx, cancel := current(ctx)
@@ -93,19 +93,19 @@ func handleWhile[In, Out any](current func(context.Context) (context.Context, co
 	})
 }
 
-// goAheadRequest asks for the permission to start the container of a run.
+// goAheadRequest asks for permission to start a run's container.
 type goAheadRequest struct {
 	Run  string              `json:"run"`
 	Sent model.BootTimestamp `json:"sent"`
 }
 
-// wireAssignments is a model.AssignmentView in JSON together with its secrets, which the JSON of the view itself leaves
-// out. Only the node of a run gets the secrets. Secrets are sent as bytes: as text, JSON needs up to six times the
-// space, and the size of an answer is limited.
+// wireAssignments is the JSON form of a model.AssignmentView together with its secrets, which the view's own JSON
+// omits. Only the node that a run is assigned to gets its secrets. They're sent as bytes because JSON escaping can make
+// a string six times as long, and responses have a size limit.
 type wireAssignments struct {
 	View    model.AssignmentView         `json:"view"`
-	Secrets map[string]map[string][]byte `json:"secrets,omitempty"` // by run and variable
-	Logins  map[string]*link.Login       `json:"logins,omitempty"`  // by run
+	Secrets map[string]map[string][]byte `json:"secrets,omitempty"` // keyed by run ID, then variable name
+	Logins  map[string]*link.Login       `json:"logins,omitempty"`  // keyed by run ID
 }
 
 func toWire(view model.AssignmentView) wireAssignments {
@@ -126,6 +126,7 @@ func toWire(view model.AssignmentView) wireAssignments {
 	return w
 }
 
+// view puts the secrets back into their assignments and returns the view. It's the inverse of toWire.
 func (w *wireAssignments) view() model.AssignmentView {
 	for i := range w.View.Upsert {
 		a := &w.View.Upsert[i]

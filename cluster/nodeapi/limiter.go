@@ -7,32 +7,34 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits for the reports of one node. Each report becomes an entry in the Raft log of all servers, and the log keeps
-// several thousand entries. So large reports could fill the disks.
+// Per-node request limits.
 const (
+	// Each report becomes an entry in every server's Raft log, which keeps several thousand entries. Without a rate
+	// limit, large reports could fill the disks.
 	reportBytesPerSecond = 16 << 10 // after a burst of maxReportBytes
-	minReportBytes       = 2 << 10  // a smaller report counts as this size, because it is an entry too
+	minReportBytes       = 2 << 10  // smaller reports are charged this much, since they still take up an entry
 
-	// Requests of a kind that are handled at a time. A node needs one heartbeat and one request for its
-	// assignments, and requests of lost connections may stay open for some seconds.
+	// These limit the concurrent requests of each kind. A node needs only one heartbeat and one assignments request at
+	// a time, but requests on a lost connection may linger for a few seconds.
 	maxHeartbeats  = 4
-	maxAssignments = 4 // an answer may have many MiB
+	maxAssignments = 4 // a response can be many MiB
 	maxUploadReads = 8
 	maxInputReads  = 8
 	maxBlobReads   = 8
 )
 
-// RequestLimiter delays the reports and other requests of nodes that send too many. The rate refuses none: an agent
-// merges the changes that it observes during a delay. The zero value is ready for use, by any
-// goroutine.
+// RequestLimiter delays reports and other requests from nodes that send too many. It never rejects one for exceeding
+// the rate: while a report is delayed, the agent merges any further changes into the next one.
+//
+// The zero value is ready to use, and it's safe for concurrent use.
 type RequestLimiter struct {
 	mu    sync.Mutex
 	nodes map[string]*nodeQuota
 }
 
-// nodeQuota has the limits of one node.
+// nodeQuota tracks one node's use of its limits.
 type nodeQuota struct {
-	// These channels have an element for each request that is being handled.
+	// These are semaphores, with one element for each request in progress.
 	reports, beats, assignments, uploads, inputs, blobs chan struct{}
 
 	reportBytes *rate.Limiter
@@ -60,13 +62,13 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	return l.nodes[node]
 }
 
-// limit handles the reports of a node one at a time, so that the reports of one node never fill
-// the memory. The body is read after the delay. A body that is too large gets no delay, because next refuses it.
+// limit rate-limits a node's reports and handles them one at a time, so that they can't exhaust the server's memory.
+// The body isn't read until the delay is over.
 func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	q := l.quotaOf(node)
 	return limitOpen(q.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bytes := r.ContentLength
-		if bytes < 0 { // unknown
+		if bytes < 0 { // the length is unknown
 			bytes = maxReportBytes
 		}
 		if bytes > maxReportBytes || q.reportBytes.WaitN(r.Context(), int(max(bytes, minReportBytes))) == nil {
@@ -75,8 +77,8 @@ func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	}))
 }
 
-// limitOpen limits how many requests are handled at a time to the capacity of slots, so that a node that
-// doesn't read the answers can't fill the memory of the server.
+// limitOpen handles at most cap(slots) requests at a time, so that a node that doesn't read its responses can't exhaust
+// the server's memory.
 func limitOpen(slots chan struct{}, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

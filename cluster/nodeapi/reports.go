@@ -9,8 +9,8 @@ import (
 	"berth/state"
 )
 
-// Report records the observations of the agent. After a nil error the cluster has the report. A
-// report that is about another node or too large doesn't enter the log.
+// Report records the agent's observations. If it returns nil, they have been committed. A report that is too large or
+// describes another node never reaches the Raft log.
 func (s *Server) Report(ctx context.Context, r model.Report) error {
 	if r.Node != s.node {
 		return model.Errorf(model.CodeDenied, "node %s can't report for another node", s.node)
@@ -29,8 +29,7 @@ func (s *Server) propose(ctx context.Context, r model.Report) error {
 
 const reasonReportRefused = "report_refused"
 
-// showRefusal marks the node as not ready, so that operators see why the cluster lacks its
-// reports.
+// showRefusal marks the node as not ready, so that operators can see why its reports aren't getting through.
 func (s *Server) showRefusal(ctx context.Context, why error) error {
 	n := s.cluster.View().Node(s.node)
 	if n == nil || n.Reason == reasonReportRefused {
@@ -48,8 +47,8 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 	})
 }
 
-// Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one
-// needs no repetition: the agent sends the next after model.HeartbeatInterval.
+// Heartbeat forwards a heartbeat to the leader. Heartbeats aren't written to the Raft log. There's no need to retry a
+// lost one, because the agent sends another every model.HeartbeatInterval.
 func (s *Server) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	if heartbeat.Node != s.node {
 		return model.Errorf(model.CodeDenied, "node %s can't send heartbeats for another node", s.node)

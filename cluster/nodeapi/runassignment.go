@@ -10,8 +10,8 @@ import (
 	"berth/state"
 )
 
-// assignment returns all that a node must know to start, watch and stop the container of a run. Only a run that can
-// still start or restart gets its decrypted secrets. An error means that a secret is missing or can't be decrypted.
+// assignment returns everything a node needs to start, monitor and stop a run's container. It includes the decrypted
+// secrets only if the run can still start or restart. An error means that a secret is missing or can't be decrypted.
 func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
 	a := model.Assignment{
 		Run:         run.ID,
@@ -39,11 +39,13 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		}
 	}
 
-	// The cluster demands a login for each access, and a port that is published on the host would bypass the login.
+	// A port published on the node's address would bypass the login that the cluster requires for all access.
 	if run.RequiresLogin {
 		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
 	}
-	if run.ServesLauncher() { // only member 0 of this gang runs the command that the probe checks
+
+	// In a gang with a launcher, only rank 0 runs the command that the probe checks.
+	if run.ServesLauncher() {
 		a.Spec.Probe = nil
 	}
 
@@ -72,6 +74,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.Restarts = run.Restarts
 	}
 
+	// A run that can no longer start needs its command and secrets only if the node may restart it.
 	if !canStart(run) {
 		if a.RestartPolicy == nil || s.openSecrets(&a, inst, view) != nil { // a deleted secret doesn't stop a running process
 			a = withoutCommand(a)
@@ -88,13 +91,13 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	return a, err
 }
 
-// restartsLocally reports whether a node that's cut off may restart a run's process. A gang's ranks must restart
-// together, which takes the cluster.
+// restartsLocally reports whether a node that's cut off from the cluster may restart a run's process by itself. It
+// never may for a gang, whose ranks must restart together.
 func restartsLocally(inst *model.Instance, run *model.Run) bool {
 	return inst.RestartPolicy.ShouldRestart(model.PhaseFailed) && run.Group == "" && run.Desired == model.RunDesiredRunning
 }
 
-// withoutCommand removes what a node needs only to create a container.
+// withoutCommand returns a without the fields that are needed only to create a container.
 func withoutCommand(a model.Assignment) model.Assignment {
 	a.Spec.Entrypoint = nil
 	a.Spec.Command = nil
@@ -104,8 +107,8 @@ func withoutCommand(a model.Assignment) model.Assignment {
 	return a
 }
 
-// unpublishPorts returns copies of the ports that the node won't publish. Nodes always publish SSH ports, so these become
-// TCP ports: a program without any login could listen there too.
+// unpublishPorts returns a copy of ports in which none is published. Nodes always publish SSH ports, so those become
+// plain TCP ports: nothing guarantees that the process listening there requires a login.
 func unpublishPorts(ports []model.Port) (closed []model.Port) {
 	for _, p := range ports {
 		p.Publish = false
@@ -117,7 +120,7 @@ func unpublishPorts(ports []model.Port) (closed []model.Port) {
 	return closed
 }
 
-// assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
+// assignedGang returns what a run's node needs to know about the other ranks, or nil if the run has no gang network.
 func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	if len(run.Ranks) == 0 {
 		return nil
@@ -140,12 +143,14 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	return gang
 }
 
-// confineSSHKeys moves public keys with bounds (an expiry, or allowed client addresses) from the environment of a run
-// to the file authorized_keys. The file has options for the bounds, and can change while the container runs.
+// confineSSHKeys moves restricted public keys (those with an expiry or allowed client addresses) from a run's
+// environment to its authorized_keys file. That file can express the restrictions, and can change while the container
+// is running.
 func confineSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Restrictions) {
 	if restrictions.IsEmpty() {
 		return
 	}
+
 	publicKeys, others := run.Spec.SplitSSHKeys()
 	for _, key := range publicKeys {
 		a.AuthorizedKeys = append(a.AuthorizedKeys, restrictions.AuthorizedLine(key))
@@ -153,8 +158,8 @@ func confineSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Res
 	a.Spec.Env = others
 }
 
-// hardLease returns the unchanged lease of a run if the node must stop the run at the end of the lease; otherwise nil.
-// A lease is the time that a run may live without contact to the cluster.
+// hardLease returns the run's lease if the node must stop the run when it expires, and nil otherwise. A lease is how
+// long a run may continue without contacting the cluster.
 func hardLease(view state.View, run *model.Run) *model.Lease {
 	if m := view.Meter(run.ID); m != nil && m.Lease != nil && m.Lease.IsDeadline {
 		return m.Lease
@@ -162,7 +167,8 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 	return nil
 }
 
-// openSecrets adds the run token, the secrets of the template's variables, and the named secrets that the instance uses.
+// openSecrets adds the instance's decrypted secrets to a: the run token, the template's secret variables, and any named
+// secrets that it uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
 	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
 		return nil
@@ -193,6 +199,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	return nil
 }
 
+// openLogin adds the decrypted credentials for the image's registry to a, if the cluster has any.
 func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 	reference, err := oci.ParseReference(a.Spec.Image)
 	if err != nil { // the node explains why the image can't be pulled

@@ -13,23 +13,23 @@ import (
 	"berth/state"
 )
 
-// Cluster is the part of the cluster behind a Server.
+// Cluster is what a Server needs from the rest of the cluster.
 type Cluster interface {
 	View() state.View
-	// Consistent returns a view with everything acknowledged before the call.
+	// Consistent returns a view that includes every change acknowledged before the call.
 	Consistent(ctx context.Context) (state.View, error)
 	Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error)
 	// Open decrypts a secret.
 	Open(secret model.SealedSecret) (model.Secret, error)
 	keyset.Source
-	// Node returns the agent of a node.
+	// Node returns a client for a node's agent.
 	Node(id string) (model.NodeService, error)
 	// Heartbeat passes a heartbeat to the leader.
 	Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error
 }
 
-// Server answers the agent of one node. It remembers the last model.AssignmentView that it has sent, so that the next
-// answer needs only the changes. Each connection of an agent has its own Server.
+// Server handles the requests of one node's agent. It remembers the last model.AssignmentView it sent, so that the next
+// response needs to contain only the changes. Each agent connection has its own Server.
 type Server struct {
 	WriteInputs InputsFunc // must be set before ReadInputs is called
 
@@ -38,18 +38,19 @@ type Server struct {
 	log     *slog.Logger
 
 	mu   sync.Mutex
-	sent model.AssignmentView // the latest view, without Upsert and Removed
-	runs sentRuns             // nil: no view was sent yet
+	sent model.AssignmentView // the last view sent, without Upsert and Removed
+	runs sentRuns             // nil until the first view is sent
 
-	generations map[string]string // of caches, as of lastView
+	// generations caches the result of CacheGenerations as of lastView, the state that the last view was built from.
+	generations map[string]string
 	lastView    *state.View
 }
 
-// sentRuns has the runs of the last view by id, with the SSH keys of their owners. Rows of the state are immutable, so
-// comparing the pointers shows whether the keys have changed.
+// sentRuns maps the ID of each run in the last view to its owner's SSH keys. Rows in the state are immutable, so
+// comparing pointers is enough to tell whether the keys have changed.
 type sentRuns map[string]*model.AuthorizedKeys
 
-// New returns a Server for the agent of a node.
+// New returns a Server for the agent of the node with the given ID.
 func New(cluster Cluster, node string, log *slog.Logger) *Server {
 	return &Server{cluster: cluster, node: node, log: log}
 }

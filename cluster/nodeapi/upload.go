@@ -8,12 +8,13 @@ import (
 	"berth/state"
 )
 
-// ReadUpload returns bytes of a run's upload, from an offset on. An upload is the archive of a directory that a user
-// has sent for a new instance; the servers store the archive. The result is empty at the end. A node can read only the
-// uploads of its own runs.
+// ReadUpload returns part of a run's upload, starting at offset, or no data at the end. An upload is an archive of the
+// directory that a user sent for a new instance, and is stored on the servers. A node can read only the uploads of its
+// own runs.
 func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]byte, error) {
 	upload := s.uploadOf(s.cluster.View(), runID)
-	if upload == nil { // another server may have sent the assignment, and this server may not know the run yet
+	if upload == nil {
+		// The assignment may have come from another server, and this one may not know about the run yet.
 		view, err := s.cluster.Consistent(ctx)
 		if err != nil {
 			return nil, err
@@ -25,6 +26,7 @@ func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]
 	return transfer.ReadUpload(ctx, s.cluster, upload, offset)
 }
 
+// uploadOf returns a run's upload, or nil if it has none or isn't assigned to this node.
 func (s *Server) uploadOf(view state.View, runID string) *model.Upload {
 	run := view.Run(runID)
 	if run == nil || run.Node != s.node {
