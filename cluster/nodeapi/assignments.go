@@ -29,23 +29,27 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 	for {
 		view := s.cluster.View()
 		if view.Cluster() != nil {
-			out, runs, err := s.buildView(ctx, view, complete || view.Epoch().Incarnation != after.Incarnation)
+			newIncarnation := view.Epoch().Incarnation != after.Incarnation
+			out, runs, err := s.buildView(ctx, view, complete || newIncarnation)
 			if err != nil {
 				return model.AssignmentView{}, err
 			}
 
 			if s.hasChanges(&out) {
-				s.sent = out
 				s.runs = runs
-				s.sent.Upsert, s.sent.Removed = nil, nil // the assignments hold secrets
+				s.sent = out
+				s.sent.Upsert = nil // assignments hold secrets, so don't keep them around
+				s.sent.Removed = nil
 				return out, nil
 			}
 		}
 
 		// TopicWorkspaces wakes us in a new cluster, whose first log entry creates the default workspace.
-		if err := view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
-			state.TopicBackups, state.TopicObsoleteFiles, state.TopicCacheClears,
-			state.TopicReaps, state.TopicDevices, state.TopicAuthorizedKeys, state.TopicNodes, state.TopicCluster, state.TopicImageNames); err != nil {
+		err := view.Wait(ctx,
+			state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
+			state.TopicBackups, state.TopicObsoleteFiles, state.TopicCacheClears, state.TopicReaps, state.TopicDevices,
+			state.TopicAuthorizedKeys, state.TopicNodes, state.TopicCluster, state.TopicImageNames)
+		if err != nil {
 			return model.AssignmentView{}, fmt.Errorf("wait for assignments: %w", err)
 		}
 	}
@@ -53,20 +57,25 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 
 // hasChanges reports whether v tells the node anything new.
 func (s *Server) hasChanges(v *model.AssignmentView) bool {
-	return v.Snapshot || len(v.Upsert) > 0 || len(v.Removed) > 0 || !reflect.DeepEqual(v.NodeOrders, s.sent.NodeOrders)
+	if v.Snapshot || len(v.Upsert) > 0 || len(v.Removed) > 0 {
+		return true
+	}
+	return !reflect.DeepEqual(v.NodeOrders, s.sent.NodeOrders)
 }
 
 // buildView returns all of the node's assignments if complete is set, and otherwise only the changes since the last
 // view. The second result always lists every run on the node.
-func (s *Server) buildView(ctx context.Context, view state.View, complete bool) (model.AssignmentView, sentRuns, error) {
+func (s *Server) buildView(
+	ctx context.Context, view state.View, complete bool,
+) (model.AssignmentView, sentRuns, error) {
 	out := model.AssignmentView{
 		Cluster:    view.Cluster().ID,
 		At:         view.Epoch(),
 		Snapshot:   complete,
 		NodeOrders: view.NodeOrders(s.node),
 	}
-
 	out.ClusterVersion = view.Cluster().Version
+
 	if complete || s.lastView.Changed(state.TopicCacheClears) {
 		s.generations = view.CacheGenerations()
 	}
@@ -77,7 +86,9 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 	for run := range view.NodeRuns(s.node) {
 		// Skip runs that haven't changed since they were last sent.
 		keys := ownersKeys(view, run)
-		if sent, known := s.runs[run.ID]; !complete && known && sent == keys && lastChange(view, run) <= s.sent.At.Index {
+		sentKeys, sent := s.runs[run.ID]
+		sameKeys := sent && sentKeys == keys
+		if !complete && sameKeys && lastChange(view, run) <= s.sent.At.Index {
 			runs[run.ID] = keys
 			continue
 		}
@@ -118,25 +129,34 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	total := 0
 	for i := range out.Upsert {
 		a := &out.Upsert[i]
-		text, err := json.Marshal(toWire(model.AssignmentView{Upsert: out.Upsert[i : i+1]}))
+		single := model.AssignmentView{Upsert: out.Upsert[i : i+1]}
+		encoded, err := json.Marshal(toWire(single))
 		if err != nil {
 			return fmt.Errorf("encode assignment for run %s: %w", a.Run, err)
 		}
 
-		total += len(text)
-		// A run that has ended can't be failed any more.
+		total += len(encoded)
+		// A run that has already finished can't be failed.
 		if !a.Phase.IsTerminal() {
-			sizes[a.Run] = len(text)
+			sizes[a.Run] = len(encoded)
 		}
 	}
 
 	for total > maxViewBytes && len(sizes) > 0 {
-		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
+		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int {
+			return cmp.Compare(sizes[a.Run], sizes[b.Run])
+		})
+
 		message := fmt.Sprintf("command, environment, secrets and SSH keys are too large (%s): the total for all runs on this node exceeds the limit. "+
 			"Move large data into files",
 			words.Bytes(sizes[largest.Run]))
-
-		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {
+		report := model.RunReport{
+			Run:     largest.Run,
+			Epoch:   largest.Epoch,
+			Reason:  "assignment_too_large",
+			Message: message,
+		}
+		if err := s.reportFailure(ctx, report); err != nil {
 			return err
 		}
 

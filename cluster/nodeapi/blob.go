@@ -50,34 +50,36 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
-	if n := request.Source; n > 0 { // the node asks for the n-th source only
-		sources = sources[min(n-1, len(sources)):min(n, len(sources))]
+	if n := request.Source; n > 0 {
+		// The node wants only the nth source. It may choose one only for an image that needs no registry.
+		if needsRegistry || n > len(sources) {
+			sources = nil
+		} else {
+			sources = sources[n-1 : n]
+		}
 	}
 
 	if needsRegistry {
-		if request.Source > 0 { // a node may choose the source only for an image that needs no registry
-			sources = nil
-		}
 		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait,
 			model.Errorf(model.CodeConflict, "no data from other nodes for %s", words.Duration(maxBlobWait)))
 		defer cancel()
 		ctx = limited
 	}
 
-	name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
-	if len(sources) > 0 && !needsRegistry && name == nil {
+	backedUp := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
+	if len(sources) > 0 && !needsRegistry && backedUp == nil {
 		sources[len(sources)-1].isLastResort = true
 	}
 
-	part, err := s.readFrom(ctx, sources, oci.Blob{
-		Image:  image.spec.ImageDigest,
-		Digest: request.Digest,
-	}, request.Offset)
-
-	if name != nil && len(part.Data) == 0 && ctx.Err() == nil {
-		part, err = transfer.ReadBlobBackup(ctx, s.cluster, name, request.Digest, request.Offset)
+	blob := oci.Blob{Image: image.spec.ImageDigest, Digest: request.Digest}
+	part, err := s.readFrom(ctx, sources, blob, request.Offset)
+	if backedUp != nil && len(part.Data) == 0 && ctx.Err() == nil {
+		part, err = transfer.ReadBlobBackup(ctx, s.cluster, backedUp, request.Digest, request.Offset)
 	}
-	if err != nil && !needsRegistry && request.Source == 0 && s.isSourceInterrupted(view, image, request.Digest) {
+
+	// With no registry to fall back on, have the node try again later if a source may be about to reconnect.
+	canWait := !needsRegistry && request.Source == 0
+	if err != nil && canWait && s.isSourceInterrupted(view, image, request.Digest) {
 		return oci.BlobPart{}, nil
 	}
 
@@ -97,8 +99,11 @@ func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*
 	}
 
 	getting := view.NodesGettingImage(run)
-	before := max(0, slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }))
-	return &neededImage{view.RunOwner(run), &run.Spec, getting[:before]}, nil
+	var before []*model.Node
+	if i := slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }); i >= 0 {
+		before = getting[:i]
+	}
+	return &neededImage{owner: view.RunOwner(run), spec: &run.Spec, before: before}, nil
 }
 
 // openPass decrypts and checks an image pass, and returns the image that it gives access to.
@@ -109,7 +114,8 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 	}
 
 	var pass model.ImagePass
-	if err := json.Unmarshal([]byte(text.Reveal()), &pass); err != nil || pass.Node != s.node || !time.Now().Before(pass.ExpiresAt) {
+	err = json.Unmarshal([]byte(text.Reveal()), &pass)
+	if err != nil || pass.Node != s.node || !time.Now().Before(pass.ExpiresAt) {
 		return nil, model.Errorf(model.CodeDenied, "image access token expired or was issued to another node")
 	}
 
@@ -124,9 +130,9 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 
 // isSourceInterrupted reports whether a node with the image, or with the blob's backup, has just lost its connection.
 func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest string) bool {
-	var saved *model.Backup
+	var backup *model.Backup
 	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil {
-		saved = state.BackupToRead(view, state.BlobOf(name, digest))
+		backup = state.BackupToRead(view, state.BlobOf(name, digest))
 	}
 
 	isImage := func(i model.NodeImage) bool {
@@ -134,17 +140,28 @@ func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest
 	}
 
 	for n := range view.Nodes() {
-		if isSource := slices.ContainsFunc(n.Images, isImage) || saved != nil && saved.Target == n.ID; !isSource || n.ID == s.node {
+		hasImage := slices.ContainsFunc(n.Images, isImage)
+		hasBackup := backup != nil && backup.Target == n.ID
+		isSource := hasImage || hasBackup
+		if !isSource || n.ID == s.node {
 			continue
 		}
-		if _, err := s.cluster.Node(n.ID); err != nil && n.Reachable || state.IsBrieflyAway(n, time.Now()) {
+
+		// The connection can be gone before the state marks the node as unreachable.
+		_, err := s.cluster.Node(n.ID)
+		justDisconnected := err != nil && n.Reachable
+		if justDisconnected || state.IsBrieflyAway(n, time.Now()) {
 			return true
 		}
 	}
 	return false
 }
 
-func (b blobSource) read(ctx context.Context, agent model.NodeService, blob oci.Blob, offset int64) (oci.BlobPart, error) {
+// read reads part of a blob from the source's agent. Unless the source is the last resort, it fails as soon as the
+// connection is interrupted.
+func (b blobSource) read(
+	ctx context.Context, agent model.NodeService, blob oci.Blob, offset int64,
+) (oci.BlobPart, error) {
 	if !b.isLastResort {
 		var cancel context.CancelFunc
 		ctx, cancel = link.FailFast(ctx, agent)
@@ -155,7 +172,9 @@ func (b blobSource) read(ctx context.Context, agent model.NodeService, blob oci.
 
 // readFrom tries the sources in order and returns the first part it gets. It returns an empty part if none has the data
 // yet but one may have it later.
-func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Blob, offset int64) (oci.BlobPart, error) {
+func (s *Server) readFrom(
+	ctx context.Context, sources []blobSource, blob oci.Blob, offset int64,
+) (oci.BlobPart, error) {
 	mayComeLater := false
 	for _, source := range sources {
 		agent, err := s.cluster.Node(source.node)
@@ -164,13 +183,21 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 		}
 
 		part, err := source.read(ctx, agent, blob, offset)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return oci.BlobPart{}, context.Cause(ctx)
-		case err == nil && (len(part.Data) > 0 || offset > 0 && offset == part.Size): // no blob is empty
+		}
+
+		atEnd := offset > 0 && offset == part.Size // blobs are never empty
+		if err == nil && (len(part.Data) > 0 || atEnd) {
 			return part, nil
-		case part.IsSkipped: // that node has the layer unpacked already, and will never fetch the blob
-		case err == nil, source.getting, model.CodeOf(err) == model.CodeUnavailable: // Unavailable: the node is sending other parts
+		}
+		if part.IsSkipped {
+			// That node already has the layer unpacked, so it will never fetch the blob.
+			continue
+		}
+
+		// CodeUnavailable means that the node is busy sending other parts.
+		if err == nil || source.getting || model.CodeOf(err) == model.CodeUnavailable {
 			mayComeLater = true
 		}
 	}
@@ -178,7 +205,8 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 	if mayComeLater {
 		return oci.BlobPart{}, nil
 	}
-	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node has the requested blob for image %.80q", blob.Image)
+	return oci.BlobPart{}, model.Errorf(model.CodeNotFound,
+		"no other node has the requested blob for image %.80q", blob.Image)
 }
 
 // isUsableWithoutRegistry reports whether a node may use an image without a registry's permission. That's the case if
@@ -190,10 +218,11 @@ func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 		return true
 	}
 
+	storedByOtherTool := func(i model.NodeImage) bool {
+		return !i.Pulled && i.Digest == digest && oci.WorkspaceOf(i.Reference) == ""
+	}
 	for n := range view.Nodes() {
-		if n.Role == model.NodeServer && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
-			return !i.Pulled && i.Digest == digest && oci.WorkspaceOf(i.Reference) == ""
-		}) {
+		if n.Role == model.NodeServer && slices.ContainsFunc(n.Images, storedByOtherTool) {
 			return true
 		}
 	}

@@ -49,11 +49,11 @@ func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 // Heartbeat sends a heartbeat to the leader, by way of a server.
 func (c *Client) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	var out ClusterInfo
-	err := c.call(ctx, pathHeartbeat, heartbeat, &out)
-	if err == nil {
-		c.onClusterInfo(out)
+	if err := c.call(ctx, pathHeartbeat, heartbeat, &out); err != nil {
+		return err
 	}
-	return err
+	c.onClusterInfo(out)
+	return nil
 }
 
 // ReadBlob returns part of an image blob from elsewhere in the cluster. See Server.ReadBlob for details.

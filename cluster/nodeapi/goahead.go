@@ -27,7 +27,8 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 		return answer, nil
 	}
 
-	answer.Known, answer.Ended = true, run.Phase.IsTerminal()
+	answer.Known = true
+	answer.Ended = run.Phase.IsTerminal()
 	answer.Reason = s.whyNotStart(view, run, sent)
 	answer.Start = answer.Reason == ""
 	return answer, nil
@@ -36,7 +37,8 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 // whyNotStart returns the reason that a run must not start now, or "" if it may.
 func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTimestamp) string {
 	lease := hardLease(view, run)
-	w := view.Workspace(run.Workspace)
+	workspace := view.Workspace(run.Workspace)
+
 	switch {
 	// This comes first so that a node learns nothing else about other nodes' runs.
 	case run.Node != s.node:
@@ -52,9 +54,9 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 	// in case that missed one.
 	case view.Cluster().KillSwitch:
 		return "cluster kill switch is on"
-	case w != nil && w.KillSwitch:
-		return "kill switch is on for workspace " + w.Slug
-	case w == nil || w.IsArchived():
+	case workspace != nil && workspace.KillSwitch:
+		return "kill switch is on for workspace " + workspace.Slug
+	case workspace == nil || workspace.IsArchived():
 		return "workspace is archived"
 
 	// A node's first report after a reboot terminates every run assigned to it so far, so none may start before then.

@@ -55,37 +55,44 @@ const (
 
 // Register adds routes to mux that pass a Client's requests to s.
 func (h Handler) Register(mux *http.ServeMux, s *Server) {
+	assignments := handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
+		view, err := s.Assignments(ctx, after)
+		return toWire(view), err
+	})
+	report := handleWhile(h.WhileCurrent, func(ctx context.Context, in model.Report) (struct{}, error) {
+		return struct{}{}, s.Report(ctx, in)
+	})
+	goAhead := handleWhile(h.WhileCurrent, func(ctx context.Context, in goAheadRequest) (model.GoAheadAnswer, error) {
+		return s.GoAhead(ctx, in.Run, in.Sent)
+	})
+	upload := link.Handle(func(ctx context.Context, in uploadRequest) (link.RawBytes, error) {
+		return s.ReadUpload(ctx, in.Run, in.Offset)
+	})
+	inputs := link.HandleDownload(s.ReadInputs)
+	blob := link.Handle(s.ReadBlob)
+	heartbeat := link.Handle(func(ctx context.Context, in model.Heartbeat) (ClusterInfo, error) {
+		info := h.ClusterInfo(s.node)
+		return info, s.Heartbeat(ctx, in)
+	})
+
 	handle := func(path string, maxBytes int64, handler http.Handler) {
 		mux.Handle(path, http.MaxBytesHandler(handler, maxBytes))
 	}
 	quota := h.Reports.quotaOf(s.node)
-	handle(pathAssignments, MaxQuestionBytes,
-		limitOpen(quota.assignments, handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
-			view, err := s.Assignments(ctx, after)
-			return toWire(view), err
-		})))
-
-	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, handleWhile(h.WhileCurrent, func(ctx context.Context, in model.Report) (struct{}, error) {
-		return struct{}{}, s.Report(ctx, in)
-	})))
-
-	handle(pathGoAhead, MaxQuestionBytes, handleWhile(h.WhileCurrent, func(ctx context.Context, in goAheadRequest) (model.GoAheadAnswer, error) {
-		return s.GoAhead(ctx, in.Run, in.Sent)
-	}))
-
-	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, link.Handle(func(ctx context.Context, in uploadRequest) (link.RawBytes, error) {
-		return s.ReadUpload(ctx, in.Run, in.Offset)
-	})))
-
-	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, link.HandleDownload(s.ReadInputs)))
-	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, link.Handle(s.ReadBlob)))
-	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, link.Handle(func(ctx context.Context, in model.Heartbeat) (ClusterInfo, error) {
-		return h.ClusterInfo(s.node), s.Heartbeat(ctx, in)
-	})))
+	handle(pathAssignments, MaxQuestionBytes, limitOpen(quota.assignments, assignments))
+	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, report))
+	handle(pathGoAhead, MaxQuestionBytes, goAhead)
+	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, upload))
+	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, inputs))
+	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, blob))
+	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, heartbeat))
 }
 
 // handleWhile is like link.Handle, but calls f with a context from current, which is Handler.WhileCurrent.
-func handleWhile[In, Out any](current func(context.Context) (context.Context, context.CancelFunc), f func(context.Context, In) (Out, error)) http.Handler {
+func handleWhile[In, Out any](
+	current func(context.Context) (context.Context, context.CancelFunc),
+	f func(context.Context, In) (Out, error),
+) http.Handler {
 	return link.Handle(func(ctx context.Context, in In) (Out, error) {
 		ctx, cancel := current(ctx)
 		defer cancel()

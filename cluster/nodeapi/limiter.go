@@ -65,15 +65,21 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 // limit rate-limits a node's reports and handles them one at a time, so that they can't exhaust the server's memory.
 // The body isn't read until the delay is over.
 func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
-	q := l.quotaOf(node)
-	return limitOpen(q.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	quota := l.quotaOf(node)
+	return limitOpen(quota.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bytes := r.ContentLength
 		if bytes < 0 { // the length is unknown
 			bytes = maxReportBytes
 		}
-		if bytes > maxReportBytes || q.reportBytes.WaitN(r.Context(), int(max(bytes, minReportBytes))) == nil {
-			next.ServeHTTP(w, r)
+
+		// An oversized body isn't delayed, because next rejects it anyway.
+		if bytes <= maxReportBytes {
+			cost := int(max(bytes, minReportBytes))
+			if err := quota.reportBytes.WaitN(r.Context(), cost); err != nil {
+				return // the request was canceled or would time out
+			}
 		}
+		next.ServeHTTP(w, r)
 	}))
 }
 

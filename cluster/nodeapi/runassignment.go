@@ -1,7 +1,6 @@
 package nodeapi
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,7 +34,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 
 	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
-			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
+			key := &keys.Keys[i]
+			a.AuthorizedKeys = append(a.AuthorizedKeys, key.AuthorizedLine(key.PublicKey))
 		}
 	}
 
@@ -49,20 +49,23 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.Spec.Probe = nil
 	}
 
-	a.IsIdle, a.ResourcePressure = run.IsIdle(), run.ResourcePressure()
+	a.IsIdle = run.IsIdle()
+	a.ResourcePressure = run.ResourcePressure()
 	a.Warnings = slices.Clone(run.Warnings)
 	a.User = run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
 	}
-
 	a.Volume = view.AssignedVolume(run)
+
 	inst := view.Instance(run.Instance)
 	if inst == nil {
 		return withoutCommand(a), nil
 	}
 
-	a.Name, a.Owner, a.Cache = inst.Name, inst.Owner, view.CacheID(inst, run)
+	a.Name = inst.Name
+	a.Owner = inst.Owner
+	a.Cache = view.CacheID(inst, run)
 	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
@@ -76,8 +79,12 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 
 	// A run that can no longer start needs its command and secrets only if the node may restart it.
 	if !canStart(run) {
-		if a.RestartPolicy == nil || s.openSecrets(&a, inst, view) != nil { // a deleted secret doesn't stop a running process
-			a = withoutCommand(a)
+		if a.RestartPolicy == nil {
+			return withoutCommand(a), nil
+		}
+		if err := s.openSecrets(&a, inst, view); err != nil {
+			// A deleted secret rules out a restart, but it mustn't stop the running process.
+			return withoutCommand(a), nil
 		}
 		return a, nil
 	}
@@ -86,15 +93,21 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.InputsMiB = view.InputsMiB(run)
 	}
 
-	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+	if err := s.openSecrets(&a, inst, view); err != nil {
+		return a, err
+	}
+	if err := s.openLogin(&a, view); err != nil {
+		return a, err
+	}
 	s.addGangSecret(&a, run)
-	return a, err
+	return a, nil
 }
 
 // restartsLocally reports whether a node that's cut off from the cluster may restart a run's process by itself. It
 // never may for a gang, whose ranks must restart together.
 func restartsLocally(inst *model.Instance, run *model.Run) bool {
-	return inst.RestartPolicy.ShouldRestart(model.PhaseFailed) && run.Group == "" && run.Desired == model.RunDesiredRunning
+	inGang := run.Group != ""
+	return inst.RestartPolicy.ShouldRestart(model.PhaseFailed) && !inGang && run.Desired == model.RunDesiredRunning
 }
 
 // withoutCommand returns a without the fields that are needed only to create a container.
@@ -131,13 +144,13 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
 	}
 
-	for _, m := range run.Ranks {
+	for _, rank := range run.Ranks {
 		gang.Ranks = append(gang.Ranks, model.AssignedRank{
-			Name:    m.Name,
-			Node:    m.NodeName,
-			Address: m.Address,
-			VNI:     m.VNI,
-			MTU:     m.MTU,
+			Name:    rank.Name,
+			Node:    rank.NodeName,
+			Address: rank.Address,
+			VNI:     rank.VNI,
+			MTU:     rank.MTU,
 		})
 	}
 	return gang
@@ -170,7 +183,7 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 // openSecrets adds the instance's decrypted secrets to a: the run token, the template's secret variables, and any named
 // secrets that it uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
-	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
+	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
 		return nil
 	}
 
@@ -187,14 +200,16 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 		a.Secrets[name] = secret
 	}
 
-	for _, r := range a.Spec.Secrets {
-		found, err := view.Secret(inst, r.Name)
+	for _, ref := range a.Spec.Secrets {
+		found, err := view.Secret(inst, ref.Name)
 		if err != nil {
 			return err
 		}
-		if a.Secrets[r.Key()], err = s.cluster.Open(found.Value); err != nil {
-			return fmt.Errorf("secret %s: %w", r.Name, err)
+		secret, err := s.cluster.Open(found.Value)
+		if err != nil {
+			return fmt.Errorf("secret %s: %w", ref.Name, err)
 		}
+		a.Secrets[ref.Key()] = secret
 	}
 	return nil
 }
@@ -202,20 +217,20 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 // openLogin adds the decrypted credentials for the image's registry to a, if the cluster has any.
 func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 	reference, err := oci.ParseReference(a.Spec.Image)
-	if err != nil { // the node explains why the image can't be pulled
-		return nil
-	}
-
-	r := view.Registry(reference.Registry())
-	if r == nil {
-		return nil
-	}
-
-	password, err := s.cluster.Open(r.Password)
 	if err != nil {
-		return fmt.Errorf("credentials for registry %s: %w", r.Host, err)
+		return nil // the node will report why the image can't be pulled
 	}
 
-	a.Login = &model.RegistryLogin{Host: r.Host, Username: r.Username, Password: password}
+	registry := view.Registry(reference.Registry())
+	if registry == nil {
+		return nil
+	}
+
+	password, err := s.cluster.Open(registry.Password)
+	if err != nil {
+		return fmt.Errorf("credentials for registry %s: %w", registry.Host, err)
+	}
+
+	a.Login = &model.RegistryLogin{Host: registry.Host, Username: registry.Username, Password: password}
 	return nil
 }

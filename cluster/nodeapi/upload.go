@@ -19,7 +19,8 @@ func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]
 		if err != nil {
 			return nil, err
 		}
-		if upload = s.uploadOf(view, runID); upload == nil {
+		upload = s.uploadOf(view, runID)
+		if upload == nil {
 			return nil, model.Errorf(model.CodeNotFound, "no upload found for run %.80q on this node", runID)
 		}
 	}
