@@ -11,16 +11,18 @@ import (
 	"berth/state"
 )
 
-// A target is a chat, a mailbox or a webhook of a user. The state has a queue of notifications for each target, and
-// counts those that a full queue has dropped. A webhook gets one notification in each message, other targets several.
+// A target is a user's chat, mailbox or webhook. The state keeps a queue of notifications for each target, and counts
+// the ones dropped because the queue was full. A webhook gets one notification per message, while other targets can
+// get several.
 
-// payload is the body of a webhook's request.
+// payload is the body of a webhook request.
 type payload struct {
-	Type      string    `json:"type"` // of the event
+	Type      string    `json:"type"` // the event's type
 	Timestamp time.Time `json:"timestamp"`
 	Data      details   `json:"data"`
 }
 
+// details describes a notification and the event that caused it.
 type details struct {
 	model.Notification
 	Cluster   string `json:"cluster"`
@@ -31,7 +33,7 @@ type details struct {
 	Node      string `json:"node,omitempty"`
 	Reason    string `json:"reason,omitempty"`
 
-	WorkspaceName string `json:"workspace_name,omitempty"` // the slug
+	WorkspaceName string `json:"workspace_name,omitempty"` // the workspace's slug
 	InstanceName  string `json:"instance_name,omitempty"`
 	NodeName      string `json:"node_name,omitempty"`
 }
@@ -58,11 +60,11 @@ func detailsOf(view state.View, e *model.Event) details {
 	return d
 }
 
-// maxMessage limits the text of a message with several notifications, in bytes. Chats refuse longer messages.
+// maxMessage is the most bytes of text in a message that combines several notifications. Chats reject longer messages.
 const maxMessage = 3000
 
-// nextMessage returns the next message for a target, and the command that records its delivery. A test comes first, then
-// the number of dropped notifications if mayReportDrops is set, then the queue.
+// nextMessage returns the next message for a target, and the command that records its delivery. A pending test comes
+// first, then the count of dropped notifications (if mayReportDrops is set), and then the queue.
 func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time) (send.Message, *state.RecordDelivery) {
 	record := &state.RecordDelivery{Target: t.ID}
 	if t.PendingTest != 0 {
@@ -70,6 +72,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", "Notifications for "+t.User+" will be sent here."), record
 	}
 
+	// Take as many notifications as fit in one message, skipping those that the target may no longer receive.
 	var events []*model.Event
 	size := 0
 	for q := range view.QueueOf(t.ID) {
@@ -93,7 +96,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 	}
 
 	m := messageOf(view, events[0])
-	if t.Service != send.Webhook { // the id must be unique: mail programs hide a mail whose id they have seen
+	if t.Service != send.Webhook {
+		// The ID must be unique, because mail clients hide a message whose ID they've already seen.
 		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
 	}
 
@@ -116,7 +120,7 @@ func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.
 	return m
 }
 
-// ownMessage returns a message about the target itself. The index makes the id unique.
+// ownMessage returns a message about the target itself, rather than about an event. index makes its ID unique.
 func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string) send.Message {
 	m := messageOf(view, &model.Event{
 		Type:         "notification." + what,
@@ -130,7 +134,7 @@ func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, wha
 func messageOf(view state.View, e *model.Event) send.Message {
 	cluster := view.Cluster()
 	return send.Message{
-		// The id has no dots, because the text that is signed for a webhook joins the id and other parts with dots.
+		// The ID mustn't contain dots, because they separate the parts of the string that's signed for a webhook.
 		ID:      "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"),
 		Title:   cluster.Name + ": " + e.Notification.Title,
 		Text:    words.Time(e.At) + ": " + e.Notification.Text,
@@ -138,7 +142,7 @@ func messageOf(view state.View, e *model.Event) send.Message {
 	}
 }
 
-// paragraphOf returns a notification as a part of a message with several notifications.
+// paragraphOf formats a notification for a message that combines several.
 func paragraphOf(e *model.Event) string {
 	return words.Time(e.At) + ": " + e.Notification.Title + ": " + e.Notification.Text + "\n"
 }

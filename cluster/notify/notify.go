@@ -16,7 +16,7 @@ import (
 	"berth/state"
 )
 
-// Cluster is the replicated state, with the keys for its secrets.
+// Cluster gives access to the replicated state, and decrypts the secrets stored in it.
 type Cluster interface {
 	View() state.View
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
@@ -25,7 +25,8 @@ type Cluster interface {
 
 // Notifier delivers notifications. All methods are safe for concurrent use.
 type Notifier struct {
-	Send func(ctx context.Context, url, signingSecret model.Secret, m send.Message) error // send.Sender.Send
+	// Send makes one attempt to deliver a message. Outside tests, it's send.Sender.Send.
+	Send func(ctx context.Context, url, signingSecret model.Secret, m send.Message) error
 	Log  *slog.Logger
 
 	mu       sync.Mutex
@@ -33,11 +34,11 @@ type Notifier struct {
 	limiters map[limiterKey]*rate.Limiter
 }
 
-// Count is a number of attempts to deliver messages, by result.
+// Count tallies delivery attempts by outcome.
 type Count struct{ Delivered, Failed uint64 }
 
-// Counts returns the attempts since the daemon has started, by service. It includes the services without attempts,
-// so that their metrics start at 0.
+// Counts returns the delivery attempts for each service since the daemon started. It includes services with no
+// attempts, so that their metrics start at 0.
 func (n *Notifier) Counts() map[string]Count {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -67,37 +68,39 @@ func (n *Notifier) countAttempt(service string, err error) {
 	n.counts[service] = count
 }
 
-// The rate limit for each user and service: messageBurst messages at once, then one message in each messageInterval.
-// Notifications that arrive during an interval are combined into one message. A message counts before its first attempt,
-// because a failed or interrupted attempt can also reach the server and some of the receivers.
+// Each user may send a burst of messageBurst messages per service, and then one every messageInterval. Notifications
+// that arrive in the meantime are combined into one message. A message is counted before its first attempt, because
+// even a failed or interrupted attempt can reach the server and some of the recipients.
 const (
 	messageBurst    = 10
 	messageInterval = 30 * time.Second
 )
 
-// limiterKey doesn't name a target, so that a new target doesn't reset the limit.
+// limiterKey deliberately leaves out the target, so that adding a new target doesn't reset the limit.
 type limiterKey struct{ user, workspace, service string }
 
 func (n *Notifier) limiterOf(t *model.NotificationTarget) *rate.Limiter {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	key := limiterKey{t.User, t.Workspace, t.Service}
 	if n.limiters == nil {
 		n.limiters = map[limiterKey]*rate.Limiter{}
 	}
 	if n.limiters[key] == nil {
+		// A limiter that has refilled is no different from a new one, so forget those to keep the map small.
 		maps.DeleteFunc(n.limiters, func(_ limiterKey, l *rate.Limiter) bool { return l.Tokens() >= messageBurst })
 		n.limiters[key] = rate.NewLimiter(rate.Every(messageInterval), messageBurst)
 	}
 	return n.limiters[key]
 }
 
-// Run delivers notifications until ctx ends. Each target has its own goroutine, so a slow target delays no other target.
+// Run delivers notifications until ctx is done. Each target has its own goroutine, so a slow one can't delay others.
 func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 
-	stops := map[string]context.CancelFunc{} // by target
+	stops := map[string]context.CancelFunc{} // keyed by target ID
 	for {
 		view := cluster.View()
 		for id, stop := range stops {
@@ -121,22 +124,24 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 	}
 }
 
-// The pause after a failed attempt is a quarter of the time for which the target has failed, within these limits.
+// After a failed attempt, the next one waits for a quarter of the time that the target has been failing, within these
+// limits.
 const (
 	minRetryDelay = time.Second
 	maxRetryDelay = 15 * time.Minute
 )
 
-// worker delivers the notifications of one target, in their order.
+// worker delivers one target's notifications in order.
 type worker struct {
 	*Notifier
 	cluster Cluster
 	target  string
 
-	failingSince time.Time // zero: the latest attempt has worked
+	failingSince time.Time // zero if the last attempt succeeded
 	failedAt     time.Time
-	// hasReportedDrops says that the latest delivered message only said how many notifications the full queue had
-	// dropped. The next message is from the queue, so a queue that keeps overflowing still moves.
+
+	// hasReportedDrops is set if the last message delivered only reported how many notifications were dropped. The next
+	// one must then come from the queue, so that a queue that keeps overflowing still makes progress.
 	hasReportedDrops bool
 }
 
@@ -148,7 +153,7 @@ func (w *worker) run(ctx context.Context) {
 			_ = view.Wait(ctx, state.TopicTargets) // the loop checks ctx
 		} else if delay := w.delay(t); delay > 0 {
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
-			_ = view.Wait(waitCtx, state.TopicTargets) // TestTarget shortens the delay
+			_ = view.Wait(waitCtx, state.TopicTargets) // timing out is expected
 			cancel()
 		} else if !w.isLimited(t) || w.limiterOf(t).Allow() { // another target of the user may have been faster
 			w.deliver(ctx, view, t)
@@ -171,14 +176,14 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 	return delay
 }
 
-// isLimited reports whether the next attempt counts for the rate limit. Test messages always count. Webhooks don't count,
-// because each event needs its own request. Retries don't count, so a failing target doesn't use up the limit of other
-// targets.
+// isLimited reports whether the next attempt counts against the rate limit. Test messages always do. Webhooks don't,
+// because each event needs its own request. Nor do retries, so that a failing target can't use up the limit that it
+// shares with other targets.
 func (w *worker) isLimited(t *model.NotificationTarget) bool {
 	return t.PendingTest != 0 || t.Service != send.Webhook && w.failingSince.IsZero()
 }
 
-// deliver makes one attempt, and stores the result.
+// deliver makes one attempt to send the next message, and records the outcome in the state.
 func (w *worker) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
 	message, record := nextMessage(view, t, !w.hasReportedDrops, time.Now())
 	var err error
@@ -194,7 +199,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 		record.Error = err.Error()
 		w.noteFailure()
 		if record.Error == t.LastError && record.Test == 0 {
-			return // the state has this error already
+			return // this error is already recorded
 		}
 		w.Log.Warn("failed to deliver notification", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
 	}

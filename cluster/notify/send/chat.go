@@ -25,20 +25,21 @@ import (
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
 
-// chatService is a service of shoutrrr, a library for chats, that takes its HTTP client from berth.
+// chatService is a service from the shoutrrr chat library that lets berth supply its HTTP client.
 type chatService interface {
 	types.Service
 	types.HTTPClientSetter
 }
 
+// chat describes a supported chat service.
 type chat struct {
 	create func() chatService
-	form   string // of the URL, for errors
+	form   string // the expected URL format, shown in error messages
 }
 
-// chats has the permitted services by scheme. A service must send each request through the given client, because only
-// that client refuses forbidden addresses, such as those of private networks. TestEveryChatUsesTheGuard requires a
-// sample for each service.
+// chats lists the allowed services by URL scheme. A service must send every request through the client it's given,
+// because only that client blocks forbidden addresses, such as private networks. TestEveryChatUsesTheGuard checks this,
+// and needs a sample URL for each service.
 var chats = map[string]chat{
 	"discord":    {func() chatService { return &discord.Service{} }, "discord://TOKEN@WEBHOOK_ID"},
 	"googlechat": {func() chatService { return &googlechat.Service{} }, "googlechat://chat.googleapis.com/v1/spaces/SPACE/messages?key=KEY&token=TOKEN"},
@@ -53,19 +54,19 @@ var chats = map[string]chat{
 	"zulip":      {func() chatService { return &zulip.Service{} }, "zulip://BOT_MAIL:KEY@HOST?stream=STREAM&topic=TOPIC"},
 }
 
-// The URLs that Slack and Discord show for their webhooks.
+// These match the webhook URLs that Slack and Discord hand out.
 var (
 	slackWebhook   = regexp.MustCompile(`^https://hooks\.slack\.com/services/(\w+)/(\w+)/(\w+)$`)
 	discordWebhook = regexp.MustCompile(`^https://discord(?:app)?\.com/api/webhooks/(\d+)/([\w-]+)$`)
 )
 
-// rewriteChatWebhook turns the https:// webhook URL of Slack or Discord into a URL of shoutrrr, because these chats don't
-// understand berth's payload. Other URLs stay as they are.
+// rewriteChatWebhook converts a Slack or Discord https:// webhook URL to a shoutrrr URL, because those chats don't
+// understand berth's webhook payload. It returns other URLs unchanged.
 func rewriteChatWebhook(text string) string {
 	return discordWebhook.ReplaceAllString(slackWebhook.ReplaceAllString(text, "slack://hook:$1-$2-$3@webhook"), "discord://$2@$1")
 }
 
-// httpClient adapts a function to the HTTP client interface of shoutrrr.
+// httpClient adapts a function to shoutrrr's HTTP client interface.
 type httpClient func(*http.Request) (*http.Response, error)
 
 func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) }
@@ -73,8 +74,8 @@ func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) 
 // errRequestFailed hides the real error from a service, so that the service doesn't wait and retry by itself.
 var errRequestFailed = errors.New("request failed")
 
-// findChatEndpoint checks the URL of a chat, and returns where its first request would go. For that, it sends a
-// message through an HTTP client that only records the URL.
+// findChatEndpoint validates a chat URL and returns the URL that its first request would go to. It finds that out by
+// sending a message through an HTTP client that only records the request.
 func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	service, known := chats[u.Scheme]
 	if !known {
@@ -99,24 +100,26 @@ const maxChatRequests = 20
 
 var slackErrorCode = regexp.MustCompile(`: ([a-z_]{1,40})$`)
 
-// mention finds an @ at the start of a word. The @ in a name such as anna@example.org is no mention.
+// mention matches an @ at the start of a word. The @ in a name like anna@example.org isn't a mention.
 var mention = regexp.MustCompile(`(^|[^a-zA-Z0-9])@+`)
 
 var linkBreaker = strings.NewReplacer("<", "‹", "](", "] (")
 
-// withoutMarkup disables mentions such as @all and <!channel>, and links that hide their address. Other people choose
-// parts of a message, such as the names of users.
+// withoutMarkup defuses mentions such as @all and <!channel>, and links that hide their destination. Parts of a
+// message, such as user names, are chosen by people other than the recipient.
 func withoutMarkup(text string) string {
 	return mention.ReplaceAllString(linkBreaker.Replace(text), "${1}＠")
 }
 
+// sendChat sends m to the chat at u, making all HTTP requests through do.
 func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	defer func() {
-		if recover() != nil { // a URL of a user must not end the daemon
+		if recover() != nil { // a user's URL must not be able to crash the daemon
 			err = errRequestFailed
 		}
 	}()
 
+	// The service only ever sees errRequestFailed, so remember the real error here.
 	var requestErr error
 	requests := 0
 	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
@@ -130,7 +133,8 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 		return nil, errRequestFailed
 	})
 
-	// The client is set twice: Initialize sends requests for some services, and replaces the client for other services.
+	// Set the client both before and after Initialize, because it sends requests for some services and replaces the
+	// client for others.
 	service := chats[u.Scheme].create()
 	service.SetHTTPClient(client)
 	if err = service.Initialize(new(*u), nil); err == nil {

@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// checkAddress refuses an address that isn't on the internet, is in the operator's deny list, or is an address of this
-// host, unless the operator allows the address for notifications.
+// checkAddress rejects an address that isn't public, is on the operator's deny list, or belongs to this host, unless
+// the operator has explicitly allowed it for notifications.
 func (s *Sender) checkAddress(ip netip.Addr) error {
 	ip = runtime.PlainAddress(ip)
 	if slices.ContainsFunc(s.Allowed, func(network netip.Prefix) bool { return network.Contains(ip) }) {
@@ -29,11 +29,11 @@ func (s *Sender) checkAddress(ip netip.Addr) error {
 	return nil
 }
 
-// errInternalAddress doesn't name the address, so that users can't look up internal names.
+// errInternalAddress leaves out the address, so that users can't use it to resolve internal names.
 const errInternalAddress = failure(
 	"host address is private, local, or listed in network.deny. Ask a cluster admin to add it to notify.allow in berthd.toml")
 
-// isOwnAddress reports whether an address belongs to this host; true if the addresses are unknown.
+// isOwnAddress reports whether ip belongs to this host. To be safe, it returns true if it can't tell.
 func isOwnAddress(ip netip.Addr) bool {
 	own, err := net.InterfaceAddrs()
 	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
@@ -42,11 +42,11 @@ func isOwnAddress(ip netip.Addr) bool {
 	})
 }
 
-// connectTimeout leaves time for the other addresses of a host.
+// connectTimeout is short enough to leave time for trying a host's other addresses.
 const connectTimeout = 4 * time.Second
 
-// dial connects to a host that a user has chosen. The connection goes to the address that was checked, not to the name,
-// which prevents DNS rebinding. proxy may be nil.
+// dial connects to a user-supplied host. To prevent DNS rebinding, it dials the IP address that it checked rather than
+// the name. proxy may be nil.
 func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -92,6 +92,7 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		return nil, failure("can't reach berthd's proxy. Contact a cluster admin")
 	}
 
+	// Ask the proxy for a tunnel to the address.
 	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only for a closed connection
 	request := &http.Request{
 		Method: http.MethodConnect,
@@ -99,7 +100,6 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		Host:   address,
 		Header: http.Header{},
 	}
-
 	if proxy.User != nil {
 		password, _ := proxy.User.Password()
 		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password)))

@@ -20,21 +20,21 @@ import (
 	"berth/model"
 )
 
-// Users can name their own mail server, so berth must check that the server's address is permitted before it connects.
-// The SMTP client of the notification library shoutrrr has no such check, so this file doesn't use it.
+// Users can specify their own mail server, so berth must check its address before connecting. shoutrrr's SMTP client
+// has no way to do that, so this file uses net/smtp instead.
 
-// MailServer is an SMTP server with the address of the sender.
+// MailServer is an SMTP server, together with the sender address to use on it.
 type MailServer struct {
 	host, port   string
 	from         *mail.Address
 	user         string
 	password     model.Secret
-	isTLS        bool // from the first byte on
-	usesStartTLS bool // if the server offers STARTTLS
+	isTLS        bool // use TLS from the start of the connection
+	usesStartTLS bool // upgrade to TLS if the server offers STARTTLS
 }
 
-// NewMailServer reads smtp://USER@HOST:PORT or smtps://…. The option starttls=no turns the encryption off. Errors don't
-// quote the URL.
+// NewMailServer parses a URL of the form smtp://USER@HOST:PORT or smtps://USER@HOST:PORT. The option starttls=no turns
+// off STARTTLS. Errors never quote the URL.
 func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer, error) {
 	if u.Scheme != "smtp" && u.Scheme != "smtps" || u.Hostname() == "" {
 		return nil, errors.New("mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
@@ -62,7 +62,7 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 	return s, nil
 }
 
-// option returns the value of a parameter with one of several names, in lower or upper case.
+// option returns the value of the first of the named query parameters that is present, ignoring the case of names.
 func option(u *url.URL, names ...string) string {
 	query := u.Query()
 	for _, name := range names {
@@ -75,7 +75,7 @@ func option(u *url.URL, names ...string) string {
 	return ""
 }
 
-// setOwnServer reads a user's URL smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS.
+// setOwnServer configures t from a user's URL of the form smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS.
 func (t *Target) setOwnServer() error {
 	password, _ := t.url.User.Password()
 	server, err := NewMailServer(t.url, model.NewSecret(password), option(t.url, "from", "fromaddress"))
@@ -85,12 +85,14 @@ func (t *Target) setOwnServer() error {
 	if err != nil {
 		return fmt.Errorf("%w (expected smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS)", err)
 	}
+
 	t.Service = ownSMTP
 	return nil
 }
 
 const maxRecipients = 5
 
+// setRecipients makes t send email through server to a comma-separated list of addresses.
 func (t *Target) setRecipients(server *MailServer, list string) error {
 	if server == nil {
 		return errors.New("email needs a mail server, but the cluster has none. Ask a cluster admin to set notify.smtp in berthd.toml, or specify your own server with an smtp:// URL")
@@ -112,7 +114,7 @@ func (t *Target) setRecipients(server *MailServer, list string) error {
 	return nil
 }
 
-// limitedConn is a connection from which only a limited number of bytes is read.
+// limitedConn is a connection that limits how many bytes can be read from it.
 type limitedConn struct {
 	net.Conn
 	rest io.Reader
@@ -121,6 +123,7 @@ type limitedConn struct {
 func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
 
 func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
+	// The operator's mail server is trusted. A user's own server goes through s.dial, which checks its address.
 	var tcp net.Conn
 	// Only the address of a user's own server is checked, by s.dial.
 	if address := net.JoinHostPort(t.server.host, t.server.port); t.Service == mailto { // the operator's server
@@ -128,7 +131,6 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	} else {
 		tcp, err = s.dial(ctx, address, nil)
 	}
-
 	if err != nil {
 		return err
 	}
@@ -139,10 +141,10 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	if err != nil {
 		return err
 	}
+
 	if err := client.Mail(t.server.from.Address); err != nil {
 		return err
 	}
-
 	for _, to := range t.to {
 		if err := client.Rcpt(to); err != nil {
 			return err
@@ -157,11 +159,11 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 		return err
 	}
 
-	_ = client.Quit() // the server has accepted the message
+	_ = client.Quit() // the server has already accepted the message
 	return nil
 }
 
-// logIn begins a session. A password is sent only over an encrypted connection, or to a server on this host.
+// logIn starts an SMTP session. It sends the password only over an encrypted connection or to a server on this host.
 func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, error) {
 	config := &tls.Config{ServerName: s.host, RootCAs: roots, MinVersion: tls.VersionTLS12}
 	if s.isTLS {

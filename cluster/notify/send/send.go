@@ -24,26 +24,30 @@ import (
 	"berth/runtime"
 )
 
-// Sender has the settings of the operator. The zero value reaches only the internet, and has no mail server. All methods
-// are safe for concurrent use.
+// Sender sends messages according to the operator's settings. The zero value can reach only public addresses and has no
+// mail server. All methods are safe for concurrent use.
 type Sender struct {
-	Allowed []netip.Prefix                        // internal networks that users may reach
-	Denied  runtime.DenyList                      // public networks that users may not reach
-	Mail    *MailServer                           // for mailto: URLs; nil: none
-	Proxy   func(*http.Request) (*url.URL, error) // as in http.Transport; nil: none
+	Allowed []netip.Prefix   // internal networks that users may reach
+	Denied  runtime.DenyList // public networks that users may not reach
+	// Mail is the server to use for mailto: URLs, or nil if there is none.
+	Mail *MailServer
+	// Proxy works like http.Transport.Proxy. If it's nil, no proxy is used.
+	Proxy func(*http.Request) (*url.URL, error)
 
-	lookUp    func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: DNS
-	mailRoots *x509.CertPool                                                        // nil: the root certificates of the host
+	// lookUp resolves host names. If it's nil, the default resolver is used.
+	lookUp func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	// mailRoots verifies mail servers' certificates. If it's nil, the system's root certificates are used.
+	mailRoots *x509.CertPool
 }
 
-// Message is what a target gets. Chats and mailboxes get Title and Text, webhooks get Payload.
+// Message is what gets sent to a target. Chats and mailboxes get Title and Text, and webhooks get Payload.
 type Message struct {
-	ID          string // the same in each attempt
+	ID          string // stays the same across retries
 	Title, Text string
 	Payload     any
 }
 
-// timeout limits one attempt.
+// timeout limits each delivery attempt.
 const timeout = 15 * time.Second
 
 // Names of the services that aren't chats.
@@ -59,16 +63,18 @@ func Services() []string {
 	return append(services, slices.Sorted(maps.Keys(chats))...)
 }
 
-// Target is a checked URL.
+// Target is a parsed and validated notification URL.
 type Target struct {
 	Service string
-	Address string // for people; no secret
+	Address string // safe to display, since it contains no secrets
 	url     *url.URL
-	server  *MailServer // of a mail
-	to      []string    // of a mail
+
+	// server and to are set only for email.
+	server *MailServer
+	to     []string
 }
 
-// Parse checks the URL of a target without using the network. Errors are of type *model.Error.
+// Parse validates a target's URL without using the network. Errors are of type *model.Error.
 func (s *Sender) Parse(secret model.Secret) (*Target, error) {
 	t, err := s.parse(strings.TrimSpace(secret.Reveal()))
 	if err != nil {
@@ -82,12 +88,14 @@ func (s *Sender) parse(text string) (*Target, error) {
 		return nil, fmt.Errorf("too long (max %d bytes)", model.MaxTargetURL)
 	}
 
+	// Accept a bare email address.
 	if !strings.Contains(text, ":") && strings.Contains(text, "@") {
 		text = "mailto:" + text
 	}
 
 	u, err := url.Parse(rewriteChatWebhook(text))
-	if err != nil { // the error quotes the URL
+	if err != nil {
+		// Don't return err, because it quotes the secret URL.
 		return nil, errors.New("not a valid URL. Percent-encode any special characters in the password. For examples: berth notify add --help")
 	}
 
@@ -115,7 +123,8 @@ func (s *Sender) parse(text string) (*Target, error) {
 	return t, s.checkHost(first.Hostname())
 }
 
-// checkHost refuses an empty host, and localhost or an IP address that dial would refuse. It resolves no name.
+// checkHost rejects an empty host, as well as localhost or an IP address if dial would reject it. It doesn't resolve
+// names.
 func (s *Sender) checkHost(host string) error {
 	switch host {
 	case "":
@@ -129,11 +138,11 @@ func (s *Sender) checkHost(host string) error {
 	return nil
 }
 
-// Send makes one attempt to deliver a message. Only webhooks need the signing secret. The user may see the error.
+// Send makes one attempt to deliver a message. Only webhooks need signingSecret. The error is safe to show to the user.
 func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, m Message) error {
 	t, err := s.parse(address.Reveal())
-	if err != nil { // the settings have changed
-		return err
+	if err != nil {
+		return err // the settings have changed since the target was added
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -154,7 +163,7 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	return explain(err)
 }
 
-// maxAnswer limits the body of an answer, in bytes.
+// maxAnswer is the most bytes to read from a response body or a mail server.
 const maxAnswer = 1 << 20
 
 // do sends a request to a permitted address. A status other than 2xx is an error, and redirects aren't followed.
@@ -197,12 +206,12 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// failure is an error whose text has no secret.
+// failure is an error whose message contains no secrets.
 type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// explain replaces an error by a failure, because the errors of libraries quote URLs and answers.
+// explain converts err to a failure, because library errors can quote URLs and responses.
 func explain(err error) error {
 	if err == nil {
 		return nil
@@ -216,7 +225,6 @@ func explain(err error) error {
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return failure("can't resolve host name")
 	}
-
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return failure("server certificate doesn't match the host name or isn't trusted by berthd")
 	}

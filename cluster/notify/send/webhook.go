@@ -17,23 +17,24 @@ import (
 	"berth/model"
 )
 
-// Webhooks follow the specification Standard Webhooks, so that its libraries can verify the requests.
+// Webhooks follow the Standard Webhooks specification, so receivers can use its libraries to verify requests.
 
 const signingSecretPrefix = "whsec_"
 
-// NewSigningSecret returns a secret with 256 random bits for the signatures of a webhook.
+// NewSigningSecret returns a random 256-bit secret for signing a webhook's requests.
 func NewSigningSecret() string {
 	key := make([]byte, 32)
 	rand.Read(key) // never fails, as documented
 	return signingSecretPrefix + base64.StdEncoding.EncodeToString(key)
 }
 
-// sign returns the value of the header webhook-signature.
+// sign returns the value of the Webhook-Signature header.
 func sign(secret model.Secret, id, timestamp string, body []byte) (string, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret.Reveal(), signingSecretPrefix))
 	if err != nil || len(key) == 0 {
 		return "", failure("signing secret is corrupt. Add the notification target again")
 	}
+
 	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte(id + "." + timestamp + "."))
 	mac.Write(body)
