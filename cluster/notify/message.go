@@ -65,28 +65,34 @@ const maxMessage = 3000
 
 // nextMessage returns the next message for a target, and the command that records its delivery. A pending test comes
 // first, then the count of dropped notifications (if mayReportDrops is set), and then the queue.
-func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time) (send.Message, *state.RecordDelivery) {
+func nextMessage(
+	view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time,
+) (send.Message, *state.RecordDelivery) {
 	record := &state.RecordDelivery{Target: t.ID}
 	if t.PendingTest != 0 {
 		record.Test = t.PendingTest
-		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", "Notifications for "+t.User+" will be sent here."), record
+		text := "Notifications for " + t.User + " will be sent here."
+		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", text), record
 	}
 
 	// Take as many notifications as fit in one message, skipping those that the target may no longer receive.
 	var events []*model.Event
 	size := 0
-	for q := range view.QueueOf(t.ID) {
-		if view.MayReceive(t, &q.Event, now) {
-			if t.Dropped > 0 && mayReportDrops {
-				return droppedMessage(view, t, q, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
-			}
-			size += len(paragraphOf(&q.Event))
-			if len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
-				break
-			}
-			events = append(events, &q.Event)
+	for queued := range view.QueueOf(t.ID) {
+		if !view.MayReceive(t, &queued.Event, now) {
+			record.Through = queued.Place
+			continue
 		}
-		record.Through = q.Place
+		if t.Dropped > 0 && mayReportDrops {
+			return droppedMessage(view, t, queued, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
+		}
+
+		size += len(paragraphOf(&queued.Event))
+		if len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
+			break
+		}
+		events = append(events, &queued.Event)
+		record.Through = queued.Place
 	}
 
 	if len(events) == 0 {
@@ -112,16 +118,23 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 	return m, record
 }
 
-func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time) send.Message {
-	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, words.Count(int64(t.Dropped), "notification")+" dropped",
-		fmt.Sprintf("The queue for this target exceeded %d notifications, so those from before %s were dropped. Newer ones will follow.",
-			model.MaxQueuedNotifications, words.Time(oldest.Event.At)))
+// droppedMessage returns a message that says how many notifications were dropped from before the oldest queued one.
+func droppedMessage(
+	view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time,
+) send.Message {
+	title := words.Count(int64(t.Dropped), "notification") + " dropped"
+	text := fmt.Sprintf("The queue for this target exceeded %d notifications, so those from before %s were dropped. Newer ones will follow.",
+		model.MaxQueuedNotifications, words.Time(oldest.Event.At))
+
+	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, title, text)
 	m.ID += fmt.Sprintf("_%d", oldest.Place.Number)
 	return m
 }
 
 // ownMessage returns a message about the target itself, rather than about an event. index makes its ID unique.
-func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string) send.Message {
+func ownMessage(
+	view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string,
+) send.Message {
 	m := messageOf(view, &model.Event{
 		Type:         "notification." + what,
 		At:           now.UTC(),

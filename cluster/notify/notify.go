@@ -111,14 +111,16 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 		}
 
 		for t := range view.Targets() {
-			if stops[t.ID] == nil {
-				workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
-				stops[t.ID] = stop
-				workers.Go(func() { (&worker{Notifier: n, cluster: cluster, target: t.ID}).run(workerCtx) })
+			if stops[t.ID] != nil {
+				continue
 			}
+			workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
+			stops[t.ID] = stop
+			w := &worker{Notifier: n, cluster: cluster, target: t.ID}
+			workers.Go(func() { w.run(workerCtx) })
 		}
 
-		if view.Wait(ctx, state.TopicTargets) != nil {
+		if err := view.Wait(ctx, state.TopicTargets); err != nil {
 			return
 		}
 	}
@@ -149,15 +151,26 @@ func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		view := w.cluster.View()
 		t := view.Target(w.target)
-		if t == nil || t.Queued == 0 && t.PendingTest == 0 {
-			_ = view.Wait(ctx, state.TopicTargets) // the loop checks ctx
-		} else if delay := w.delay(t); delay > 0 {
+		if t == nil || (t.Queued == 0 && t.PendingTest == 0) {
+			_ = view.Wait(ctx, state.TopicTargets) // the loop condition checks ctx
+			continue
+		}
+
+		if delay := w.delay(t); delay > 0 {
+			// Wake up early if a target changes, because a test message shortens the delay.
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
 			_ = view.Wait(waitCtx, state.TopicTargets) // timing out is expected
 			cancel()
-		} else if !w.isLimited(t) || w.limiterOf(t).Allow() { // another target of the user may have been faster
-			w.deliver(ctx, view, t)
+			continue
 		}
+
+		if w.isLimited(t) {
+			allowed := w.limiterOf(t).Allow()
+			if !allowed {
+				continue // another of the user's targets took the token first
+			}
+		}
+		w.deliver(ctx, view, t)
 	}
 }
 
@@ -166,12 +179,17 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 	if !w.failingSince.IsZero() {
 		pause := minRetryDelay
 		if t.PendingTest == 0 {
-			pause = min(max(pause, w.failedAt.Sub(w.failingSince)/4), maxRetryDelay)
+			failingFor := w.failedAt.Sub(w.failingSince)
+			pause = min(max(failingFor/4, minRetryDelay), maxRetryDelay)
 		}
 		delay = time.Until(w.failedAt.Add(pause))
 	}
-	if missing := 1 - w.limiterOf(t).Tokens(); w.isLimited(t) && missing > 0 {
-		delay = max(delay, time.Duration(missing*float64(messageInterval))+time.Millisecond)
+
+	// Also wait until the rate limiter has a whole token.
+	missing := 1 - w.limiterOf(t).Tokens()
+	if w.isLimited(t) && missing > 0 {
+		refill := time.Duration(missing * float64(messageInterval))
+		delay = max(delay, refill+time.Millisecond)
 	}
 	return delay
 }
@@ -180,33 +198,40 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 // because each event needs its own request. Nor do retries, so that a failing target can't use up the limit that it
 // shares with other targets.
 func (w *worker) isLimited(t *model.NotificationTarget) bool {
-	return t.PendingTest != 0 || t.Service != send.Webhook && w.failingSince.IsZero()
+	if t.PendingTest != 0 {
+		return true
+	}
+	return t.Service != send.Webhook && w.failingSince.IsZero()
 }
 
 // deliver makes one attempt to send the next message, and records the outcome in the state.
 func (w *worker) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
 	message, record := nextMessage(view, t, !w.hasReportedDrops, time.Now())
-	var err error
+
+	var sendErr error
 	if !record.IsDiscarded {
-		err = w.send(ctx, t, message)
+		sendErr = w.send(ctx, t, message)
 		if ctx.Err() != nil {
 			return
 		}
-		w.countAttempt(t.Service, err)
+		w.countAttempt(t.Service, sendErr)
 	}
 
-	if err != nil {
-		record.Error = err.Error()
+	if sendErr != nil {
+		record.Error = sendErr.Error()
 		w.noteFailure()
 		if record.Error == t.LastError && record.Test == 0 {
 			return // this error is already recorded
 		}
-		w.Log.Warn("failed to deliver notification", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
+		w.Log.Warn("failed to deliver notification",
+			"target", t.ID, "user", t.User, "service", t.Service, "error", sendErr)
 	}
 
-	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
-		w.noteFailure() // the message is sent again, but not at once
-	} else if err == nil {
+	if _, err := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); err != nil {
+		w.noteFailure() // the message is still queued, so back off before sending it again
+		return
+	}
+	if sendErr == nil {
 		w.failingSince = time.Time{}
 		w.hasReportedDrops = record.Dropped > 0
 	}
@@ -221,12 +246,16 @@ func (w *worker) noteFailure() {
 
 func (w *worker) send(ctx context.Context, t *model.NotificationTarget, m send.Message) error {
 	url, err := w.cluster.Open(t.URL)
-	var signingSecret model.Secret
-	if err == nil && t.SigningSecret != nil {
-		signingSecret, err = w.cluster.Open(*t.SigningSecret)
-	}
 	if err != nil {
 		return err
+	}
+
+	var signingSecret model.Secret
+	if t.SigningSecret != nil {
+		signingSecret, err = w.cluster.Open(*t.SigningSecret)
+		if err != nil {
+			return err
+		}
 	}
 	return w.Send(ctx, url, signingSecret, m)
 }

@@ -1,7 +1,6 @@
 package send
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -41,17 +40,50 @@ type chat struct {
 // because only that client blocks forbidden addresses, such as private networks. TestEveryChatUsesTheGuard checks this,
 // and needs a sample URL for each service.
 var chats = map[string]chat{
-	"discord":    {func() chatService { return &discord.Service{} }, "discord://TOKEN@WEBHOOK_ID"},
-	"googlechat": {func() chatService { return &googlechat.Service{} }, "googlechat://chat.googleapis.com/v1/spaces/SPACE/messages?key=KEY&token=TOKEN"},
-	"gotify":     {func() chatService { return &gotify.Service{} }, "gotify://HOST/TOKEN"},
-	"matrix":     {func() chatService { return &matrix.Service{} }, "matrix://:ACCESS_TOKEN@HOST?rooms=ROOM"},
-	"mattermost": {func() chatService { return &mattermost.Service{} }, "mattermost://HOST/TOKEN"},
-	"ntfy":       {func() chatService { return &ntfy.Service{} }, "ntfy://HOST/TOPIC"},
-	"rocketchat": {func() chatService { return &rocketchat.Service{} }, "rocketchat://HOST/TOKEN_A/TOKEN_B"},
-	"slack":      {func() chatService { return &slack.Service{} }, "slack://hook:T…-B…-SECRET@webhook or https://hooks.slack.com/services/…"},
-	"teams":      {func() chatService { return &teams.Service{} }, "teams://?host=ESCAPED_URL_OF_THE_WORKFLOW"},
-	"telegram":   {func() chatService { return &telegram.Service{} }, "telegram://BOT_TOKEN@telegram?chats=CHAT"},
-	"zulip":      {func() chatService { return &zulip.Service{} }, "zulip://BOT_MAIL:KEY@HOST?stream=STREAM&topic=TOPIC"},
+	"discord": {
+		create: func() chatService { return &discord.Service{} },
+		form:   "discord://TOKEN@WEBHOOK_ID",
+	},
+	"googlechat": {
+		create: func() chatService { return &googlechat.Service{} },
+		form:   "googlechat://chat.googleapis.com/v1/spaces/SPACE/messages?key=KEY&token=TOKEN",
+	},
+	"gotify": {
+		create: func() chatService { return &gotify.Service{} },
+		form:   "gotify://HOST/TOKEN",
+	},
+	"matrix": {
+		create: func() chatService { return &matrix.Service{} },
+		form:   "matrix://:ACCESS_TOKEN@HOST?rooms=ROOM",
+	},
+	"mattermost": {
+		create: func() chatService { return &mattermost.Service{} },
+		form:   "mattermost://HOST/TOKEN",
+	},
+	"ntfy": {
+		create: func() chatService { return &ntfy.Service{} },
+		form:   "ntfy://HOST/TOPIC",
+	},
+	"rocketchat": {
+		create: func() chatService { return &rocketchat.Service{} },
+		form:   "rocketchat://HOST/TOKEN_A/TOKEN_B",
+	},
+	"slack": {
+		create: func() chatService { return &slack.Service{} },
+		form:   "slack://hook:T…-B…-SECRET@webhook or https://hooks.slack.com/services/…",
+	},
+	"teams": {
+		create: func() chatService { return &teams.Service{} },
+		form:   "teams://?host=ESCAPED_URL_OF_THE_WORKFLOW",
+	},
+	"telegram": {
+		create: func() chatService { return &telegram.Service{} },
+		form:   "telegram://BOT_TOKEN@telegram?chats=CHAT",
+	},
+	"zulip": {
+		create: func() chatService { return &zulip.Service{} },
+		form:   "zulip://BOT_MAIL:KEY@HOST?stream=STREAM&topic=TOPIC",
+	},
 }
 
 // These match the webhook URLs that Slack and Discord hand out.
@@ -63,7 +95,8 @@ var (
 // rewriteChatWebhook converts a Slack or Discord https:// webhook URL to a shoutrrr URL, because those chats don't
 // understand berth's webhook payload. It returns other URLs unchanged.
 func rewriteChatWebhook(text string) string {
-	return discordWebhook.ReplaceAllString(slackWebhook.ReplaceAllString(text, "slack://hook:$1-$2-$3@webhook"), "discord://$2@$1")
+	text = slackWebhook.ReplaceAllString(text, "slack://hook:$1-$2-$3@webhook")
+	return discordWebhook.ReplaceAllString(text, "discord://$2@$1")
 }
 
 // httpClient adapts a function to shoutrrr's HTTP client interface.
@@ -83,13 +116,17 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 			strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
 	}
 
-	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // always fails
-		first = cmp.Or(first, r.URL)
+	recordURL := func(r *http.Request) (*http.Response, error) {
+		if first == nil {
+			first = r.URL
+		}
 		return nil, errRequestFailed
-	})
+	}
+	_ = sendChat(u, Message{Title: "test", Text: "test"}, recordURL) // always fails
 
-	// A Matrix URL with a user and a password is refused: each message would be a new login at the Matrix server.
-	if first == nil || u.Scheme == "matrix" && u.User.Username() != "" {
+	// Reject a Matrix URL with a user and password, because every message would log in to the Matrix server again.
+	matrixLogin := u.Scheme == "matrix" && u.User.Username() != ""
+	if first == nil || matrixLogin {
 		return nil, fmt.Errorf("must be in the form %s", service.form)
 	}
 	return first, nil
@@ -122,22 +159,29 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	// The service only ever sees errRequestFailed, so remember the real error here.
 	var requestErr error
 	requests := 0
-	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
+	client := httpClient(func(r *http.Request) (*http.Response, error) {
 		requests++
 		if requests > maxChatRequests {
 			requestErr = failure("too many recipients in the URL")
-		} else if response, err = do(r); err == nil {
-			return response, nil
+			return nil, errRequestFailed
 		}
-		requestErr = cmp.Or(requestErr, err)
-		return nil, errRequestFailed
+
+		response, err := do(r)
+		if err != nil {
+			if requestErr == nil {
+				requestErr = err
+			}
+			return nil, errRequestFailed
+		}
+		return response, nil
 	})
 
 	// Set the client both before and after Initialize, because it sends requests for some services and replaces the
 	// client for others.
 	service := chats[u.Scheme].create()
 	service.SetHTTPClient(client)
-	if err = service.Initialize(new(*u), nil); err == nil {
+	err = service.Initialize(new(*u), nil)
+	if err == nil {
 		service.SetHTTPClient(client)
 		err = service.Send(withoutMarkup(m.Title+"\n"+m.Text), &types.Params{})
 	}
@@ -147,5 +191,8 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 			return failure("Slack rejected the message: " + code[1])
 		}
 	}
-	return cmp.Or(requestErr, err)
+	if requestErr != nil {
+		return requestErr
+	}
+	return err
 }

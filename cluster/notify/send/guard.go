@@ -36,7 +36,10 @@ const errInternalAddress = failure(
 // isOwnAddress reports whether ip belongs to this host. To be safe, it returns true if it can't tell.
 func isOwnAddress(ip netip.Addr) bool {
 	own, err := net.InterfaceAddrs()
-	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
+	if err != nil {
+		return true
+	}
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.IP.Equal(ip.AsSlice())
 	})
@@ -63,18 +66,26 @@ func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.
 		return nil, err
 	}
 
-	var dialErr error
+	var firstErr error
 	for _, ip := range ips {
 		if s.checkAddress(ip) != nil {
 			continue
 		}
-		conn, err := connect(ctx, net.JoinHostPort(ip.Unmap().String(), port), proxy)
+
+		checked := net.JoinHostPort(ip.Unmap().String(), port)
+		conn, err := connect(ctx, checked, proxy)
 		if err == nil {
 			return conn, nil
 		}
-		dialErr = cmp.Or(dialErr, err)
+		if firstErr == nil {
+			firstErr = err
+		}
 	}
-	return nil, cmp.Or(dialErr, error(errInternalAddress))
+
+	if firstErr != nil {
+		return nil, firstErr
+	}
+	return nil, errInternalAddress // none of the addresses was allowed
 }
 
 // connect opens a TCP connection, through an HTTP proxy unless proxy is nil.
@@ -87,7 +98,8 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		return nil, failure("berthd's proxy must be an http:// proxy. Contact a cluster admin")
 	}
 
-	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), "80")))
+	proxyAddress := net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), "80"))
+	conn, err := dialer.DialContext(ctx, "tcp", proxyAddress)
 	if err != nil {
 		return nil, failure("can't reach berthd's proxy. Contact a cluster admin")
 	}
@@ -102,7 +114,8 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 	}
 	if proxy.User != nil {
 		password, _ := proxy.User.Password()
-		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password)))
+		credentials := []byte(proxy.User.Username() + ":" + password)
+		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString(credentials))
 	}
 
 	if err := request.Write(conn); err != nil {
@@ -111,7 +124,8 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 
 	response, err := http.ReadResponse(bufio.NewReader(conn), request) //nolint:bodyclose // the body is the tunnel
 	if err != nil || response.StatusCode != http.StatusOK {
-		return nil, errors.Join(failure("berthd's proxy rejected the connection. Contact a cluster admin"), conn.Close())
+		rejected := failure("berthd's proxy rejected the connection. Contact a cluster admin")
+		return nil, errors.Join(rejected, conn.Close())
 	}
 	return conn, nil
 }

@@ -36,7 +36,8 @@ type MailServer struct {
 // NewMailServer parses a URL of the form smtp://USER@HOST:PORT or smtps://USER@HOST:PORT. The option starttls=no turns
 // off STARTTLS. Errors never quote the URL.
 func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer, error) {
-	if u.Scheme != "smtp" && u.Scheme != "smtps" || u.Hostname() == "" {
+	isSMTP := u.Scheme == "smtp" || u.Scheme == "smtps"
+	if !isSMTP || u.Hostname() == "" {
 		return nil, errors.New("mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
 	}
 
@@ -77,13 +78,15 @@ func option(u *url.URL, names ...string) string {
 
 // setOwnServer configures t from a user's URL of the form smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS.
 func (t *Target) setOwnServer() error {
+	const withHint = "%w (expected smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS)"
+
 	password, _ := t.url.User.Password()
 	server, err := NewMailServer(t.url, model.NewSecret(password), option(t.url, "from", "fromaddress"))
-	if err == nil {
-		err = t.setRecipients(server, option(t.url, "to", "toaddresses"))
-	}
 	if err != nil {
-		return fmt.Errorf("%w (expected smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS)", err)
+		return fmt.Errorf(withHint, err)
+	}
+	if err := t.setRecipients(server, option(t.url, "to", "toaddresses")); err != nil {
+		return fmt.Errorf(withHint, err)
 	}
 
 	t.Service = ownSMTP
@@ -110,7 +113,8 @@ func (t *Target) setRecipients(server *MailServer, list string) error {
 		t.to = append(t.to, a.Address)
 	}
 
-	t.server, t.Address = server, strings.Join(t.to, ", ")
+	t.server = server
+	t.Address = strings.Join(t.to, ", ")
 	return nil
 }
 
@@ -125,8 +129,8 @@ func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
 func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
 	// The operator's mail server is trusted. A user's own server goes through s.dial, which checks its address.
 	var tcp net.Conn
-	// Only the address of a user's own server is checked, by s.dial.
-	if address := net.JoinHostPort(t.server.host, t.server.port); t.Service == mailto { // the operator's server
+	address := net.JoinHostPort(t.server.host, t.server.port)
+	if t.Service == mailto {
 		tcp, err = connect(ctx, address, nil)
 	} else {
 		tcp, err = s.dial(ctx, address, nil)
@@ -135,9 +139,13 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 		return err
 	}
 	defer tcp.Close()
-	defer context.AfterFunc(ctx, func() { _ = tcp.Close() })()
 
-	client, err := t.server.logIn(limitedConn{tcp, io.LimitReader(tcp, maxAnswer)}, s.mailRoots)
+	// net/smtp doesn't take a context, so interrupt it by closing the connection.
+	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
+	defer stop()
+
+	conn := limitedConn{Conn: tcp, rest: io.LimitReader(tcp, maxAnswer)}
+	client, err := t.server.logIn(conn, s.mailRoots)
 	if err != nil {
 		return err
 	}
@@ -155,7 +163,10 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(t.writeMail(data, m), data.Close()); err != nil {
+	if err := t.writeMail(data, m); err != nil {
+		return err
+	}
+	if err := data.Close(); err != nil {
 		return err
 	}
 
@@ -187,7 +198,10 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 	if s.user == "" {
 		return client, nil
 	}
-	if _, encrypted := client.TLSConnectionState(); !encrypted && s.host != "localhost" && s.host != "127.0.0.1" {
+
+	_, encrypted := client.TLSConnectionState()
+	local := s.host == "localhost" || s.host == "127.0.0.1"
+	if !encrypted && !local {
 		return nil, failure("won't send the mail password over an unencrypted connection. Use a TLS port such as 587 or 465")
 	}
 	return client, client.Auth(smtp.PlainAuth("", s.user, s.password.Reveal(), s.host))
@@ -199,7 +213,7 @@ func (s *MailServer) domain() string {
 }
 
 func (t *Target) writeMail(w io.Writer, m Message) error {
-	_, err := io.WriteString(w, strings.Join([]string{
+	header := strings.Join([]string{
 		"From: " + t.server.from.String(),
 		"To: " + t.Address,
 		"Subject: " + mime.QEncoding.Encode("utf-8", m.Title),
@@ -209,10 +223,15 @@ func (t *Target) writeMail(w io.Writer, m Message) error {
 		"MIME-Version: 1.0",
 		"Content-Type: text/plain; charset=utf-8",
 		"Content-Transfer-Encoding: quoted-printable",
-		"", "",
-	}, "\r\n"))
+		"", "", // a blank line ends the header
+	}, "\r\n")
+	if _, err := io.WriteString(w, header); err != nil {
+		return err
+	}
 
 	body := quotedprintable.NewWriter(w)
-	_, bodyErr := io.WriteString(body, m.Text+"\n")
-	return cmp.Or(err, bodyErr, body.Close())
+	if _, err := io.WriteString(body, m.Text+"\n"); err != nil {
+		return err
+	}
+	return body.Close()
 }

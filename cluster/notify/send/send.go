@@ -102,7 +102,9 @@ func (s *Sender) parse(text string) (*Target, error) {
 	t := &Target{Service: u.Scheme, url: u}
 	switch u.Scheme {
 	case mailto:
-		return t, t.setRecipients(s.Mail, u.Opaque+strings.TrimPrefix(u.User.String()+"@"+u.Host, "@"))
+		// mailto:anna@example.org parses as Opaque, but mailto://anna@example.org as User and Host.
+		recipients := u.Opaque + strings.TrimPrefix(u.User.String()+"@"+u.Host, "@")
+		return t, t.setRecipients(s.Mail, recipients)
 	case "smtp", "smtps":
 		if err := t.setOwnServer(); err != nil {
 			return nil, err
@@ -154,7 +156,9 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	case Webhook:
 		err = s.sendWebhook(ctx, t.url, signingSecret, m)
 	default:
-		err = sendChat(t.url, m, func(r *http.Request) (*http.Response, error) { return s.do(r.WithContext(ctx)) })
+		err = sendChat(t.url, m, func(r *http.Request) (*http.Response, error) {
+			return s.do(r.WithContext(ctx))
+		})
 	}
 
 	if err != nil && ctx.Err() != nil {
@@ -171,7 +175,8 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 	var proxy *url.URL
 	if s.Proxy != nil {
 		var err error
-		if proxy, err = s.Proxy(r); err != nil {
+		proxy, err = s.Proxy(r)
+		if err != nil {
 			return nil, failure("berthd's proxy setting is invalid. Contact a cluster admin")
 		}
 	}
@@ -193,10 +198,11 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 
-	if status := response.StatusCode; status/100 != 2 {
-		_ = response.Body.Close()
+	status := response.StatusCode
+	if status < 200 || status >= 300 {
+		_ = response.Body.Close() // only the status matters
 		text := strings.TrimSpace(fmt.Sprintf("server returned %d %s", status, http.StatusText(status)))
-		if status/100 == 3 {
+		if status >= 300 && status < 400 {
 			text += ". Redirects aren't followed, so use the final URL"
 		}
 		return nil, failure(text)
@@ -220,7 +226,8 @@ func explain(err error) error {
 		return known
 	}
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {
-		return failure(fmt.Sprintf("mail server rejected the message (code %d). Check the addresses and credentials", reply.Code))
+		const format = "mail server rejected the message (code %d). Check the addresses and credentials"
+		return failure(fmt.Sprintf(format, reply.Code))
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return failure("can't resolve host name")

@@ -57,12 +57,18 @@ func (s *Sender) sendWebhook(ctx context.Context, u *url.URL, secret model.Secre
 	if err != nil {
 		return err
 	}
-
-	r.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {"berth"},
-		"Webhook-Id": {m.ID}, "Webhook-Timestamp": {timestamp}, "Webhook-Signature": {signature}}
-	response, err := s.do(r)
-	if err == nil {
-		_ = response.Body.Close() // the status has confirmed the delivery
+	r.Header = http.Header{
+		"Content-Type":      {"application/json"},
+		"User-Agent":        {"berth"},
+		"Webhook-Id":        {m.ID},
+		"Webhook-Timestamp": {timestamp},
+		"Webhook-Signature": {signature},
 	}
-	return err
+
+	response, err := s.do(r)
+	if err != nil {
+		return err
+	}
+	_ = response.Body.Close() // the status has already confirmed delivery
+	return nil
 }
