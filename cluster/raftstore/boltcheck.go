@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// check reads the whole file before the first write, and loads Raft's term and vote into l.values.
+// check verifies the whole file before anything is written to it, and loads Raft's term and vote into l.values.
 func (l *boltLog) check(path string) error {
 	options := boltOptions()
 	options.ReadOnly = true
@@ -23,12 +23,14 @@ func (l *boltLog) check(path string) error {
 		return err
 	}
 	defer l.Close() //nolint:errcheck // nothing was written
+
 	if err := checkPages(path); err != nil {
 		return err
 	}
 	return errors.Join(l.checkEntries(), l.readValues())
 }
 
+// checkEntries verifies that every log entry is present and readable.
 func (l *boltLog) checkEntries() error {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
@@ -43,6 +45,7 @@ func (l *boltLog) checkEntries() error {
 	return err
 }
 
+// readValues verifies the checksum of Raft's term and vote, and loads them into l.values.
 func (l *boltLog) readValues() error {
 	checksummed, err := l.BoltStore.Get(valuesKey)
 	if last, lastErr := l.LastIndex(); errors.Is(err, ErrKeyNotFound) && last == 0 { // Raft writes a term before the first entry
@@ -59,19 +62,19 @@ func (l *boltLog) readValues() error {
 	return json.Unmarshal(checksummed[:end], &l.values)
 }
 
-// boltFile is a file of bbolt, which has checksums only in its two meta pages. The package
+// boltFile is the raw content of a bbolt database, which has checksums only in its two meta pages. The package
 // go.etcd.io/bbolt/internal/common defines the layout.
 type boltFile struct {
 	content  []byte
 	pageSize int
-	checked  map[uint64]bool // pages
+	checked  map[uint64]bool // the IDs of the pages visited so far
 }
 
-// Offsets in the header of a page, which begins with the page's id.
+// Offsets in a page header, which starts with the page's ID.
 const (
 	headerKind     = 8
 	headerCount    = 10 // number of elements
-	headerOverflow = 12 // number of further pages that the content needs
+	headerOverflow = 12 // number of additional pages that the content spills into
 )
 
 // Offsets in a meta page, after the header.
@@ -82,9 +85,10 @@ const (
 	metaChecksum    = 56
 )
 
-// checkPages checks all numbers on which bbolt relies to read pages and to find free pages. It requires that both meta
-// pages are intact: bbolt alternates between the two, and would continue without the last transaction if the newer page
-// is damaged. A power failure leaves both intact, because the content of a meta page fits in one sector of a disk.
+// checkPages verifies all the offsets, sizes and page IDs that bbolt relies on to read pages and find free ones.
+//
+// Both meta pages must be intact. bbolt alternates between them, so if the newer one were damaged, it would silently
+// lose the last transaction. A power failure can't damage either, because a meta page's content fits in one sector.
 func checkPages(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -103,7 +107,7 @@ func checkPages(path string) error {
 	}
 	defer unix.Munmap(content) //nolint:errcheck // nothing was written
 
-	// The file has the page size of the kernel that created it. Hosts with arm64 have kernels with different page sizes.
+	// The file uses the page size of the kernel that created it, which varies between arm64 kernels.
 	b := &boltFile{content, int(binary.NativeEndian.Uint32(content[pageHeader+metaPageSize:])), map[uint64]bool{}}
 	var root, newest uint64
 	for page := range 2 {
@@ -122,13 +126,15 @@ func checkPages(path string) error {
 	return b.checkPage(root)
 }
 
+// Constants of bbolt's file format.
 const (
-	pageHeader  = 16 // bytes; the header of each element has the same size
-	branchPage  = 1
-	leafPage    = 2
-	bucketEntry = 1
+	pageHeader  = 16 // size in bytes of a page header, and also of each element header
+	branchPage  = 1  // page kind
+	leafPage    = 2  // page kind
+	bucketEntry = 1  // flags of a leaf element whose value is a bucket
 )
 
+// checkPage verifies a page and every page below it.
 func (b *boltFile) checkPage(id uint64) error {
 	if id >= uint64(len(b.content)/b.pageSize) { // #nosec G115 -- not negative
 		return fmt.Errorf("page %d is missing", id)
@@ -140,13 +146,14 @@ func (b *boltFile) checkPage(id uint64) error {
 	return b.checkElements(id, b.content[id*uint64(b.pageSize):]) // #nosec G115 -- not negative
 }
 
-// checkElements checks that the elements of a page have no gaps. Without gaps, each offset must equal the end of the
-// previous element, so a damaged offset or size is found.
+// checkElements verifies a page's elements and the pages they refer to. bbolt packs keys and values without gaps, so
+// each element must start where the previous one ends. That exposes any damaged offset or size.
 func (b *boltFile) checkElements(id uint64, page []byte) error {
 	number := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
 	kind := binary.NativeEndian.Uint16(page[headerKind:])
 	count := int(binary.NativeEndian.Uint16(page[headerCount:]))
-	end := pageHeader * (1 + count)
+
+	end := pageHeader * (1 + count) // the first key follows the page header and the element headers
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
 		// An element of a branch page has position, key size (4 bytes each) and the id of a child page (8 bytes). An
 		// element of a leaf page has flags, position, key size and value size (4 bytes each).

@@ -22,31 +22,34 @@ import (
 	"berth/internal/message"
 )
 
-// ErrKeyNotFound is returned for a key without a value. Raft compares the text.
+// ErrKeyNotFound is returned for a key that has no value. Raft recognizes it by its message.
 var ErrKeyNotFound = raftboltdb.ErrKeyNotFound
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// boltLog is a raftboltdb.BoltStore with checksums. Raft's term and vote are one value in the file, so that
-// a damaged key can't hide the vote.
+// boltLog is a raftboltdb.BoltStore with checksums. It stores Raft's term and vote together as a single value, so that
+// a corrupt key can't make the vote disappear unnoticed.
 type boltLog struct {
 	*raftboltdb.BoltStore
 
 	mu     sync.Mutex
-	values map[string][]byte
+	values map[string][]byte // Raft's term and vote, as last written
 }
 
+// valuesKey is the key under which boltLog.values is stored, as JSON followed by a checksum.
 var valuesKey = []byte("values")
 
-// boltOptions returns options without a list of free pages in the file: bbolt finds these pages at each start, so
-// that no damaged list can lead to lost pages.
+// boltOptions returns the options for opening the log. The freelist isn't stored in the file. Instead, bbolt rebuilds
+// it at startup, so a corrupt freelist can't cause pages to be lost.
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: 1} // doesn't wait for another process
 }
 
-// openBoltLog opens the log at a path. A missing log is created. A damaged log gives ErrUntrusted and isn't changed.
+// openBoltLog opens the log at path, creating it if it's missing. If it's corrupt, openBoltLog leaves it untouched and
+// returns ErrUntrusted.
 func openBoltLog(path string) (*boltLog, error) {
-	if isMissingOrEmpty(path) { // a first start: checkOwner has already refused a lost log
+	if isMissingOrEmpty(path) {
+		// This must be the first start, because checkOwner has already ruled out a lost log.
 		if err := createBoltLog(path); err != nil {
 			return nil, fmt.Errorf("create Raft log: %w", err)
 		}
@@ -61,13 +64,12 @@ func openBoltLog(path string) (*boltLog, error) {
 		return nil, damaged(path, err)
 	}
 
-	// Opening the file also writes a transaction. So if a sync failed before this start, the data that l.check has read
-	// from the page cache now reaches the disk.
+	// Opening the file for writing also commits a transaction. If a sync failed before this start, l.check may have
+	// read data that was only in the page cache, and this gets it to disk.
 	err = recoverFault(func() (err error) {
 		l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		return err
 	})
-
 	if errors.Is(err, ErrUntrusted) {
 		return nil, damaged(path, err)
 	}
@@ -81,7 +83,7 @@ func damaged(path string, err error) error {
 	return Untrusted(fmt.Errorf("the Raft log %s is corrupt (left untouched): %w", path, err))
 }
 
-// createBoltLog creates an empty log, which is complete or missing after a power failure.
+// createBoltLog atomically creates an empty log, so that a power failure can't leave a partial file.
 func createBoltLog(path string) error {
 	draft := path + ".new"
 	if err := os.Remove(draft); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -98,11 +100,11 @@ func createBoltLog(path string) error {
 	return durablefile.SyncFolder(filepath.Dir(path))
 }
 
-// StoreLog adds an entry.
+// StoreLog appends an entry to the log.
 func (l *boltLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs adds entries in one transaction. After a gap, the new entries replace the whole log: Raft writes
-// such entries after the leader has sent a snapshot.
+// StoreLogs appends entries in one transaction. If they would leave a gap, they replace the whole log. That happens
+// after the leader has sent a snapshot.
 func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -116,8 +118,9 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 		return err
 	}
 
+	// AppendedAt is left out, because Raft needs it only for metrics.
 	checksummed := make([]*raft.Log, len(entries))
-	for i, e := range entries { // without AppendedAt, which Raft needs only for metrics
+	for i, e := range entries {
 		checksummed[i] = &raft.Log{
 			Index:      e.Index,
 			Term:       e.Term,
@@ -129,7 +132,7 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	return l.BoltStore.StoreLogs(checksummed)
 }
 
-// GetLog reads an entry and checks its checksum.
+// GetLog reads an entry and verifies its checksum.
 func (l *boltLog) GetLog(index uint64, entry *raft.Log) error {
 	var stored raft.Log
 	if err := l.BoltStore.GetLog(index, &stored); err != nil {
@@ -138,25 +141,26 @@ func (l *boltLog) GetLog(index uint64, entry *raft.Log) error {
 	if stored.Index != index || !bytes.Equal(stored.Extensions, entryChecksum(&stored)) {
 		return fmt.Errorf("checksum mismatch in entry %d", index)
 	}
+
 	stored.Extensions = nil
 	*entry = stored
 	return nil
 }
 
+// entryChecksum returns the CRC-32C of an entry's type, index, term and data.
 func entryChecksum(e *raft.Log) []byte {
 	header := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{byte(e.Type)}, e.Index), e.Term)
 	return binary.BigEndian.AppendUint32(nil, crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, e.Data))
 }
 
-// Raft's keys for the vote. Raft writes first the term and then the candidate.
+// The keys under which Raft stores its vote. It writes the term first, and then the candidate.
 const (
 	voteTermKey      = "LastVoteTerm"
 	voteCandidateKey = "LastVoteCand"
 )
 
-// Set writes a value. Writing voteTermKey also deletes voteCandidateKey. Otherwise, after a crash between Raft's two
-// writes, the old candidate would have this server's vote in the new term, even if that candidate lacks committed
-// entries.
+// Set stores a value. Setting voteTermKey also deletes voteCandidateKey. Otherwise, a crash between Raft's two writes
+// would give this server's vote in the new term to the previous candidate, which may be missing committed entries.
 func (l *boltLog) Set(key, value []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,7 +183,7 @@ func (l *boltLog) Set(key, value []byte) error {
 	return nil
 }
 
-// Get returns a value.
+// Get returns the value for key, or ErrKeyNotFound.
 func (l *boltLog) Get(key []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,12 +193,12 @@ func (l *boltLog) Get(key []byte) ([]byte, error) {
 	return nil, ErrKeyNotFound
 }
 
-// SetUint64 writes a number.
+// SetUint64 stores a number as 8 big-endian bytes.
 func (l *boltLog) SetUint64(key []byte, value uint64) error {
 	return l.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-// GetUint64 returns a number.
+// GetUint64 returns a number stored by SetUint64, or ErrKeyNotFound.
 func (l *boltLog) GetUint64(key []byte) (uint64, error) {
 	value, err := l.Get(key)
 	if err != nil {
@@ -206,7 +210,7 @@ func (l *boltLog) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// withoutPath removes the path from an error of a file, because callers add the path.
+// withoutPath strips the path from a file error, for callers whose own message already includes it.
 func withoutPath(err error) error {
 	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
 		return withPath.Err

@@ -19,14 +19,14 @@ const (
 	ownerFile = "owner"
 )
 
-// Exists reports whether the folder has a Raft log.
+// Exists reports whether dir contains a Raft log.
 func Exists(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, logFile))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// checkHistory requires that the newest snapshot and the log leave no gap. Raft takes an
-// older snapshot where the newest can't be read, and would notice missing entries too late.
+// checkHistory verifies that there's no gap between the newest snapshot and the log. Raft itself falls back to an older
+// snapshot if it can't read the newest one, and would notice the missing entries too late.
 func (s *Store) checkHistory() error {
 	newest, err := s.snapshots.check()
 	if err != nil {
@@ -44,9 +44,9 @@ func (s *Store) checkHistory() error {
 	return nil
 }
 
-// checkOwner reads the file with the id of the folder's server. With the file, checkOwner detects a lost log, which
-// would otherwise look like a first start. It also detects the log of another server, and a log from before berthd
-// rejoin.
+// checkOwner verifies that the owner file in dir, if there is one, names the given server. That catches another
+// server's log, or one from before `berthd rejoin`. The file also reveals a lost log, which would otherwise look like a
+// first start.
 func checkOwner(dir, id string) error {
 	text, err := os.ReadFile(filepath.Join(dir, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,13 +71,14 @@ func isMissingOrEmpty(path string) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
 }
 
-// Owner returns the id in Raft of the server whose log is in the folder; empty: unknown.
+// Owner returns the Raft ID of the server whose log is in dir, or "" if it's unknown.
 func Owner(dir string) raft.ServerID {
 	text, _ := os.ReadFile(filepath.Join(dir, ownerFile)) // Open reports errors
 	return raft.ServerID(strings.TrimSpace(string(text)))
 }
 
-// HasOwner reports whether MarkOwner was called for the folder: the server has bootstrapped or joined a cluster.
+// HasOwner reports whether MarkOwner has been called for dir, which means that the server has bootstrapped or joined a
+// cluster.
 func HasOwner(dir string) (bool, error) {
 	_, err := os.Stat(filepath.Join(dir, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -86,8 +87,8 @@ func HasOwner(dir string) (bool, error) {
 	return err == nil, err
 }
 
-// MarkOwner writes the file with the id of the folder's node, unless the file exists. By then,
-// the folder must hold a cluster, or the server must have joined a cluster.
+// MarkOwner records which node the directory belongs to, unless that's already recorded. Call it only after the server
+// has bootstrapped or joined a cluster.
 func (s *Store) MarkOwner(nodeID string) error {
 	path := filepath.Join(s.dir, ownerFile)
 	if _, err := os.Stat(path); err == nil {

@@ -6,8 +6,8 @@ import (
 	"runtime/debug"
 )
 
-// ErrUntrusted marks errors about damaged or lost files. The text contains no advice, because
-// the advice depends on the cluster.
+// ErrUntrusted marks errors about corrupt or lost files. Their messages give no advice, because the right fix depends
+// on the cluster.
 var ErrUntrusted = errors.New("untrusted data")
 
 type untrustedError struct{ error }
@@ -16,13 +16,13 @@ func (u untrustedError) Unwrap() error { return u.error }
 
 func (u untrustedError) Is(target error) bool { return target == ErrUntrusted }
 
-// Untrusted marks an error as ErrUntrusted without changing the text.
+// Untrusted wraps err so that it matches ErrUntrusted, without changing its message.
 func Untrusted(err error) error { return untrustedError{err} }
 
 var errGoroutineEnded = errors.New("aborted")
 
-// RecoverFaults runs f in a new goroutine and returns the error of f. It also returns an error if f panics, or if a
-// Store ends the goroutine with runtime.Goexit (see Store.GetLog).
+// RecoverFaults runs f in a new goroutine and returns its error. It also returns an error if f panics, or if a Store
+// terminates the goroutine with runtime.Goexit (see Store.GetLog).
 func RecoverFaults(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -33,8 +33,8 @@ func RecoverFaults(f func() error) error {
 	return <-done
 }
 
-// recoverFault runs f and returns the error of f. A panic gives ErrUntrusted, also after a failed read
-// of a file that is mapped into memory.
+// recoverFault runs f and returns its error. It turns a panic into ErrUntrusted, including the fault caused by a failed
+// read of a memory-mapped file.
 func recoverFault(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

@@ -16,19 +16,18 @@ import (
 	"berth/internal/words"
 )
 
-// snapshotStore is Raft's own snapshot store with protection for meta.json, which has no
-// checksum: with a flipped bit there, the snapshot would have another position in the log,
-// or Raft would skip it and take an older snapshot. So each snapshot file, whose checksum is in
-// meta.json, begins with a copy of meta.json.
+// snapshotStore is Raft's file snapshot store, with added protection for meta.json. That file has no checksum, so a
+// flipped bit could change the snapshot's position in the log, or make Raft fall back to an older snapshot. The
+// snapshot file itself is checksummed, so we start it with a copy of meta.json and compare the two when opening it.
 type snapshotStore struct {
 	*raft.FileSnapshotStore
 	dir string
 
 	mu      sync.Mutex
-	writing map[string]bool // ids of snapshots that are being written
+	writing map[string]bool // IDs of the snapshots being written
 }
 
-// snapshotHeader returns the copy of meta.json for the beginning of a snapshot file.
+// snapshotHeader returns the copy of meta.json that goes at the start of a snapshot file.
 func snapshotHeader(meta raft.SnapshotMeta) ([]byte, error) {
 	meta.ID, meta.Peers, meta.Size = "", nil, 0 // unknown at the beginning of the file
 	return json.Marshal(meta)
@@ -43,20 +42,18 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		Configuration:      servers,
 		ConfigurationIndex: serversIndex,
 	})
-
 	if err != nil {
 		return nil, err
 	}
 
+	// Hold the lock until the new snapshot is in s.writing, so that removeIncomplete can't delete it.
 	s.mu.Lock()
 	file, err := s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
 	if err == nil {
 		s.writing[file.ID()] = true
 	}
-
-	s.removeIncomplete()
+	s.removeIncomplete() // even a failed Create can leave a directory behind
 	s.mu.Unlock()
-
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +65,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return sink, nil
 }
 
-// Open returns the state in a snapshot, if meta.json and the copy in the file agree.
+// Open opens a snapshot for reading, after verifying that meta.json matches its header. The reader and the returned
+// size exclude the header.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, file, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
@@ -92,7 +90,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return &state, file, nil
 }
 
-// check reads all snapshots and returns the index of the newest; 0: there is no snapshot.
+// check verifies all snapshots and returns the log index of the newest one, or 0 if there are none.
 func (s *snapshotStore) check() (uint64, error) {
 	folders, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -106,6 +104,7 @@ func (s *snapshotStore) check() (uint64, error) {
 		}
 	}
 
+	// List skips snapshots whose meta.json it can't read, so compare its result with the number of directories.
 	readable, err := s.List()
 	if err != nil {
 		return 0, err
@@ -130,6 +129,7 @@ func (s *snapshotStore) checkOne(id string) error {
 		return err
 	}
 	defer state.Close()
+
 	n, err := io.Copy(io.Discard, state)
 	if err == nil && n != meta.Size {
 		err = fmt.Errorf("size is %d bytes, but meta.json says %d", n, meta.Size)
@@ -137,11 +137,11 @@ func (s *snapshotStore) checkOne(id string) error {
 	return err
 }
 
-// incompleteSuffix ends the name of a snapshot's folder until the snapshot is complete.
+// incompleteSuffix is appended to the name of a snapshot's directory until the snapshot is complete.
 const incompleteSuffix = ".tmp"
 
-// snapshotSink is a snapshot that is being written. Raft itself leaves the folder of an incomplete
-// snapshot after a crash and on a full disk, where each further attempt would leave another folder.
+// snapshotSink is a snapshot being written. It cleans up incomplete snapshots when it's done. Raft itself leaves their
+// directories behind after a crash or on a full disk, where every retry would add another one.
 type snapshotSink struct {
 	raft.SnapshotSink
 	store *snapshotStore
@@ -164,7 +164,9 @@ func (s snapshotSink) end() {
 	s.store.removeIncomplete()
 }
 
-// removeIncomplete removes the folders of incomplete snapshots that nobody is writing. The caller holds mu.
+// removeIncomplete deletes the incomplete snapshots that aren't being written. The caller must hold s.mu.
+//
+// It ignores errors, because whatever is left gets another try with the next snapshot.
 func (s *snapshotStore) removeIncomplete() {
 	folders, _ := os.ReadDir(s.dir) // after an error, the folders stay until the next snapshot
 	for _, f := range folders {

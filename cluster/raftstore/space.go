@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReserveLogSpace reserves disk space so that the log file can grow by size bytes while other files
-// fill the disk. The result is an error if the disk has too little free space or its file system can't
-// reserve space.
+// ReserveLogSpace reserves disk space so that the log can grow by size bytes even if other files fill the disk. It
+// fails if there isn't enough free space, or if the file system doesn't support reservations.
 func (s *Store) ReserveLogSpace(size int64) error {
 	f, err := os.OpenFile(filepath.Join(s.dir, logFile), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	if err := reserve(int(f.Fd()), size); err != nil { // #nosec G115 -- a file descriptor
 		return fmt.Errorf("reserve %d bytes: %w", size, err)
 	}

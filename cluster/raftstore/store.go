@@ -23,33 +23,33 @@ import (
 
 const retainedSnapshots = 2
 
-// LogStore is the file with the log, the term and the vote.
+// LogStore stores Raft's log, term and vote.
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
 }
 
-// FatalError keeps the first error after which the server must stop.
+// FatalError holds the first error that requires the server to stop.
 type FatalError interface {
 	Set(err error)
-	Get() error // nil: the server may go on
+	// Get returns the error, or nil if the server can keep running.
+	Get() error
 }
 
-// Store is Raft's log store, stable store and snapshot store. After the first failure every
-// call returns an error.
+// Store is Raft's log store, stable store and snapshot store. After the first failure, every call returns an error.
 type Store struct {
 	dir       string
 	log       LogStore
 	snapshots *snapshotStore
 	fatal     FatalError
 
-	writing sync.Mutex                // one write at a time
-	beganAt atomic.Pointer[time.Time] // begin of the present write; nil: nothing is being written
+	writing sync.Mutex                // serializes writes
+	beganAt atomic.Pointer[time.Time] // when the current write started, or nil if there is none
 }
 
-// Open checks and opens the files in dir; a new folder gets an empty log. A damaged file
-// gives ErrUntrusted and isn't changed.
+// Open verifies and opens the files in dir, creating an empty log if the directory is new. If a file is corrupt, Open
+// leaves it untouched and returns ErrUntrusted.
 func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), durablefile.SyncFolder(filepath.Dir(dir))); err != nil {
 		return nil, fmt.Errorf("create Raft directory: %w", err)
@@ -57,6 +57,7 @@ func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, er
 	if err := checkOwner(dir, nodeID); err != nil {
 		return nil, err
 	}
+
 	log, err := openBoltLog(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, er
 	return New(dir, log, logger, fatal)
 }
 
-// New is Open with another log than a file, for tests in simulated time.
+// New is like Open, but uses the given log instead of a file. It lets tests run in simulated time.
 func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Store, error) {
 	s := &Store{dir: dir, log: log, fatal: fatal}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, logger)
@@ -82,21 +83,20 @@ func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Stor
 		return nil, errors.Join(err, log.Close())
 	}
 
-	s.snapshots.removeIncomplete() // no other goroutine has the store yet
+	s.snapshots.removeIncomplete() // no lock is needed, since nothing else can use s yet
 	return s, nil
 }
 
 // Close closes the log. A second call does nothing.
 func (s *Store) Close() error { return s.log.Close() }
 
-// Dir returns the folder of the files.
+// Dir returns the directory that holds the store's files.
 func (s *Store) Dir() string { return s.dir }
 
-// Snapshots returns Raft's snapshots.
+// Snapshots returns the snapshot store to give to Raft.
 func (s *Store) Snapshots() raft.SnapshotStore { return s.snapshots }
 
-// Bootstrap makes a cluster with this server as the only voter, unless the store holds a
-// cluster already.
+// Bootstrap creates a cluster with this server as its only voter, unless the store already holds a cluster.
 func (s *Store) Bootstrap(conf *raft.Config, transport raft.Transport) error {
 	if err := s.undoPartialBootstrap(); err != nil {
 		return err
@@ -116,12 +116,13 @@ func (s *Store) Bootstrap(conf *raft.Config, transport raft.Transport) error {
 	return s.MarkOwner(string(conf.LocalID))
 }
 
+// termKey is the key under which Raft stores its current term.
 var termKey = []byte("CurrentTerm")
 
-// undoPartialBootstrap resets the term after an interrupted bootstrap. Raft writes the first
-// term before the configuration with the voters; a term without voters would look like a
-// cluster with lost voters.
+// undoPartialBootstrap resets the term after an interrupted bootstrap. Raft writes the first term before the
+// configuration that lists the voters, and a term alone would look like a cluster that has lost its voters.
 func (s *Store) undoPartialBootstrap() error {
+	// A log entry, a snapshot or an owner means that there's nothing to undo.
 	last, err := s.LastIndex()
 	if err != nil || last > 0 {
 		return err
@@ -144,8 +145,8 @@ func (s *Store) undoPartialBootstrap() error {
 
 const verbRead = "read"
 
-// call runs one operation on the log. Any error is fatal. Only an error of a read is ErrUntrusted: after
-// a failed write, for example on a full disk, the log is still good.
+// call runs an operation on the log, and treats any error other than "not found" as fatal. Only read errors are marked
+// as ErrUntrusted: after a failed write, such as on a full disk, the log is still intact.
 func (s *Store) call(verb string, operation func() error) error {
 	if err := s.fatal.Get(); err != nil {
 		return err
@@ -165,23 +166,25 @@ func (s *Store) call(verb string, operation func() error) error {
 	return err
 }
 
-// read runs an operation that returns a value from the log, through Store.call.
+// read is Store.call for an operation that returns a value.
 func read[T any](s *Store, get func() (T, error)) (value T, err error) {
 	err = s.call(verbRead, func() error { value, err = get(); return err })
 	return value, err
 }
 
-// write runs an operation that changes the log, through Store.call, and records its start for Hanging.
+// write is Store.call for an operation that changes the log. It records the start time for Hanging.
 func (s *Store) write(verb string, operation func() error) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+
 	now := time.Now()
 	s.beganAt.Store(&now)
 	defer s.beganAt.Store(nil)
+
 	return s.call(verb, operation)
 }
 
-// Hanging returns for how long the log has waited for the disk; 0: nothing is being written.
+// Hanging returns how long the current write has been waiting for the disk, or 0 if there is none.
 func (s *Store) Hanging() time.Duration {
 	if began := s.beganAt.Load(); began != nil {
 		return time.Since(*began)
@@ -195,9 +198,10 @@ func (s *Store) FirstIndex() (uint64, error) { return read(s, s.log.FirstIndex) 
 // LastIndex returns the index of the last log entry.
 func (s *Store) LastIndex() (uint64, error) { return read(s, s.log.LastIndex) }
 
-// GetLog reads a log entry; raft.ErrLogNotFound is no failure of the store. After a fatal error for which Raft would
-// panic, GetLog and SetUint64 end the calling goroutine of Raft: a panic would end the process without the reason.
-// Closing Raft still works.
+// GetLog reads a log entry. raft.ErrLogNotFound doesn't count as a failure of the store.
+//
+// After a fatal error that would make Raft panic, GetLog terminates the calling goroutine instead of returning, because
+// the panic would kill the process without reporting the cause. Raft can still be shut down afterward.
 func (s *Store) GetLog(index uint64, entry *raft.Log) error {
 	err := s.call(verbRead, func() error { return s.log.GetLog(index, entry) })
 	if err != nil && s.fatal.Get() != nil && isCalledByProcessLogs() {
@@ -209,12 +213,12 @@ func (s *Store) GetLog(index uint64, entry *raft.Log) error {
 // StoreLog writes a log entry.
 func (s *Store) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs writes log entries and returns after the entries are on disk.
+// StoreLogs writes log entries, and returns once they're on disk.
 func (s *Store) StoreLogs(entries []*raft.Log) error {
 	return s.write("write", func() error { return s.log.StoreLogs(entries) })
 }
 
-// DeleteRange deletes the log entries between two indexes, including both.
+// DeleteRange deletes the log entries in an inclusive range of indexes.
 func (s *Store) DeleteRange(from, to uint64) error {
 	return s.write("truncate", func() error { return s.log.DeleteRange(from, to) })
 }
@@ -224,13 +228,13 @@ func (s *Store) Set(key, value []byte) error {
 	return s.write("write", func() error { return s.log.Set(key, value) })
 }
 
-// Get reads a value; ErrKeyNotFound is no failure of the store.
+// Get reads a value. ErrKeyNotFound doesn't count as a failure of the store.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	return read(s, func() ([]byte, error) { return s.log.Get(key) })
 }
 
-// SetUint64 writes a number, such as Raft's term. Raft 1.7.3 panics after a failed write of the
-// term (Raft.setCurrentTerm).
+// SetUint64 writes a number, such as Raft's term. Like GetLog, it terminates the calling goroutine after a fatal error,
+// because Raft 1.7.3 panics if it can't write the term (in Raft.setCurrentTerm).
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	err := s.write("write", func() error { return s.log.SetUint64(key, value) })
 	if err != nil && s.fatal.Get() != nil {
@@ -239,16 +243,16 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	return err
 }
 
-// GetUint64 reads a number.
+// GetUint64 reads a number written by SetUint64.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return read(s, func() (uint64, error) { return s.log.GetUint64(key) })
 }
 
-// isCalledByProcessLogs reports whether Raft.processLogs is on the call stack. Raft 1.7.3 reads
-// log entries in two places. processLogs panics after a failed read. The goroutines for
-// replication need the error; otherwise closing Raft waits forever. GetLog has no argument to
-// distinguish the two callers, and Raft has no option for either. If Raft changes this behaviour,
-// TestRaftEndsWithFailedLog fails.
+// isCalledByProcessLogs reports whether Raft.processLogs is on the call stack.
+//
+// Raft 1.7.3 reads log entries in two places. processLogs panics if the read fails, whereas the replication goroutines
+// need to see the error, or else shutting down Raft hangs. Neither GetLog's arguments nor Raft's options offer a better
+// way to handle both. TestRaftEndsWithFailedLog fails if Raft changes this behavior.
 func isCalledByProcessLogs() bool {
 	callers := make([]uintptr, 16)
 	frames := goruntime.CallersFrames(callers[:goruntime.Callers(2, callers)])
