@@ -19,7 +19,8 @@ func (l *boltLog) check(path string) error {
 	options := boltOptions()
 	options.ReadOnly = true
 	var err error
-	if l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options}); err != nil {
+	l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
+	if err != nil {
 		return err
 	}
 	defer l.Close() //nolint:errcheck // nothing was written
@@ -33,23 +34,38 @@ func (l *boltLog) check(path string) error {
 // checkEntries verifies that every log entry is present and readable.
 func (l *boltLog) checkEntries() error {
 	first, err := l.FirstIndex()
-	if err != nil || first == 0 {
+	if err != nil {
 		return err
 	}
+	if first == 0 {
+		return nil // the log is empty
+	}
 	last, err := l.LastIndex()
-	for i := first; i <= last && err == nil; i++ {
-		if err = l.GetLog(i, &raft.Log{}); errors.Is(err, raft.ErrLogNotFound) {
-			err = fmt.Errorf("entry %d is missing", i)
+	if err != nil {
+		return err
+	}
+
+	for i := first; i <= last; i++ {
+		err := l.GetLog(i, &raft.Log{})
+		if errors.Is(err, raft.ErrLogNotFound) {
+			return fmt.Errorf("entry %d is missing", i)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // readValues verifies the checksum of Raft's term and vote, and loads them into l.values.
 func (l *boltLog) readValues() error {
 	checksummed, err := l.BoltStore.Get(valuesKey)
-	if last, lastErr := l.LastIndex(); errors.Is(err, ErrKeyNotFound) && last == 0 { // Raft writes a term before the first entry
-		return lastErr
+	if errors.Is(err, ErrKeyNotFound) {
+		// Raft writes a term before its first entry, so the values may be missing only if the log is empty.
+		last, lastErr := l.LastIndex()
+		if last == 0 {
+			return lastErr
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("read term and vote: %w", err)
@@ -101,14 +117,18 @@ func checkPages(path string) error {
 		return err
 	}
 
-	content, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED) // #nosec G115 -- a file descriptor
+	fd := int(f.Fd()) // #nosec G115 -- a file descriptor
+	content, err := unix.Mmap(fd, 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
 		return err
 	}
 	defer unix.Munmap(content) //nolint:errcheck // nothing was written
 
 	// The file uses the page size of the kernel that created it, which varies between arm64 kernels.
-	b := &boltFile{content, int(binary.NativeEndian.Uint32(content[pageHeader+metaPageSize:])), map[uint64]bool{}}
+	pageSize := binary.NativeEndian.Uint32(content[pageHeader+metaPageSize:])
+	b := &boltFile{content: content, pageSize: int(pageSize), checked: map[uint64]bool{}}
+
+	// Verify both meta pages, and take the root page from the newer one.
 	var root, newest uint64
 	for page := range 2 {
 		meta := content[page*b.pageSize+pageHeader:]
@@ -149,43 +169,58 @@ func (b *boltFile) checkPage(id uint64) error {
 // checkElements verifies a page's elements and the pages they refer to. bbolt packs keys and values without gaps, so
 // each element must start where the previous one ends. That exposes any damaged offset or size.
 func (b *boltFile) checkElements(id uint64, page []byte) error {
-	number := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
+	uint32At := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
 	kind := binary.NativeEndian.Uint16(page[headerKind:])
 	count := int(binary.NativeEndian.Uint16(page[headerCount:]))
 
 	end := pageHeader * (1 + count) // the first key follows the page header and the element headers
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
-		// An element of a branch page has position, key size (4 bytes each) and the id of a child page (8 bytes). An
-		// element of a leaf page has flags, position, key size and value size (4 bytes each).
-		position := number(at)
-		keySize := number(at + 4)
-		valueSize := 0
+		// A branch element has a position and key size (4 bytes each), and a child page ID (8 bytes). A leaf element
+		// has flags, a position, a key size and a value size (4 bytes each).
+		var position, keySize, valueSize int
 		if kind == leafPage {
-			position, keySize, valueSize = number(at+4), number(at+8), number(at+12)
+			position = uint32At(at + 4)
+			keySize = uint32At(at + 8)
+			valueSize = uint32At(at + 12)
+		} else {
+			position = uint32At(at)
+			keySize = uint32At(at + 4)
 		}
 		if at+position != end {
 			return fmt.Errorf("page %d is corrupt", id)
 		}
 
-		var err error
 		if kind == branchPage {
-			err = b.checkPage(binary.NativeEndian.Uint64(page[at+8:]))
-		} else if value := page[end+keySize:]; number(at) == bucketEntry {
-			if root := binary.NativeEndian.Uint64(value); root != 0 {
-				err = b.checkPage(root)
-			} else { // a small bucket is part of the page
-				err = b.checkElements(0, value[pageHeader:])
+			child := binary.NativeEndian.Uint64(page[at+8:])
+			if err := b.checkPage(child); err != nil {
+				return err
 			}
-		}
-
-		if err != nil {
-			return err
+		} else {
+			value := page[end+keySize:]
+			if uint32At(at) == bucketEntry {
+				if err := b.checkBucket(value); err != nil {
+					return err
+				}
+			}
 		}
 		end += keySize + valueSize
 	}
 
-	if binary.NativeEndian.Uint64(page) != id || kind != branchPage && kind != leafPage || number(headerOverflow) != (end-1)/b.pageSize {
+	storedID := binary.NativeEndian.Uint64(page)
+	knownKind := kind == branchPage || kind == leafPage
+	wantOverflow := (end - 1) / b.pageSize
+	if storedID != id || !knownKind || uint32At(headerOverflow) != wantOverflow {
 		return fmt.Errorf("page %d is corrupt", id)
 	}
 	return nil
+}
+
+// checkBucket verifies the bucket that a leaf element's value describes.
+func (b *boltFile) checkBucket(value []byte) error {
+	root := binary.NativeEndian.Uint64(value)
+	if root == 0 {
+		// A small bucket has no pages of its own. It's stored inline, in the value.
+		return b.checkElements(0, value[pageHeader:])
+	}
+	return b.checkPage(root)
 }

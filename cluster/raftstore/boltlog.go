@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -42,7 +43,11 @@ var valuesKey = []byte("values")
 // boltOptions returns the options for opening the log. The freelist isn't stored in the file. Instead, bbolt rebuilds
 // it at startup, so a corrupt freelist can't cause pages to be lost.
 func boltOptions() *bbolt.Options {
-	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: 1} // doesn't wait for another process
+	return &bbolt.Options{
+		NoFreelistSync: true,
+		FreelistType:   bbolt.FreelistMapType,
+		Timeout:        time.Nanosecond, // don't wait for another process to release the file lock
+	}
 }
 
 // openBoltLog opens the log at path, creating it if it's missing. If it's corrupt, openBoltLog leaves it untouched and
@@ -58,7 +63,8 @@ func openBoltLog(path string) (*boltLog, error) {
 	l := &boltLog{values: map[string][]byte{}}
 	err := recoverFault(func() error { return l.check(path) })
 	if errors.Is(err, berrors.ErrTimeout) {
-		return nil, message.Errorf("Raft log %s is locked by another process", path).Advise("Stop the other berthd first")
+		return nil, message.Errorf("Raft log %s is locked by another process", path).
+			Advise("Stop the other berthd first")
 	}
 	if err != nil {
 		return nil, damaged(path, err)
@@ -74,7 +80,8 @@ func openBoltLog(path string) (*boltLog, error) {
 		return nil, damaged(path, err)
 	}
 	if err != nil {
-		return nil, message.Errorf("write Raft log %s: %w", path, withoutPath(err)).Advise("Check the disk, then restart berthd")
+		return nil, message.Errorf("write Raft log %s: %w", path, withoutPath(err)).
+			Advise("Check the disk, then restart berthd")
 	}
 	return l, nil
 }
@@ -94,7 +101,11 @@ func createBoltLog(path string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(db.Close(), os.Rename(draft, path)); err != nil {
+	if err := db.Close(); err != nil {
+		return err
+	}
+
+	if err := os.Rename(draft, path); err != nil {
 		return err
 	}
 	return durablefile.SyncFolder(filepath.Dir(path))
@@ -111,11 +122,13 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	}
 
 	last, err := l.LastIndex()
-	if err == nil && last > 0 && entries[0].Index > last+1 {
-		err = l.DeleteRange(0, last)
-	}
 	if err != nil {
 		return err
+	}
+	if last > 0 && entries[0].Index > last+1 {
+		if err := l.DeleteRange(0, last); err != nil {
+			return err
+		}
 	}
 
 	// AppendedAt is left out, because Raft needs it only for metrics.
@@ -149,8 +162,13 @@ func (l *boltLog) GetLog(index uint64, entry *raft.Log) error {
 
 // entryChecksum returns the CRC-32C of an entry's type, index, term and data.
 func entryChecksum(e *raft.Log) []byte {
-	header := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{byte(e.Type)}, e.Index), e.Term)
-	return binary.BigEndian.AppendUint32(nil, crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, e.Data))
+	header := []byte{byte(e.Type)}
+	header = binary.BigEndian.AppendUint64(header, e.Index)
+	header = binary.BigEndian.AppendUint64(header, e.Term)
+
+	sum := crc32.Checksum(header, castagnoli)
+	sum = crc32.Update(sum, castagnoli, e.Data)
+	return binary.BigEndian.AppendUint32(nil, sum)
 }
 
 // The keys under which Raft stores its vote. It writes the term first, and then the candidate.
@@ -171,11 +189,12 @@ func (l *boltLog) Set(key, value []byte) error {
 		delete(values, voteCandidateKey)
 	}
 
-	text, err := json.Marshal(values)
+	encoded, err := json.Marshal(values)
 	if err != nil {
 		return err
 	}
-	if err := l.BoltStore.Set(valuesKey, binary.BigEndian.AppendUint32(text, crc32.Checksum(text, castagnoli))); err != nil {
+	checksummed := binary.BigEndian.AppendUint32(encoded, crc32.Checksum(encoded, castagnoli))
+	if err := l.BoltStore.Set(valuesKey, checksummed); err != nil {
 		return err
 	}
 

@@ -38,8 +38,8 @@ func (s *Store) checkHistory() error {
 		return err
 	}
 	if first > newest+1 {
-		return Untrusted(fmt.Errorf("gap in Raft history: log starts at entry %d, but the latest snapshot in %s ends at %d",
-			first, s.snapshots.dir, newest))
+		const format = "gap in Raft history: log starts at entry %d, but the latest snapshot in %s ends at %d"
+		return Untrusted(fmt.Errorf(format, first, s.snapshots.dir, newest))
 	}
 	return nil
 }
@@ -55,12 +55,15 @@ func checkOwner(dir, id string) error {
 	if err != nil {
 		return fmt.Errorf("read Raft log owner: %w", err)
 	}
-	if owner := strings.TrimSpace(string(text)); owner != id {
+
+	owner := strings.TrimSpace(string(text))
+	if owner != id {
 		return message.Errorf("Raft log in %s belongs to node %s, but this is node %s", dir, owner, id).
 			Advise("Restore the node-id file. If the log predates a rejoin, run `berthd rejoin` again")
 	}
 
-	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
+	path := filepath.Join(dir, logFile)
+	if isMissingOrEmpty(path) {
 		return Untrusted(fmt.Errorf("the Raft log %s existed before but is now missing or empty", path))
 	}
 	return nil
@@ -68,7 +71,10 @@ func checkOwner(dir, id string) error {
 
 func isMissingOrEmpty(path string) bool {
 	info, err := os.Stat(path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return info.Size() == 0
 }
 
 // Owner returns the Raft ID of the server whose log is in dir, or "" if it's unknown.

@@ -36,7 +36,9 @@ func RecoverFaults(f func() error) error {
 // recoverFault runs f and returns its error. It turns a panic into ErrUntrusted, including the fault caused by a failed
 // read of a memory-mapped file.
 func recoverFault(f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	previous := debug.SetPanicOnFault(true)
+	defer debug.SetPanicOnFault(previous)
+
 	defer func() {
 		if p := recover(); p != nil {
 			err = Untrusted(fmt.Errorf("%v", p))

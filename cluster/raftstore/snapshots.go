@@ -29,12 +29,18 @@ type snapshotStore struct {
 
 // snapshotHeader returns the copy of meta.json that goes at the start of a snapshot file.
 func snapshotHeader(meta raft.SnapshotMeta) ([]byte, error) {
-	meta.ID, meta.Peers, meta.Size = "", nil, 0 // unknown at the beginning of the file
+	// These fields aren't known yet when the header is written.
+	meta.ID = ""
+	meta.Peers = nil
+	meta.Size = 0
 	return json.Marshal(meta)
 }
 
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, servers raft.Configuration, serversIndex uint64,
-	transport raft.Transport) (raft.SnapshotSink, error) {
+// Create starts a new snapshot and writes its header.
+func (s *snapshotStore) Create(
+	version raft.SnapshotVersion, index, term uint64,
+	servers raft.Configuration, serversIndex uint64, transport raft.Transport,
+) (raft.SnapshotSink, error) {
 	header, err := snapshotHeader(raft.SnapshotMeta{
 		Version:            version,
 		Index:              index,
@@ -74,14 +80,15 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 
 	header, err := snapshotHeader(*meta)
-	written := make([]byte, len(header))
-	if err == nil {
-		_, err = io.ReadFull(file, written)
-	}
-	if err == nil && !bytes.Equal(written, header) {
-		err = fmt.Errorf("meta.json has %s, but the snapshot header has %s", header, written)
-	}
 	if err != nil {
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	written := make([]byte, len(header))
+	if _, err := io.ReadFull(file, written); err != nil {
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	if !bytes.Equal(written, header) {
+		err := fmt.Errorf("meta.json has %s, but the snapshot header has %s", header, written)
 		return nil, nil, errors.Join(err, file.Close())
 	}
 
@@ -92,14 +99,14 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 
 // check verifies all snapshots and returns the log index of the newest one, or 0 if there are none.
 func (s *snapshotStore) check() (uint64, error) {
-	folders, err := os.ReadDir(s.dir)
+	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return 0, err
 	}
 
 	complete := 0
-	for _, f := range folders {
-		if f.IsDir() && !strings.HasSuffix(f.Name(), incompleteSuffix) {
+	for _, entry := range entries {
+		if entry.IsDir() && !strings.HasSuffix(entry.Name(), incompleteSuffix) {
 			complete++
 		}
 	}
@@ -131,10 +138,13 @@ func (s *snapshotStore) checkOne(id string) error {
 	defer state.Close()
 
 	n, err := io.Copy(io.Discard, state)
-	if err == nil && n != meta.Size {
-		err = fmt.Errorf("size is %d bytes, but meta.json says %d", n, meta.Size)
+	if err != nil {
+		return err
 	}
-	return err
+	if n != meta.Size {
+		return fmt.Errorf("size is %d bytes, but meta.json says %d", n, meta.Size)
+	}
+	return nil
 }
 
 // incompleteSuffix is appended to the name of a snapshot's directory until the snapshot is complete.
@@ -168,10 +178,11 @@ func (s snapshotSink) end() {
 //
 // It ignores errors, because whatever is left gets another try with the next snapshot.
 func (s *snapshotStore) removeIncomplete() {
-	folders, _ := os.ReadDir(s.dir) // after an error, the folders stay until the next snapshot
-	for _, f := range folders {
-		if id, incomplete := strings.CutSuffix(f.Name(), incompleteSuffix); incomplete && !s.writing[id] {
-			_ = os.RemoveAll(filepath.Join(s.dir, f.Name()))
+	entries, _ := os.ReadDir(s.dir)
+	for _, entry := range entries {
+		id, incomplete := strings.CutSuffix(entry.Name(), incompleteSuffix)
+		if incomplete && !s.writing[id] {
+			_ = os.RemoveAll(filepath.Join(s.dir, entry.Name()))
 		}
 	}
 }

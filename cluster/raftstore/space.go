@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -24,16 +23,26 @@ func (s *Store) ReserveLogSpace(size int64) error {
 	return nil
 }
 
+// statBlockSize is the unit of unix.Stat_t.Blocks, in bytes.
+const statBlockSize = 512
+
+// reserve allocates size bytes beyond the end of a file, without changing its length.
 func reserve(fd int, size int64) error {
 	var file unix.Stat_t
-	var disk unix.Statfs_t
-	if err := errors.Join(unix.Fstat(fd, &file), unix.Fstatfs(fd, &disk)); err != nil {
+	if err := unix.Fstat(fd, &file); err != nil {
 		return err
 	}
-	size += file.Size
-	// On a disk with too little space, fallocate would take all free space before it fails.
-	if missing := size - 512*file.Blocks; missing > int64(disk.Bavail)*disk.Bsize { // #nosec G115 -- a number of blocks
+	var disk unix.Statfs_t
+	if err := unix.Fstatfs(fd, &disk); err != nil {
+		return err
+	}
+
+	// Check for free space first, because fallocate would use all of it up before failing.
+	total := file.Size + size
+	missing := total - statBlockSize*file.Blocks
+	free := int64(disk.Bavail) * disk.Bsize // #nosec G115 -- a number of blocks
+	if missing > free {
 		return unix.ENOSPC
 	}
-	return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, 0, size)
+	return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, 0, total)
 }

@@ -51,9 +51,13 @@ type Store struct {
 // Open verifies and opens the files in dir, creating an empty log if the directory is new. If a file is corrupt, Open
 // leaves it untouched and returns ErrUntrusted.
 func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, error) {
-	if err := errors.Join(os.MkdirAll(dir, 0o700), durablefile.SyncFolder(filepath.Dir(dir))); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create Raft directory: %w", err)
 	}
+	if err := durablefile.SyncFolder(filepath.Dir(dir)); err != nil {
+		return nil, fmt.Errorf("create Raft directory: %w", err)
+	}
+
 	if err := checkOwner(dir, nodeID); err != nil {
 		return nil, err
 	}
@@ -137,8 +141,10 @@ func (s *Store) undoPartialBootstrap() error {
 	if err != nil || owned {
 		return err
 	}
-	if term, err := s.GetUint64(termKey); err != nil || term == 0 {
-		return nil //nolint:nilerr // without a term, no bootstrap was begun
+
+	term, err := s.GetUint64(termKey)
+	if err != nil || term == 0 {
+		return nil //nolint:nilerr // without a term, no bootstrap was started
 	}
 	return s.SetUint64(termKey, 0)
 }
@@ -162,13 +168,18 @@ func (s *Store) call(verb string, operation func() error) error {
 		err = Untrusted(err)
 	}
 
-	s.fatal.Set(message.Errorf("shutting down after Raft log failure: %w", err).Advise("Check the disk, then restart berthd"))
+	fatal := message.Errorf("shutting down after Raft log failure: %w", err).
+		Advise("Check the disk, then restart berthd")
+	s.fatal.Set(fatal)
 	return err
 }
 
 // read is Store.call for an operation that returns a value.
 func read[T any](s *Store, get func() (T, error)) (value T, err error) {
-	err = s.call(verbRead, func() error { value, err = get(); return err })
+	err = s.call(verbRead, func() error {
+		value, err = get()
+		return err
+	})
 	return value, err
 }
 
@@ -254,8 +265,11 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 // need to see the error, or else shutting down Raft hangs. Neither GetLog's arguments nor Raft's options offer a better
 // way to handle both. TestRaftEndsWithFailedLog fails if Raft changes this behavior.
 func isCalledByProcessLogs() bool {
+	const skip = 2 // runtime.Callers and this function
 	callers := make([]uintptr, 16)
-	frames := goruntime.CallersFrames(callers[:goruntime.Callers(2, callers)])
+	n := goruntime.Callers(skip, callers)
+
+	frames := goruntime.CallersFrames(callers[:n])
 	for {
 		frame, more := frames.Next()
 		if strings.HasSuffix(frame.Function, "raft.(*Raft).processLogs") {
