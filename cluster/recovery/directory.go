@@ -19,13 +19,13 @@ import (
 
 const directoryInterval = 5 * time.Second
 
-// Directory makes the backup directory of berthd.toml the cluster's store, and watches that it's mounted. Every server
-// runs one, because any server may read or write backups.
+// Directory makes the backup directory configured in berthd.toml the cluster's backup store, and checks that it stays
+// mounted. Every server runs one, because any server may read or write backups.
 //
-// It never makes the cluster leave a store for none. Otherwise a restore on a machine without the setting, or the
-// election of such a server, would drop all backups.
+// An empty setting never removes the cluster's store. Otherwise, restoring on a machine without the setting, or
+// electing such a server as leader, would drop all backups.
 type Directory struct {
-	Path     func() string // the current value of backups.dir, or empty
+	Path     func() string // returns the current value of backups.dir, which may be empty
 	DataDir  string
 	IsLeader func() bool
 	Log      *slog.Logger
@@ -33,7 +33,7 @@ type Directory struct {
 	warning atomic.Pointer[model.StatusWarning]
 }
 
-// Warnings returns the problem that the latest check has found, if any. It doesn't touch the directory, which may hang.
+// Warnings returns the problem found by the latest check, if any. It doesn't access the directory, which may hang.
 func (d *Directory) Warnings() []model.StatusWarning {
 	if w := d.warning.Load(); w != nil {
 		return []model.StatusWarning{*w}
@@ -41,7 +41,7 @@ func (d *Directory) Warnings() []model.StatusWarning {
 	return nil
 }
 
-// Run works until ctx ends.
+// Run checks the directory periodically until ctx is done.
 func (d *Directory) Run(ctx context.Context, cluster Cluster) error {
 	for {
 		if cluster.View().Cluster() != nil {
@@ -53,6 +53,7 @@ func (d *Directory) Run(ctx context.Context, cluster Cluster) error {
 	}
 }
 
+// report records the result of a check, and logs it if it's a new problem.
 func (d *Directory) report(w *model.StatusWarning) {
 	previous := d.warning.Swap(w)
 	if w != nil && (previous == nil || previous.Message != w.Message) {
@@ -60,7 +61,7 @@ func (d *Directory) report(w *model.StatusWarning) {
 	}
 }
 
-// checkUnlessHung is check for a directory that may not respond.
+// checkUnlessHung calls check, but gives up if the directory doesn't respond.
 func (d *Directory) checkUnlessHung(ctx context.Context, cluster Cluster) *model.StatusWarning {
 	dir := d.Path()
 	if bucket := cluster.View().Cluster().Bucket; bucket != nil && bucket.IsDirectory() {
@@ -70,7 +71,7 @@ func (d *Directory) checkUnlessHung(ctx context.Context, cluster Cluster) *model
 		return nil
 	}
 
-	// A check that was given up must not change the cluster's store later.
+	// Once we've given up on a check, it must not go on to change the cluster's store.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -88,7 +89,8 @@ func (d *Directory) checkUnlessHung(ctx context.Context, cluster Cluster) *model
 	return warning
 }
 
-// check returns nil if all is well.
+// check returns the first problem with the backup directory, or nil if there is none. On the leader, it also switches
+// the cluster to a newly configured directory.
 func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWarning {
 	configured := d.Path()
 	bucket := cluster.View().Cluster().Bucket
@@ -138,7 +140,7 @@ func directoryError(err error) *model.StatusWarning {
 	return w
 }
 
-// use makes a directory the cluster's store.
+// use makes dir the cluster's backup store, claiming it if it's unused.
 func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error {
 	if err := backupstore.CheckMounted(dir, d.DataDir); err != nil {
 		return err
@@ -159,9 +161,11 @@ func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error 
 	case stored.Cluster != c.ID:
 		return model.Errorf(model.CodeConflict, "backup directory %s belongs to another cluster", dir).
 			Advise("Use a different directory, or restore that cluster with berthd restore")
-	case stored.ID == own.ID, stored.ID == c.LastClaim: // the cluster returns to the directory, or it's mounted elsewhere now
+	case stored.ID == own.ID, stored.ID == c.LastClaim:
+		// The cluster is returning to this directory, or it has been mounted at a new path.
 		bucket.Claim = stored
-	default: // another copy of this cluster owns it, until an admin takes it over
+	default:
+		// Another copy of this cluster owns the directory, so leave its backups alone until an admin takes it over.
 		bucket = &model.Bucket{URL: dir, IsReadOnly: true}
 	}
 
@@ -171,8 +175,9 @@ func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error 
 	return nil
 }
 
-// firstClaim returns the claim for an unused directory. It isn't random, so that the cluster still recognizes it if
-// berthd crashes before the state has it. A restored copy of the cluster has another incarnation, and so another claim.
+// firstClaim returns the claim for an unused directory. It's deterministic, so that the cluster still recognizes it if
+// berthd crashes before recording it in the state. A restored copy of the cluster has a different incarnation, and
+// therefore a different claim.
 func firstClaim(c *model.Cluster, dir string) model.BucketClaim {
 	id := fmt.Sprintf("%d-%d-%08x", c.Incarnation, c.IncarnationSince.UnixMicro(), crc32.ChecksumIEEE([]byte(dir)))
 	return model.BucketClaim{ID: id, Cluster: c.ID}

@@ -15,7 +15,7 @@ import (
 	"berth/state"
 )
 
-// Cluster is the replicated state, with its keys and the agents of its nodes.
+// Cluster gives access to the replicated state, its encryption keys and the nodes' agents.
 type Cluster interface {
 	backupstore.Cluster
 	View() state.View
@@ -33,8 +33,8 @@ func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
 	return err
 }
 
-// WatchBucket notices what happens to the bucket while the cluster writes nothing: a takeover, the loss of recent objects,
-// and the end of an outage. The leader runs it until ctx ends.
+// WatchBucket polls the bucket for changes that an idle cluster would otherwise miss: a takeover, the loss of recent
+// objects, or the end of an outage. The leader runs it until ctx is done.
 func WatchBucket(ctx context.Context, cluster Cluster) {
 	wasDown := false
 	for retry.Sleep(ctx, claimInterval, nil) {
@@ -45,15 +45,15 @@ func WatchBucket(ctx context.Context, cluster Cluster) {
 
 		err := checkBucket(ctx, cluster, view)
 		if err == nil && wasDown && view.HasFailedBackups() {
-			// Otherwise they would wait for their next retry, which can be hours away.
+			// Retry the failed backups now. Their next scheduled retry can be hours away.
 			err = propose(ctx, cluster, &state.RereadBucket{})
 		}
 		wasDown = noteLostBucket(ctx, cluster, view, err) != nil // the Writer reports a bucket that fails
 	}
 }
 
-// checkBucket checks the cluster's claim, and has the bucket read again if it lacks the latest snapshot. It was then
-// emptied, or replaced with an older copy, and probably lacks backups too.
+// checkBucket verifies the cluster's claim on the bucket, and requests a rescan if the latest snapshot is missing. That
+// means the bucket was emptied or replaced with an older copy, so backups are probably missing too.
 func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
 	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, "")
 	if err != nil {
@@ -74,7 +74,8 @@ func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
 	return propose(ctx, cluster, &state.RereadBucket{})
 }
 
-// noteLostBucket records a takeover that an error of a store reveals, and returns all other errors.
+// noteLostBucket records a takeover if err shows that the cluster no longer owns the bucket. It returns any other error
+// unchanged.
 func noteLostBucket(ctx context.Context, cluster Cluster, view state.View, err error) error {
 	if !errors.Is(err, backupstore.ErrNotOwner) {
 		return err
@@ -82,8 +83,9 @@ func noteLostBucket(ctx context.Context, cluster Cluster, view state.View, err e
 	return propose(ctx, cluster, &state.LoseBucket{Claim: view.Cluster().Bucket.Claim.ID})
 }
 
-// Finish does the work in Cluster.Recovery. The leader runs it until ctx ends. The wait for nodes begins with the term,
-// because berthd may start long after Restore.
+// Finish completes the recovery described by Cluster.Recovery: it scans the unread backup stores, and stops waiting for
+// missing nodes when their time is up. The leader runs it until ctx is done. The wait is measured from the start of the
+// leader's term, because berthd may be started long after Restore.
 func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 	for began := time.Now(); ctx.Err() == nil; {
 		view := cluster.View()
@@ -104,6 +106,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 		if left.WaitSeconds > 0 && (time.Since(began).Seconds() >= float64(left.WaitSeconds) || len(view.AwaitedNodes()) == 0) {
 			_ = propose(ctx, cluster, &state.EndRecovery{}) // the next round repeats it
 		}
+
 		retry.Sleep(ctx, pause, nil)
 	}
 }

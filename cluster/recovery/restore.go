@@ -16,29 +16,34 @@ import (
 	"berth/state/snapshots"
 )
 
-// DefaultWait is the default of Options.Wait. A worker that finds the new server by itself needs about ten seconds.
+// DefaultWait is the default for Options.Wait. A worker that finds the new server on its own takes about ten seconds.
 const DefaultWait = time.Minute
 
-// Options are the settings of Restore.
+// Options configures Restore.
 type Options struct {
-	Dir        string // the data directory; berthd must not run
-	BackupsDir string // the store in Dir
-	Name       string // of this node
+	Dir        string // the data directory, which berthd must not be using
+	BackupsDir string // this node's backup store, inside Dir
+	Name       string // this node's name
 	Source     Source
-	Key        []byte // content of secret.key
-	Snapshot   string // id; empty: the newest
+	Key        []byte // the contents of secret.key
+	// Snapshot is the ID of the snapshot to restore. If it's empty, the newest one is used.
+	Snapshot string
 
-	TakeOver     bool          // of the bucket
-	TrustBackups bool          // see model.RestoreNodeRequest
-	Wait         time.Duration // for the nodes of the snapshot
+	// TakeOver makes the restored cluster the bucket's owner. Otherwise, it only reads from the bucket.
+	TakeOver bool
+	// TrustBackups has the same meaning as in model.RestoreNodeRequest.
+	TrustBackups bool
+	// Wait is how long to wait for the snapshot's nodes to connect before marking them as lost.
+	Wait time.Duration
 
-	// Confirm is called before anything changes, and cancels the restore with an error. It may be nil.
+	// Confirm, if not nil, is called before anything changes. It can cancel the restore by returning an error.
 	Confirm func(*model.SnapshotHeader) error
 	Log     *slog.Logger
 }
 
-// Restore makes this node the only server of the cluster in a store. The node keeps its id and its volumes. Restore never
-// changes the store, and changes the data directory only at its very end. It returns the folder with the replaced files.
+// Restore rebuilds a cluster from a backup store, with this node as its only server. The node keeps its ID and volumes.
+// Restore never modifies the store, and modifies the data directory only as its last step. It returns the directory
+// that the replaced files were moved to.
 func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	draft, err := cluster.OpenDraft(ctx, o.Dir, o.Key, o.Log)
 	if err != nil {
@@ -63,6 +68,7 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	return draft.Install()
 }
 
+// loadSnapshot initializes the draft as an empty cluster, and then restores the snapshot into it.
 func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
 	empty := &state.InitCluster{
 		ID:        rand.Text(),
@@ -70,7 +76,6 @@ func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapsh
 		Workspace: rand.Text(),
 		Version:   min(snapshot.Header.Version, state.Version),
 	}
-
 	if err := propose(ctx, draft, empty); err != nil {
 		return err
 	}
@@ -93,9 +98,11 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
 	}
 
+	// Work out which of the restored cluster's backup targets the source is.
 	target := snapshot.Target
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
+		// The source is this node's own store.
 		begin.MovedStore = &snapshot.Target
 		target = draft.NodeID
 	case o.Source.HasOwner():
@@ -115,7 +122,8 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	return propose(ctx, draft, &state.ReplaceNamesake{Node: draft.NodeID, Name: o.Name})
 }
 
-// describeBucket returns the bucket of the restored cluster. Its address or path and its login may have changed since the snapshot.
+// describeBucket returns the restored cluster's bucket settings. They come from the source, because the bucket's
+// location and credentials may have changed since the snapshot.
 func (o *Options) describeBucket(ctx context.Context, draft *cluster.Draft) (*model.Bucket, error) {
 	bucket := &model.Bucket{URL: o.Source.Place, IsReadOnly: !o.TakeOver}
 	if o.Source.IsBucket() {

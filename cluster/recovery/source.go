@@ -14,7 +14,7 @@ import (
 	"berth/model"
 )
 
-// Source is a store of backups that is read without a cluster.
+// Source is a backup store that is read directly, without a running cluster.
 type Source struct {
 	model.ObjectStore
 	Place string // the URL of a bucket, or the absolute path of a directory
@@ -22,7 +22,8 @@ type Source struct {
 	accessKey, secretKey string // empty for a directory
 }
 
-// OpenSource takes the login of a bucket from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+// OpenSource opens the backup store at place, which is a bucket URL or a directory. It reads a bucket's credentials
+// from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 func OpenSource(place string) (s Source, err error) {
 	if !strings.Contains(place, "://") {
 		return openDirectory(place)
@@ -32,6 +33,7 @@ func OpenSource(place string) (s Source, err error) {
 	if s.accessKey, s.secretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); s.accessKey == "" || s.secretKey == "" {
 		return s, message.Errorf("missing bucket credentials").Advise("Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
+
 	s.ObjectStore, err = backupstore.OpenBucket(place, s.accessKey, s.secretKey)
 	return s, err
 }
@@ -51,17 +53,19 @@ func openDirectory(dir string) (Source, error) {
 // directory, but not of the store that a node keeps for other nodes.
 func (s Source) HasOwner() bool { return s.IsBucket() || backupstore.CheckClaimed(s.Place) == nil }
 
-// IsBucket reports whether the store isn't a directory.
+// IsBucket reports whether the store is a bucket rather than a directory.
 func (s Source) IsBucket() bool { return s.accessKey != "" }
 
-// ChooseSnapshot returns the snapshot with an id, or else the newest one of the store's owner. It doesn't skip a damaged
-// snapshot or guess between clusters: an older snapshot has keys that were revoked, and a newer cluster may be empty.
+// ChooseSnapshot returns the snapshot with the given ID or, if id is empty, the newest one written by the store's
+// owner. It fails rather than skip a corrupt snapshot or guess between clusters: an older snapshot may contain keys
+// that have since been revoked, and the newer of two clusters may be empty.
 func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id string) (none backupstore.Snapshot, _ error) {
 	found, err := backupstore.FindSnapshots(ctx, s, keys)
 	if err != nil {
 		return none, err
 	}
 
+	// A snapshot that's requested by ID can be used even if the claim is unreadable.
 	claim, err := backupstore.ReadClaim(ctx, s)
 	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
 	all := found.Items

@@ -13,14 +13,17 @@ import (
 )
 
 const (
-	maxDroppedBackups = 1000 // in one command
-	// A compromised backup node could delay the recovery with an endless listing.
+	// maxDroppedBackups is the most backups to drop with one command.
+	maxDroppedBackups = 1000
+	// nodeReadTimeout keeps a compromised backup node from stalling the recovery with an endless listing.
 	nodeReadTimeout = 30 * time.Minute
 )
 
-// readStore makes the state's backups in a target those that its store has.
+// readStore updates the state's list of backups on target to match what's in its store. It drops the rows of backups
+// that are gone, and adopts backups that the state doesn't know about. It never deletes anything from the store.
 func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, target string) error {
-	view := cluster.View() // before the listing, so that a backup that completes meanwhile isn't missing
+	// Get the view before listing the store, so that a backup that completes in between doesn't look lost.
+	view := cluster.View()
 	heads, err := backupstore.ListHeads(ctx, store)
 	if err != nil {
 		return err
@@ -42,13 +45,13 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 		adopt.Backup.Target, found = target, append(found, adopt)
 	}
 
+	// Drop the backups that are only in the state, since there's no data to restore them from.
 	var missing []string
 	for b := range view.AllBackups() {
 		if b.Target == target && b.HasData() && !isListed[[2]string{b.ID, b.Head}] {
 			missing = append(missing, b.ID)
 		}
 	}
-
 	for ids := range slices.Chunk(missing, maxDroppedBackups) {
 		if err := propose(ctx, cluster, &state.DropBackups{IDs: ids}); err != nil {
 			return err
@@ -64,8 +67,8 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 	return nil
 }
 
-// compareForAdoption puts older backups first, and logs last. The log of a run that is queued in the snapshot can only be
-// adopted after the run's results have shown that it finished.
+// compareForAdoption sorts backups oldest first, but with logs after everything else. If a run is still queued in the
+// snapshot, its log can be adopted only after its results have shown that it finished.
 func compareForAdoption(a, b *state.AdoptBackup) int {
 	aIsLog := a.Backup.Subject.Kind == model.SubjectLog
 	bIsLog := b.Backup.Subject.Kind == model.SubjectLog
@@ -84,6 +87,7 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 	if err != nil {
 		return nil, err
 	}
+
 	adopt := &state.AdoptBackup{}
 	if adopt.Decode(record) != nil {
 		return nil, backupstore.ErrDamaged
@@ -96,13 +100,14 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 	b.StoredMiB = stored.StoredMiB
 	b.HasMetrics = stored.HasMetrics
 
-	// A copy keeps the times of its original.
+	// If the backup is a copy, it keeps the original's timestamps.
 	b.CapturedAt = cmp.Or(b.CapturedAt, stored.CapturedAt)
 	b.CompletedAt = cmp.Or(b.CompletedAt, stored.CompletedAt)
 	return adopt, nil
 }
 
-// readUnreadStore leaves the store of an unreachable node unread.
+// readUnreadStore scans the store on a backup node, or the bucket if target is empty, and marks it as read. If the node
+// is unreachable, its store stays unread for now.
 func readUnreadStore(ctx context.Context, cluster Cluster, target string) error {
 	view := cluster.View()
 	bucket := view.Cluster().Bucket

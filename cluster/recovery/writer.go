@@ -17,10 +17,10 @@ import (
 	"berth/state/snapshots"
 )
 
-// The pause after a snapshot depends on what has changed. It grows with the time that the snapshot took, so that a large
-// state doesn't keep the leader busy.
+// The pause after a snapshot depends on what has changed since. It's a multiple of how long the snapshot took, so that
+// a large state doesn't keep the leader busy.
 const (
-	urgentPauseFactor  = 4 // see state.View.UrgentIndex
+	urgentPauseFactor  = 4 // applies when state.View.UrgentIndex has changed
 	routinePauseFactor = 100
 	minRoutinePause    = 30 * time.Second
 	maxRoutinePause    = 10 * time.Minute
@@ -30,23 +30,26 @@ const (
 	snapshotTimeout    = 30 * time.Minute
 )
 
-// Writer keeps a recent snapshot of the cluster beside the backups.
+// Writer keeps a recent snapshot of the cluster's state next to the backups.
 type Writer struct {
 	Now func() time.Time // the wall clock
 	Log *slog.Logger
 
-	failure atomic.Pointer[model.Error] // of the last attempt
+	failure atomic.Pointer[model.Error] // the last attempt's error, if it failed
 }
 
-// attempt is the outcome of the last snapshot.
+// attempt is the outcome of the last attempt to write a snapshot. The zero value means that there hasn't been one.
 type attempt struct {
-	endedAt     time.Time // zero: there was none
+	endedAt     time.Time
 	took        time.Duration
 	urgentIndex uint64
-	retryPause  time.Duration // 0 after a success
-	outdated    bool          // the snapshot lacks a command of a person, or changes of instances or backups
+	retryPause  time.Duration // zero if the attempt succeeded
+
+	// outdated is set once a user has issued a command, or instances or backups have changed, since the snapshot.
+	outdated bool
 }
 
+// nextAt returns when the next snapshot is due.
 func (a *attempt) nextAt(view state.View) time.Time {
 	switch {
 	case view.UrgentIndex() != a.urgentIndex:
@@ -59,9 +62,10 @@ func (a *attempt) nextAt(view state.View) time.Time {
 	return a.endedAt.Add(maxPause)
 }
 
-// Run works until ctx ends. Only the leader calls it.
+// Run writes snapshots as they come due, until ctx is done. Only the leader calls it.
 func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 	defer w.failure.Store(nil)
+
 	var last attempt
 	for view := cluster.View(); ctx.Err() == nil; {
 		if view.Cluster() != nil && !time.Now().Before(last.nextAt(view)) {
@@ -80,6 +84,7 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 	began := time.Now()
 	complete, err := w.writeAll(ctx, cluster, view, term)
 	w.failure.Store(model.ErrorOf(err))
+
 	a := attempt{endedAt: time.Now(), urgentIndex: view.UrgentIndex()}
 	if complete {
 		a.took = time.Since(began)
@@ -93,12 +98,14 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 	return a
 }
 
-// writeAll returns no error for a worker that isn't connected, because berth status has a warning about that node.
+// writeAll writes a snapshot to every target in parallel, and reports whether all of them succeeded. A disconnected
+// worker makes the result incomplete but isn't an error, because `berth status` already warns about that node.
 func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View, term uint64) (complete bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
+
 	encode := sync.OnceValues(func() (*snapshots.File, error) { return snapshots.New(view, term, w.Now()) })
-	targets := view.SnapshotTargets()
+	targets := view.SnapshotTargets() // node IDs, or "" for the bucket
 	folders := make([]string, len(targets))
 	errs := make([]error, len(targets))
 	var writes sync.WaitGroup
@@ -113,7 +120,7 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 			record.FolderInBucket = folders[stored]
 		}
 		if err := propose(ctx, cluster, record); err != nil {
-			return false, nil // the next attempt records its own snapshot
+			return false, nil // the next attempt will record its own snapshot
 		}
 	}
 
@@ -125,7 +132,8 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 	return errors.Join(errs...) == nil, err
 }
 
-// write returns the folder of the new snapshot. It's empty without an error if another cluster has taken over the bucket.
+// write stores a snapshot on one target and returns its folder there. If another cluster has taken over the bucket, it
+// returns "" and no error.
 func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error)) (string, error) {
 	// A new snapshot would hide that the bucket has lost the previous one.
 	if target == "" {
@@ -151,7 +159,7 @@ func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, ta
 	return folder, nil
 }
 
-// Warning describes the failure of the last attempt; empty: there is none, or this server isn't the leader.
+// Warning describes why the last attempt failed. It returns "" if it didn't fail, or if this server isn't the leader.
 func (w *Writer) Warning() string {
 	if failure := w.failure.Load(); failure != nil {
 		return "can't store cluster snapshots, so a restore would lose recent changes: " + failure.Message
