@@ -45,7 +45,8 @@ func (d *Directory) Warnings() []model.StatusWarning {
 func (d *Directory) Run(ctx context.Context, cluster Cluster) error {
 	for {
 		if cluster.View().Cluster() != nil {
-			d.report(d.checkUnlessHung(ctx, cluster))
+			warning := d.checkUnlessHung(ctx, cluster)
+			d.report(warning)
 		}
 		if !retry.Sleep(ctx, directoryInterval, nil) {
 			return nil
@@ -80,10 +81,10 @@ func (d *Directory) checkUnlessHung(ctx context.Context, cluster Cluster) *model
 		warning = d.check(ctx, cluster)
 		return nil
 	})
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return directoryError(err)
 	}
 	return warning
@@ -99,8 +100,9 @@ func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWar
 		if configured == "" {
 			return nil
 		}
-		return directoryWarning(message.New("backups.dir is ignored because the cluster backs up to %s", bucket.Describe()).
-			Advise("Remove it from berthd.toml, or switch to it: `berth admin cluster set --bucket none`"))
+		text := message.New("backups.dir is ignored because the cluster backs up to %s", bucket.Describe()).
+			Advise("Remove it from berthd.toml, or switch to it: `berth admin cluster set --bucket none`")
+		return directoryWarning(text)
 	}
 
 	isNew := configured != "" && (bucket == nil || bucket.URL != configured)
@@ -121,11 +123,14 @@ func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWar
 		return directoryError(err)
 	}
 	if problem := snapshots.PlaceProblem("backups", bucket.URL, d.DataDir); problem != "" {
-		return directoryWarning(message.Plain(problem).Advise("Set backups.dir in berthd.toml to another disk or a network mount"))
+		text := message.Plain(problem).Advise("Set backups.dir in berthd.toml to another disk or a network mount")
+		return directoryWarning(text)
 	}
 	if bucket.URL != configured {
-		return directoryWarning(message.New("the cluster backs up to %s, which isn't backups.dir in this server's berthd.toml", bucket.URL).
-			Advise("Set it there. To stop using the directory instead: `berth admin cluster set --bucket none`"))
+		const format = "the cluster backs up to %s, which isn't backups.dir in this server's berthd.toml"
+		text := message.New(format, bucket.URL).
+			Advise("Set it there. To stop using the directory instead: `berth admin cluster set --bucket none`")
+		return directoryWarning(text)
 	}
 	return nil
 }
@@ -170,7 +175,8 @@ func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error 
 	}
 
 	if err := propose(ctx, cluster, &state.UpdateCluster{Bucket: bucket}); err != nil {
-		return model.Errorf(model.CodeConflict, "can't switch to backup directory %s: %s", dir, model.ErrorOf(err).Message)
+		return model.Errorf(model.CodeConflict,
+			"can't switch to backup directory %s: %s", dir, model.ErrorOf(err).Message)
 	}
 	return nil
 }

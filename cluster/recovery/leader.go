@@ -3,7 +3,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -48,7 +47,10 @@ func WatchBucket(ctx context.Context, cluster Cluster) {
 			// Retry the failed backups now. Their next scheduled retry can be hours away.
 			err = propose(ctx, cluster, &state.RereadBucket{})
 		}
-		wasDown = noteLostBucket(ctx, cluster, view, err) != nil // the Writer reports a bucket that fails
+
+		// There's no need to report the error, because the Writer already reports a failing bucket.
+		err = noteLostBucket(ctx, cluster, view, err)
+		wasDown = err != nil
 	}
 }
 
@@ -87,24 +89,31 @@ func noteLostBucket(ctx context.Context, cluster Cluster, view state.View, err e
 // missing nodes when their time is up. The leader runs it until ctx is done. The wait is measured from the start of the
 // leader's term, because berthd may be started long after Restore.
 func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
-	for began := time.Now(); ctx.Err() == nil; {
+	start := time.Now()
+	for ctx.Err() == nil {
 		view := cluster.View()
-		left := cmp.Or(view.Cluster(), &model.Cluster{}).Recovery
-		if left.WaitSeconds == 0 && len(left.UnreadStores) == 0 {
-			_ = view.Wait(ctx, state.TopicCluster)
+		var pending model.Recovery
+		if c := view.Cluster(); c != nil {
+			pending = c.Recovery
+		}
+		if pending.WaitSeconds == 0 && len(pending.UnreadStores) == 0 {
+			_ = view.Wait(ctx, state.TopicCluster) // the loop condition checks ctx
 			continue
 		}
 
 		pause := pollInterval
-		for _, target := range left.UnreadStores {
+		for _, target := range pending.UnreadStores {
 			if err := readUnreadStore(ctx, cluster, target); err != nil && ctx.Err() == nil {
 				retry.Warn(log, "failed to scan for backups newer than the snapshot; will retry", err, "node", target)
 				pause = readRetryInterval
 			}
 		}
 
-		if left.WaitSeconds > 0 && (time.Since(began).Seconds() >= float64(left.WaitSeconds) || len(view.AwaitedNodes()) == 0) {
-			_ = propose(ctx, cluster, &state.EndRecovery{}) // the next round repeats it
+		if pending.WaitSeconds > 0 {
+			timedOut := time.Since(start).Seconds() >= float64(pending.WaitSeconds)
+			if timedOut || len(view.AwaitedNodes()) == 0 {
+				_ = propose(ctx, cluster, &state.EndRecovery{}) // retried on the next iteration
+			}
 		}
 
 		retry.Sleep(ctx, pause, nil)

@@ -52,17 +52,19 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	defer func() { err = errors.Join(err, draft.Discard()) }()
 
 	snapshot, err := o.Source.ChooseSnapshot(ctx, draft, o.Snapshot)
-	if err == nil && o.Confirm != nil {
-		err = o.Confirm(&snapshot.Header)
+	if err != nil {
+		return "", err
 	}
-	if err == nil {
-		err = o.loadSnapshot(ctx, draft, snapshot)
-	}
-	if err == nil {
-		err = o.beginRecovery(ctx, draft, snapshot)
+	if o.Confirm != nil {
+		if err := o.Confirm(&snapshot.Header); err != nil {
+			return "", err
+		}
 	}
 
-	if err != nil {
+	if err := o.loadSnapshot(ctx, draft, snapshot); err != nil {
+		return "", err
+	}
+	if err := o.beginRecovery(ctx, draft, snapshot); err != nil {
 		return "", err
 	}
 	return draft.Install()
@@ -80,19 +82,20 @@ func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapsh
 		return err
 	}
 
-	file, loaded := io.Pipe()
-	defer file.Close()
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		err := backupstore.OpenSnapshots(o.Source, draft).Load(ctx, snapshot, w)
+		w.CloseWithError(err)
+	}()
 
-	go func() { loaded.CloseWithError(backupstore.OpenSnapshots(o.Source, draft).Load(ctx, snapshot, loaded)) }()
-	_, err := snapshots.Restore(ctx, draft, state.Caller{
-		Role:      model.RoleClusterAdmin,
-		Principal: "root",
-		RequestID: rand.Text(),
-	}, file)
+	caller := state.Caller{Role: model.RoleClusterAdmin, Principal: "root", RequestID: rand.Text()}
+	_, err := snapshots.Restore(ctx, draft, caller, r)
 	return err
 }
 
-func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) (err error) {
+// beginRecovery makes this node the draft's only server, and brings the draft's list of backups in line with the store.
+func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
 	begin := &state.BeginRecovery{
 		Node:     draft.NodeID,
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
@@ -106,17 +109,20 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		begin.MovedStore = &snapshot.Target
 		target = draft.NodeID
 	case o.Source.HasOwner():
+		// The source is a bucket or backup directory, for which the target is empty.
+		bucket, err := o.describeBucket(ctx, draft)
+		if err != nil {
+			return err
+		}
+		begin.Bucket = bucket
 		target = ""
-		begin.Bucket, err = o.describeBucket(ctx, draft)
+	}
+	if err := propose(ctx, draft, begin); err != nil {
+		return err
 	}
 
-	if err == nil {
-		err = propose(ctx, draft, begin)
-	}
-	if err == nil { // before any instance chooses a backup
-		err = readStore(ctx, draft, o.Source, target)
-	}
-	if err != nil {
+	// Scan the store before any instance chooses a backup to start from.
+	if err := readStore(ctx, draft, o.Source, target); err != nil {
 		return err
 	}
 	return propose(ctx, draft, &state.ReplaceNamesake{Node: draft.NodeID, Name: o.Name})
@@ -139,8 +145,11 @@ func (o *Options) describeBucket(ctx context.Context, draft *cluster.Draft) (*mo
 	}
 
 	stored, err := backupstore.ReadClaim(ctx, o.Source)
+	if err != nil {
+		return nil, err
+	}
 	bucket.Claim = model.BucketClaim{ID: rand.Text(), Cluster: draft.View().Cluster().ID, Replaces: stored.ID}
-	return bucket, err
+	return bucket, nil
 }
 
 func isSameFile(a, b string) bool {

@@ -30,7 +30,9 @@ func OpenSource(place string) (s Source, err error) {
 	}
 
 	s.Place = place
-	if s.accessKey, s.secretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); s.accessKey == "" || s.secretKey == "" {
+	s.accessKey = os.Getenv("AWS_ACCESS_KEY_ID")
+	s.secretKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
+	if s.accessKey == "" || s.secretKey == "" {
 		return s, message.Errorf("missing bucket credentials").Advise("Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 
@@ -59,38 +61,59 @@ func (s Source) IsBucket() bool { return s.accessKey != "" }
 // ChooseSnapshot returns the snapshot with the given ID or, if id is empty, the newest one written by the store's
 // owner. It fails rather than skip a corrupt snapshot or guess between clusters: an older snapshot may contain keys
 // that have since been revoked, and the newer of two clusters may be empty.
-func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id string) (none backupstore.Snapshot, _ error) {
+func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id string) (backupstore.Snapshot, error) {
+	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
+	var none backupstore.Snapshot
+
 	found, err := backupstore.FindSnapshots(ctx, s, keys)
 	if err != nil {
 		return none, err
 	}
+	candidates := found.Items
 
 	// A snapshot that's requested by ID can be used even if the claim is unreadable.
 	claim, err := backupstore.ReadClaim(ctx, s)
-	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
-	all := found.Items
-	// A former owner may have finished a snapshot after the takeover.
-	if own := slices.DeleteFunc(slices.Clone(all), func(x backupstore.Snapshot) bool { return x.Claim != claim.ID }); len(own) > 0 && id == "" {
-		all = own
+	for _, snapshot := range candidates {
+		if snapshot.ID == id {
+			return snapshot, nil
+		}
+	}
+	if err != nil {
+		return none, err
 	}
 
-	switch i := slices.IndexFunc(all, func(x backupstore.Snapshot) bool { return x.ID == id }); {
-	case i >= 0:
-		return all[i], nil
-	case err != nil:
-		return none, err
-	case len(all)+len(found.Unreadable) == 0:
+	switch {
+	case len(candidates) == 0 && len(found.Unreadable) == 0:
 		return none, fmt.Errorf("no snapshots found in %s", s.Place)
-	case len(all) == 0:
-		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt (%v)", s.Place, found.Unreadable[0])
+	case len(candidates) == 0:
+		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt (%v)",
+			s.Place, found.Unreadable[0])
 	case id != "":
 		return none, message.Errorf("snapshot %q not found", id).Advise(advice, s.Place)
 	case len(found.Unreadable) > 0:
-		return none, message.Errorf("a snapshot in %s is corrupt and may be the latest (%v)", s.Place, found.Unreadable[0]).Advise(advice, s.Place)
-	case slices.ContainsFunc(all, func(x backupstore.Snapshot) bool { return x.Header.Cluster != all[0].Header.Cluster }):
-		return none, message.Errorf("%s has snapshots from multiple clusters", s.Place).Advise(advice, s.Place)
+		const format = "a snapshot in %s is corrupt and may be the latest (%v)"
+		return none, message.Errorf(format, s.Place, found.Unreadable[0]).Advise(advice, s.Place)
 	}
 
-	slices.SortStableFunc(all, func(a, b backupstore.Snapshot) int { return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation) })
-	return all[len(all)-1], nil
+	// Prefer the current owner's snapshots, because a previous owner may have finished one after the takeover.
+	var own []backupstore.Snapshot
+	for _, snapshot := range candidates {
+		if snapshot.Claim == claim.ID {
+			own = append(own, snapshot)
+		}
+	}
+	if len(own) > 0 {
+		candidates = own
+	}
+
+	for _, snapshot := range candidates {
+		if snapshot.Header.Cluster != candidates[0].Header.Cluster {
+			return none, message.Errorf("%s has snapshots from multiple clusters", s.Place).Advise(advice, s.Place)
+		}
+	}
+
+	slices.SortStableFunc(candidates, func(a, b backupstore.Snapshot) int {
+		return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation)
+	})
+	return candidates[len(candidates)-1], nil
 }

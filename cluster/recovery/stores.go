@@ -29,26 +29,31 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 		return err
 	}
 
-	isListed := map[[2]string]bool{}
-	found := []*state.AdoptBackup{}
+	// Find the backups that are only in the store.
+	type headKey struct{ backup, head string }
+	listed := map[headKey]bool{}
+	var found []*state.AdoptBackup
 	for _, head := range heads {
-		if isListed[[2]string{head.ID, head.Name}] = true; view.Backup(head.ID) != nil {
+		listed[headKey{head.ID, head.Name}] = true
+		if view.Backup(head.ID) != nil {
 			continue
 		}
 
 		adopt, err := readHead(ctx, cluster, store, head)
 		if errors.Is(err, backupstore.ErrDamaged) {
-			continue
-		} else if err != nil {
+			continue // it can't be adopted, but its data stays in the store
+		}
+		if err != nil {
 			return err
 		}
-		adopt.Backup.Target, found = target, append(found, adopt)
+		adopt.Backup.Target = target
+		found = append(found, adopt)
 	}
 
 	// Drop the backups that are only in the state, since there's no data to restore them from.
 	var missing []string
 	for b := range view.AllBackups() {
-		if b.Target == target && b.HasData() && !isListed[[2]string{b.ID, b.Head}] {
+		if b.Target == target && b.HasData() && !listed[headKey{b.ID, b.Head}] {
 			missing = append(missing, b.ID)
 		}
 	}
@@ -81,7 +86,10 @@ func compareForAdoption(a, b *state.AdoptBackup) int {
 	return a.Backup.CreatedAt.Compare(b.Backup.CreatedAt)
 }
 
-func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStore, head backupstore.Head) (*state.AdoptBackup, error) {
+// readHead reads a backup's head object, and returns the command that adds the backup to the state.
+func readHead(
+	ctx context.Context, keys backupstore.Keys, store model.ObjectStore, head backupstore.Head,
+) (*state.AdoptBackup, error) {
 	var stored model.Backup
 	record, err := head.Read(ctx, store, keys, &stored)
 	if err != nil {
@@ -89,7 +97,7 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 	}
 
 	adopt := &state.AdoptBackup{}
-	if adopt.Decode(record) != nil {
+	if err := adopt.Decode(record); err != nil {
 		return nil, backupstore.ErrDamaged
 	}
 
@@ -112,29 +120,37 @@ func readUnreadStore(ctx context.Context, cluster Cluster, target string) error 
 	view := cluster.View()
 	bucket := view.Cluster().Bucket
 	node := view.Node(target)
-	switch {
-	case node == nil && (target != "" || bucket == nil): // the store is gone
+
+	isBucket := node == nil && target == "" && bucket != nil
+	if node == nil && !isBucket {
+		// The node or bucket has been removed, so there's nothing to read.
 		return propose(ctx, cluster, &state.EndStoreRead{Target: target})
-	case node != nil && !node.Reachable:
-		return nil
-	case node != nil:
+	}
+	if node != nil {
+		if !node.Reachable {
+			return nil
+		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, nodeReadTimeout)
 		defer cancel()
 	}
 
 	store, err := backupstore.OpenStore(cluster, bucket, target)
-	if err == nil && node == nil && !bucket.IsReadOnly { // completes a takeover, so that the former owner changes nothing later
-		err = store.Sync(ctx)
-	}
-	if err == nil {
-		err = readStore(ctx, cluster, store, target)
-	}
 	if err != nil {
 		return noteLostBucket(ctx, cluster, view, err)
 	}
+	if isBucket && !bucket.IsReadOnly {
+		// Complete any takeover first, so that the previous owner can't change anything after the scan.
+		if err := store.Sync(ctx); err != nil {
+			return noteLostBucket(ctx, cluster, view, err)
+		}
+	}
+	if err := readStore(ctx, cluster, store, target); err != nil {
+		return noteLostBucket(ctx, cluster, view, err)
+	}
 
-	if node == nil && cluster.View().Cluster().Bucket != bucket { // a takeover may have come between
+	// If the bucket's settings changed during the scan, there may have been a takeover, so it must be read again.
+	if isBucket && cluster.View().Cluster().Bucket != bucket {
 		return nil
 	}
 	return propose(ctx, cluster, &state.EndStoreRead{Target: target})

@@ -1,9 +1,7 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -51,43 +49,58 @@ type attempt struct {
 
 // nextAt returns when the next snapshot is due.
 func (a *attempt) nextAt(view state.View) time.Time {
+	var pause time.Duration
 	switch {
 	case view.UrgentIndex() != a.urgentIndex:
-		return a.endedAt.Add(min(urgentPauseFactor*a.took, minRoutinePause))
+		pause = min(urgentPauseFactor*a.took, minRoutinePause)
 	case a.retryPause > 0:
-		return a.endedAt.Add(a.retryPause)
+		pause = a.retryPause
 	case a.outdated:
-		return a.endedAt.Add(min(max(routinePauseFactor*a.took, minRoutinePause), maxRoutinePause))
+		pause = min(max(routinePauseFactor*a.took, minRoutinePause), maxRoutinePause)
+	default:
+		pause = maxPause
 	}
-	return a.endedAt.Add(maxPause)
+	return a.endedAt.Add(pause)
 }
 
 // Run writes snapshots as they come due, until ctx is done. Only the leader calls it.
 func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
+	const minWait = 10 * time.Millisecond
 	defer w.failure.Store(nil)
 
 	var last attempt
-	for view := cluster.View(); ctx.Err() == nil; {
+	view := cluster.View()
+	for ctx.Err() == nil {
 		if view.Cluster() != nil && !time.Now().Before(last.nextAt(view)) {
 			last = w.tryWrite(ctx, cluster, view, term, last.retryPause)
 		}
-		untilDue, cancel := context.WithTimeout(ctx, max(time.Until(last.nextAt(view)), 10*time.Millisecond))
-		_ = view.Wait(untilDue, state.TopicAll)
+
+		// Wait until the next snapshot is due, or until a change that may make it due sooner.
+		untilDue := time.Until(last.nextAt(view))
+		waitCtx, cancel := context.WithTimeout(ctx, max(untilDue, minWait))
+		_ = view.Wait(waitCtx, state.TopicAll) // timing out is expected
 		cancel()
-		seen := view
+
+		previous := view
 		view = cluster.View()
-		last.outdated = last.outdated || seen.Changed(state.TopicAudits, state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
+		if !last.outdated {
+			last.outdated = previous.Changed(
+				state.TopicAudits, state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
+		}
 	}
 }
 
-func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration) attempt {
-	began := time.Now()
+// tryWrite makes one attempt to write a snapshot. If it fails, the pause before the retry is double lastPause.
+func (w *Writer) tryWrite(
+	ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration,
+) attempt {
+	start := time.Now()
 	complete, err := w.writeAll(ctx, cluster, view, term)
 	w.failure.Store(model.ErrorOf(err))
 
 	a := attempt{endedAt: time.Now(), urgentIndex: view.UrgentIndex()}
 	if complete {
-		a.took = time.Since(began)
+		a.took = time.Since(start)
 	} else {
 		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
 	}
@@ -100,7 +113,9 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 
 // writeAll writes a snapshot to every target in parallel, and reports whether all of them succeeded. A disconnected
 // worker makes the result incomplete but isn't an error, because `berth status` already warns about that node.
-func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View, term uint64) (complete bool, err error) {
+func (w *Writer) writeAll(
+	ctx context.Context, cluster Cluster, view state.View, term uint64,
+) (complete bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 
@@ -114,7 +129,9 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 	}
 	writes.Wait()
 
-	if stored := slices.Index(errs, nil); stored >= 0 && folders[stored] != "" {
+	// One stored copy is enough to record the snapshot in the state.
+	stored := slices.Index(errs, nil)
+	if stored >= 0 && folders[stored] != "" {
 		record := &state.RecordSnapshot{At: view.At()}
 		if targets[stored] == "" {
 			record.FolderInBucket = folders[stored]
@@ -124,18 +141,26 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 		}
 	}
 
+	complete = true
 	for i, target := range targets {
-		if target == "" || model.CodeOf(errs[i]) != model.CodeUnavailable {
-			err = cmp.Or(err, errs[i])
+		if errs[i] == nil {
+			continue
+		}
+		complete = false
+		disconnected := target != "" && model.CodeOf(errs[i]) == model.CodeUnavailable
+		if !disconnected {
+			return false, errs[i]
 		}
 	}
-	return errors.Join(errs...) == nil, err
+	return complete, nil
 }
 
 // write stores a snapshot on one target and returns its folder there. If another cluster has taken over the bucket, it
 // returns "" and no error.
-func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error)) (string, error) {
-	// A new snapshot would hide that the bucket has lost the previous one.
+func (w *Writer) write(
+	ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error),
+) (string, error) {
+	// Check the bucket first, because a new snapshot would hide the loss of the previous one.
 	if target == "" {
 		if err := checkBucket(ctx, cluster, view); err != nil {
 			return "", noteLostBucket(ctx, cluster, view, err)
@@ -150,7 +175,9 @@ func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, ta
 	if err != nil {
 		return "", err
 	}
-	folder, err := backupstore.OpenSnapshots(store, cluster).Save(ctx, view.Cluster(), target, file.Header, file.Write)
+
+	snapshotStore := backupstore.OpenSnapshots(store, cluster)
+	folder, err := snapshotStore.Save(ctx, view.Cluster(), target, file.Header, file.Write)
 	if err != nil {
 		return "", noteLostBucket(ctx, cluster, view, err)
 	}
