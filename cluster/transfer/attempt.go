@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// stallTimeout is how long a stream may stand still, and how long attempts may fail without progress.
+	// stallTimeout is how long a stream may stall, and how long attempts may keep failing without making progress.
 	stallTimeout = 2 * time.Minute
 	// Before and after the stream, a node may read, sync or check the whole volume without sending anything.
 	silenceTime, silenceTimePerMiB = 5 * time.Minute, 50 * time.Millisecond
 )
 
-// errOutdated ends an attempt whose task the dispatcher is about to cancel.
+// errOutdated aborts an attempt whose task the dispatcher is about to cancel.
 var errOutdated = model.Errorf(model.CodeUnavailable, "source data or bucket was removed")
 
-// attempt is one try of a task. It continues with what earlier attempts have left on the target.
+// attempt is one try at a task. It resumes from whatever earlier attempts left on the target.
 type attempt struct {
 	task
 	cluster   Cluster
 	view      state.View
-	watchdog  *time.Timer  // ends the attempt
-	received  *chunks.List // see backupstore.SaveRequest
+	watchdog  *time.Timer  // cancels the attempt if it stalls
+	received  *chunks.List // shared by all attempts, and passed as backupstore.SaveRequest.Received
 	sentBytes int64
 }
 
-// run returns the command that records the success; nil after a check.
+// run makes the attempt and returns the command that records its success. That command is nil for an integrity check.
 func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -54,16 +54,19 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	return success, err
 }
 
+// maxSilence returns how long a node may send nothing before or after the stream.
 func (a *attempt) maxSilence() time.Duration {
 	return silenceTime + time.Duration(a.dataMiB)*silenceTimePerMiB
 }
 
-// watchStream runs the sender of a stream. From the first byte to the last, the watchdog allows only stallTimeout.
+// watchStream calls send to write the stream. From the first byte to the last, it shortens the watchdog's timeout to
+// stallTimeout.
 func (a *attempt) watchStream(stream io.Writer, send func(io.Writer) error) error {
 	defer a.watchdog.Reset(a.maxSilence())
 	return a.blame(a.from, send(watchedWriter{stream, a}))
 }
 
+// watchedWriter counts the bytes that an attempt sends, and resets its watchdog after every write.
 type watchedWriter struct {
 	to      io.Writer
 	attempt *attempt
@@ -76,9 +79,9 @@ func (w watchedWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// endError is an error of one end of a task, with a text for people.
+// endError is an error attributed to one end of a transfer: its source or its target.
 type endError struct {
-	end   string // see describeEnd
+	end   string // a readable name for the node or bucket, from describeEnd
 	cause error
 }
 
@@ -95,7 +98,8 @@ func (e *endError) Error() string {
 	}
 }
 
-// blame attributes an error to an end of the task, unless the error is nil or attributed already.
+// blame attributes err to one end of the transfer, unless it's nil or already attributed. end is a node ID, or "" for
+// the bucket.
 func (a *attempt) blame(end string, err error) error {
 	if known, ok := errors.AsType[*endError](err); ok {
 		return known
@@ -106,6 +110,7 @@ func (a *attempt) blame(end string, err error) error {
 	return &endError{describeEnd(a.view, end), err}
 }
 
+// describeEnd names a node or the bucket for an error message.
 func describeEnd(view state.View, end string) string {
 	if node := view.Node(end); node != nil {
 		return "node " + node.Name

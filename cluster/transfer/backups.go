@@ -11,26 +11,30 @@ import (
 	"berth/state"
 )
 
-// cancelDelay lets the last writes of a canceled backup arrive before its deletion, so that they leave no garbage.
+// cancelDelay is how long to wait before deleting a canceled backup, so that writes still in flight don't leave garbage
+// behind.
 const cancelDelay = 5 * time.Second
 
-// format is one of the two ways to store a subject. Its methods work on the backup of a task, whose store they get.
+// format is a way of storing a backup, either diskFormat or streamFormat. Its methods operate on the task's backup in
+// the given store.
 type format interface {
 	save(context.Context, model.ObjectStore, *state.Source) (*state.EndBackup, error)
 	delete(context.Context, model.ObjectStore) (freedMiB int64, err error)
 	check(context.Context, model.ObjectStore) error
 }
 
-// openStore returns the store that has a backup.
+// openStore opens the store that holds a backup.
 func (a *attempt) openStore(b *model.Backup) (model.ObjectStore, error) {
-	if a.view.Backup(b.ID) == nil { // the cluster may have another bucket now
+	if a.view.Backup(b.ID) == nil {
+		// The backup is gone, and the cluster may have switched to a different bucket.
 		return nil, errOutdated
 	}
+
 	objects, err := backupstore.OpenStore(a.cluster, a.view.Cluster().Bucket, b.Target)
 	return objects, a.blame(b.Target, err)
 }
 
-// workOnBackup writes, deletes or checks the backup of a task.
+// workOnBackup writes, deletes or checks the task's backup, and returns the command that records the result.
 func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 	f := format(streamFormat{a})
 	if a.subject.IsDisk() {
@@ -60,6 +64,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 	return end, a.blame(a.to, err)
 }
 
+// slugOf returns the slug of the workspace that s belongs to, or "" if there is no such workspace.
 func (a *attempt) slugOf(s *state.Source) string {
 	return cmp.Or(a.view.Workspace(s.Workspace), &model.Workspace{}).Slug
 }

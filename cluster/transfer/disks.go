@@ -11,10 +11,10 @@ import (
 	"berth/state"
 )
 
-// diskFormat stores a volume as chunks, which the backups of the volume share.
+// diskFormat stores a volume as chunks, which are shared between all of that volume's backups.
 type diskFormat struct{ *attempt }
 
-// refOf returns the zero value for nil.
+// refOf returns the reference to a backup in its store, or the zero Ref if b is nil.
 func refOf(b *model.Backup) backupstore.Ref {
 	if b == nil {
 		return backupstore.Ref{}
@@ -27,6 +27,7 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 	if err != nil {
 		return nil, f.blame(f.from, err)
 	}
+
 	saved, err := backupstore.OpenVolume(objects, f.cluster, s.ID).Save(ctx, backupstore.SaveRequest{
 		ID:           f.id,
 		Received:     f.received,
@@ -79,7 +80,7 @@ func (f diskFormat) openSource() (send func(context.Context, io.Reader, io.Write
 	}, f.read.SizeMiB, err
 }
 
-// openDiskBackup returns the backup that a task reads.
+// openDiskBackup opens the volume backup that the task restores or copies.
 func (a *attempt) openDiskBackup() (source, error) {
 	objects, err := a.openStore(a.read)
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {

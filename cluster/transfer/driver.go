@@ -15,16 +15,16 @@ import (
 	"berth/state"
 )
 
-// Cluster is the replicated state, with its keys and the agents of its nodes.
+// Cluster gives access to the replicated state, its encryption keys and the nodes' agents.
 type Cluster interface {
 	backupstore.Cluster
 	View() state.View
-	// Consistent returns a view with all committed entries. It fails without contact to a leader.
+	// Consistent returns a view that includes all committed entries. It fails if the leader can't be reached.
 	Consistent(ctx context.Context) (state.View, error)
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 }
 
-// Driver does the part of one server. All fields except OnPanic are required.
+// Driver runs one server's share of the transfers. All fields except OnPanic are required.
 type Driver struct {
 	Cluster  Cluster
 	NodeID   string
@@ -34,35 +34,38 @@ type Driver struct {
 	OnPanic  state.PanicHandler
 }
 
+// Bounds on the time between two passes, each of which looks for tasks to start or cancel.
 const (
-	minPassPause = 200 * time.Millisecond // between two searches for tasks
+	minPassPause = 200 * time.Millisecond
 	maxPassPause = time.Minute
 )
 
-// execution is a task that this server has begun.
+// execution is a task that this server has started.
 type execution struct {
 	task
-	cancel   context.CancelFunc
-	repeatAt time.Time // if the state still has the task then; zero: the task is running
+	cancel context.CancelFunc
+	// repeatAt is zero while the task is running. After that, it's when to run it again if the state still requires it.
+	repeatAt time.Time
 }
 
-// dispatcher starts and cancels the tasks of a Driver.
+// dispatcher starts and cancels a Driver's tasks.
 type dispatcher struct {
 	*Driver
 	work sync.WaitGroup
 
 	mu    sync.Mutex
 	begun map[taskKey]*execution
-	wake  context.CancelFunc // begins the next pass
+	wake  context.CancelFunc // triggers the next pass
 }
 
-// Run works until ctx ends, which is no error.
+// Run drives transfers until ctx is done, and then returns nil.
 func (d *Driver) Run(ctx context.Context) error {
 	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
 	defer p.work.Wait()
 
 	p.work.Go(func() { d.proposeDueMoves(ctx) })
 	p.work.Go(func() { d.proposeDueBackups(ctx) })
+
 	for ctx.Err() == nil {
 		view := d.Cluster.View()
 		waiting, wake := context.WithTimeout(ctx, maxPassPause)
@@ -74,7 +77,8 @@ func (d *Driver) Run(ctx context.Context) error {
 	return nil
 }
 
-// dispatch cancels all other tasks, and starts the tasks for which there is room. The end of a task calls wake.
+// dispatch starts as many of the given tasks as the limits allow, and cancels any running task that isn't among them.
+// wake is called when a task finishes.
 func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.CancelFunc) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,12 +109,16 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 	}
 }
 
+// start runs a task in a new goroutine. The caller must hold p.mu.
 func (p *dispatcher) start(ctx context.Context, t task) {
 	ctx, cancel := context.WithCancel(ctx)
 	e := &execution{task: t, cancel: cancel}
 	p.begun[t.taskKey] = e
+
 	p.work.Go(func() {
 		defer cancel()
+
+		// If the task panics, OnPanic reports it and the default pause applies.
 		pause := repeatPause
 		_ = p.OnPanic.Guard("volume transfer", func() error { pause = p.runTask(ctx, t); return nil }) // OnPanic reports the error
 		p.mu.Lock()

@@ -9,10 +9,10 @@ import (
 	"berth/model"
 )
 
-// source writes the stream that changes base into the content of a volume.
+// source writes a stream of the changes that turn base into a volume's contents.
 type source func(ctx context.Context, base *chunks.List, stream io.Writer) error
 
-// fillTarget completes the file of a move or a restore.
+// fillTarget transfers whatever the target node is still missing of a volume that's being moved or restored.
 func (a *attempt) fillTarget(ctx context.Context) error {
 	node, err := a.cluster.Node(a.to)
 	if err != nil {
@@ -34,6 +34,7 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 		return a.blame(a.to, err)
 	}
 
+	// Listing may have taken a while, so give the source its full time to start sending.
 	a.watchdog.Reset(a.maxSilence())
 	return a.blame(a.to, pipe(ctx,
 		func(ctx context.Context, w io.Writer) error {
@@ -42,11 +43,13 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 		func(ctx context.Context, r io.Reader) error { return target.ReceiveDisk(ctx, a.id, r) }))
 }
 
+// listReceived returns the chunks that the target has already received.
 func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (list *chunks.List, err error) {
 	volume := a.view.Volume(a.subject.ID)
 	if volume == nil {
 		return nil, errOutdated
 	}
+
 	err = pipe(ctx,
 		func(ctx context.Context, w io.Writer) error { return target.ListReceived(ctx, a.id, w) },
 		func(_ context.Context, r io.Reader) (err error) {
@@ -56,10 +59,12 @@ func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (l
 	return list, err
 }
 
+// openSource opens the backup being restored, or else the volume being moved.
 func (a *attempt) openSource() (source, error) {
 	if a.kind == kindRestore {
 		return a.openDiskBackup()
 	}
+
 	node, err := a.cluster.Node(a.from)
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
 		return pipe(ctx,
@@ -68,8 +73,8 @@ func (a *attempt) openSource() (source, error) {
 	}, err
 }
 
-// pipe connects a writer to a reader, and waits for both. It returns nil if the reader has succeeded, and otherwise the
-// first error, of which a second error is only the consequence.
+// pipe runs write and read concurrently, connected by a pipe, and waits for both. It returns nil if read succeeds.
+// Otherwise, it returns whichever error came first, since the other is only a consequence of it.
 func pipe(ctx context.Context, write func(context.Context, io.Writer) error, read func(context.Context, io.Reader) error) error {
 	var writer sync.WaitGroup
 	defer writer.Wait()

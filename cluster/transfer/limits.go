@@ -2,7 +2,8 @@ package transfer
 
 import "berth/model"
 
-// maxDiskTasks and maxStreamTasks limit the running tasks of one server for each kind of subject, and with them its memory.
+// maxDiskTasks and maxStreamTasks limit how many tasks a server runs at once, which bounds its memory use. The limits
+// apply separately to each kind of subject.
 var (
 	maxDiskTasks = map[kind]int{
 		kindAwaitedMove: 16,
@@ -18,21 +19,23 @@ var (
 // usage counts the running tasks in each scope.
 type usage map[scope]int
 
-// scope stands for all tasks of a kind, those with one end, or those between two ends.
+// scope is a group of tasks that share a limit: all tasks of one kind, those that involve a given node or bucket, or
+// those between a given pair of them.
 type scope struct {
 	kind  kind
 	of    model.SubjectKind
-	a, b  string
+	a, b  string // the ends of the transfer, if the scope is restricted to them
 	limit int
 }
 
-// scopesOf gives one end half of the places, and a pair of ends a quarter. So a node or a bucket that hangs takes neither
-// all places of the server, nor all places of another node.
+// scopesOf returns the scopes that a task counts against. One node or bucket gets at most half of the slots, and one
+// pair a quarter. That way, a hung node or bucket can't take all of the server's slots, or all of another node's.
 func scopesOf(t task) []scope {
 	all := maxStreamTasks[t.kind]
 	if t.subject.IsDisk() {
 		all = maxDiskTasks[t.kind]
 	}
+
 	return []scope{
 		{t.kind, t.subject.Kind, "", "", all},
 		{t.kind, t.subject.Kind, t.from, "", all / 2},

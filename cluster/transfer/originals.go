@@ -18,13 +18,13 @@ import (
 	"berth/state"
 )
 
-// original is a stream that a node can send.
+// original is the data to back up for any subject other than a volume, in the form of a stream.
 type original struct {
-	metrics *jobmetrics.Summary // only of a log
+	metrics *jobmetrics.Summary // set only for logs
 	send    func(io.Writer) error
 }
 
-// originals says how each kind of stream is read from its node.
+// originals maps each kind of subject to the function that opens it on its node.
 var originals = map[model.SubjectKind]func(*attempt, context.Context, model.NodeService) (original, error){
 	model.SubjectLog:     (*attempt).openLog,
 	model.SubjectResults: (*attempt).openResults,
@@ -38,7 +38,6 @@ func (a *attempt) openLog(ctx context.Context, node model.NodeService) (log orig
 	if len(summaries) > 0 && summaries[0].Run == run {
 		log.metrics = &summaries[0]
 	}
-
 	log.send = func(w io.Writer) error {
 		if err := node.Logs(ctx, run, backupstore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
 			return err
@@ -52,20 +51,21 @@ func (a *attempt) openResults(ctx context.Context, node model.NodeService) (orig
 	return original{send: func(w io.Writer) error { return a.sendResults(ctx, node, w) }}, nil
 }
 
-// sendResults writes nothing if no job was the last to use the volume.
+// sendResults writes an archive of a job's results to w. It writes nothing unless the last run to use the volume was a
+// job.
 func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
 	volume := a.view.Volume(a.subject.ID)
+
+	// Find the last run that started on the volume. If there's none, go by whether the volume belongs to a job.
 	last := &model.Run{}
 	if volume.Job != "" {
 		last.Kind = model.KindJob
 	}
-
 	for run := range a.view.RunsOn(volume) {
 		if !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil {
 			last = run
 		}
 	}
-
 	if last.Kind != model.KindJob {
 		return nil
 	}
@@ -74,7 +74,8 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 	if err == nil {
 		err = node.CopyFrom(ctx, id, "", w)
 	}
-	if model.CodeOf(err) == model.CodeTooManyRequests { // the owner copies files too
+	if model.CodeOf(err) == model.CodeTooManyRequests {
+		// The owner is copying files at the same time. CodeUnavailable makes the driver retry.
 		return model.Errorf(model.CodeUnavailable, "%s", model.ErrorOf(err).Message)
 	}
 	return err
@@ -89,10 +90,11 @@ func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (origi
 	}}, nil
 }
 
-// busyPause is the wait for a node that is sending as many blobs as it allows.
+// busyPause is how long to wait before retrying a node that's already sending as many blobs as it allows.
 const busyPause = 200 * time.Millisecond
 
-// openBlob reads from the best node that has the blob. An image that was given on a node that had only pulled it may lack layers.
+// openBlob opens an image blob on the best node that has it. It may have to try several, because a node that only
+// pulled the image may be missing layers.
 func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, error) {
 	holders := state.BlobHolders(a.view, a.subject)
 	if len(holders) == 0 {
@@ -111,6 +113,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 
 			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
 			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
+				// Try the next node.
 				holders = holders[1:]
 				node = nil
 			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
@@ -124,8 +127,8 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
 }
 
-// sendVerified writes the parts that read returns, up to the first empty one. It fails if they aren't what the digest says, so
-// that neither a bad disk nor a hostile worker leaves a backup that is useless.
+// sendVerified copies the parts returned by read to w, until it gets an empty one. It fails if the content doesn't
+// match the digest, so that neither a bad disk nor a malicious worker can leave behind a useless backup.
 func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]byte, error)) error {
 	if err := want.Validate(); err != nil {
 		return fmt.Errorf("digest %.80q: %w", want, err)

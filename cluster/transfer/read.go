@@ -11,17 +11,17 @@ import (
 	"berth/state"
 )
 
-// Reader is the part of a server that reads originals and backups.
+// Reader is what a server needs in order to read uploads and blobs from their nodes or their backups.
 type Reader interface {
 	backupstore.Cluster
 	View() state.View
 }
 
-// readTimeout limits the read of one part: the connection to a host without power stays open.
+// readTimeout limits the read of each part, because a connection to a node that has lost power stays open.
 const readTimeout = 30 * time.Second
 
-// ReadUpload returns at most model.MaxUploadChunk bytes of an upload from an offset on, and nothing at its end. It reads the
-// original, or else the backup. The error has model.CodeNotFound if neither can come back.
+// ReadUpload returns up to model.MaxUploadChunk bytes of an upload, starting at offset, or no data at the end. It reads
+// the original if it can, and otherwise the backup. It returns model.CodeNotFound if both are gone for good.
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
 	server := view.Node(upload.Node)
@@ -44,9 +44,9 @@ func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int6
 	return readBackup(ctx, c, saved, offset, upload.Size)
 }
 
-// CheckUpload returns the error of ReadUpload without transferring data.
+// CheckUpload returns the error that ReadUpload would, without transferring any data.
 func CheckUpload(ctx context.Context, c Reader, upload *model.Upload) error {
-	_, err := ReadUpload(ctx, c, upload, model.MaxUploadBytes) // beyond the end
+	_, err := ReadUpload(ctx, c, upload, model.MaxUploadBytes) // an offset past the end reads nothing
 	return err
 }
 
@@ -55,25 +55,27 @@ func readOriginalUpload(ctx context.Context, c Reader, upload *model.Upload, off
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	return node.ReadUpload(ctx, upload.ID, offset)
 }
 
-// ReadBlobBackup returns a part of a blob of an image from its backup. The caller checks who may have the image. The error
-// has model.CodeNotFound if the image has no such blob, or the blob has no backup.
+// ReadBlobBackup returns part of an image blob from its backup. The caller must check access to the image. It returns
+// model.CodeNotFound if the image has no such blob, or the blob has no backup.
 func ReadBlobBackup(ctx context.Context, c Reader, image *model.ImageName, digest string, offset int64) (part oci.BlobPart, err error) {
 	i := slices.IndexFunc(image.Blobs, func(b model.ImageBlob) bool { return b.Digest == digest })
 	saved := state.BackupToRead(c.View(), state.BlobOf(image, digest))
 	if i < 0 || saved == nil {
 		return part, model.Errorf(model.CodeNotFound, "no backup found for blob %.80q", digest)
 	}
+
 	part.Size = image.Blobs[i].Bytes
 	part.Data, err = readBackup(ctx, c, saved, offset, part.Size)
 	return part, err
 }
 
-// readBackup returns the next bytes of a stream of the given size.
+// readBackup returns the part of a stream's backup that starts at offset. size is the length of the whole stream.
 func readBackup(ctx context.Context, c Reader, b *model.Backup, offset, size int64) ([]byte, error) {
 	if offset < 0 || offset >= size {
 		return nil, nil

@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// A task has a time limit, because a hostile node can pretend progress.
-	taskTime    = time.Hour
-	repeatPause = 10 * time.Minute // after a failed deletion or check
+	// taskTime is the base time limit for a task. There has to be one, because a malicious node can fake progress.
+	taskTime = time.Hour
+	// repeatPause is how long to wait before repeating a failed deletion or check.
+	repeatPause = 10 * time.Minute
 )
 
-// runTask does a task and records the outcome. It returns the time until the task may be repeated.
+// runTask runs a task and records its outcome. It returns how long to wait before the task may run again.
 func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	success, err := d.repeatAttempts(ctx, t)
 	switch {
@@ -30,7 +31,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	case err != nil:
 		d.Log.Warn("transfer failed", "work", t.kind, "kind", t.subject.Kind, "of", t.subject.ID, "error", err)
 		err = d.recordFailure(ctx, t, err)
-	case success == nil: // a check
+	case success == nil: // a check that passed has nothing to record
 		return checkWindow
 	default:
 		err = d.recordSuccess(ctx, success)
@@ -42,7 +43,8 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	return repeatPause
 }
 
-// repeatAttempts returns the command that records the success, or the last error.
+// repeatAttempts makes attempts at a task until one succeeds, fails permanently or runs out of time. It returns the
+// command that records the success, or else the last error.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
 	limit := taskTime + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
@@ -78,6 +80,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 	return nil, context.Cause(ctx)
 }
 
+// recordSuccess proposes the command, retrying for as long as the cluster is unavailable.
 func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error {
 	for {
 		if err := d.propose(ctx, success); model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, time.Second, nil) {
@@ -86,7 +89,8 @@ func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error
 	}
 }
 
-// recordFailure doesn't wait for a leader: this server may be cut off, and thus the cause of the failure.
+// recordFailure records that a task failed. Unlike recordSuccess, it doesn't wait for a leader: if this server is cut
+// off, that may be what caused the failure.
 func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
 	if errors.Is(cause, backupstore.ErrDamaged) && t.read != nil {

@@ -10,7 +10,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Bounds of the time between two scans of all volumes and backups.
+// Bounds on the time between two scans of all volumes and backups.
 const (
 	minScanPause = 2 * time.Second
 	maxScanPause = 30 * time.Second
@@ -30,7 +30,7 @@ func (d *Driver) proposeDueMoves(ctx context.Context) {
 	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) ([]state.Command, bool) { return view.DueMoves(now), false })
 }
 
-// proposeDueBackups begins and deletes backups.
+// proposeDueBackups starts and deletes backups as they come due. It runs until ctx is done.
 func (d *Driver) proposeDueBackups(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
 		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes, state.TopicInstances, state.TopicImageNames)
@@ -40,7 +40,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	var wholeAt time.Time
 	var wholeTook time.Duration
 	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) ([]state.Command, bool) {
-		// Unless the whole scan is almost free, jobs don't make it more frequent than it is in an idle cluster.
+		// Unless a full scan is almost free, a busy cluster doesn't run one more often than an idle cluster does.
 		pause := max(pausePerScanTime*wholeTook, min(rarePausePerScanTime*wholeTook, maxScanPause))
 		if scan.HaveTargetsChanged(view, now) {
 			pause = urgentPausePerScanTime * wholeTook
@@ -56,8 +56,9 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	})
 }
 
-// proposeDue proposes the results of scan while this server is the leader. Without a reason for an early scan, it waits for maxScanPause.
-// A slow scan delays the next one, unless it's of a rare kind that has its own throttle.
+// proposeDue calls scan periodically while this server is the leader, and proposes the commands it returns. It scans
+// every maxScanPause, or sooner if scanEarly returns true. A slow scan delays the next one, unless it reports that it's
+// throttled separately.
 func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present state.View) bool,
 	scan func(state.View, time.Time) (due []state.Command, isRare bool)) {
 	for scanned, at, pause := d.Cluster.View(), time.Now(), minScanPause; retry.Sleep(ctx, pause, nil); {
@@ -75,19 +76,19 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 			}
 			return d.proposeAll(ctx, due)
 		})
-
 		if err != nil {
 			d.Log.Debug("deferring moves and backups to the next scan", "error", err)
 		}
 	}
 }
 
-// needsEarlyScan reports whether the next move of a drain may have become possible.
+// needsEarlyScan reports whether a draining node's next move may have become possible since the last scan.
 func needsEarlyScan(scanned, present state.View) bool {
 	return scanned.Changed(state.TopicVolumes, state.TopicNodes) && memdb.Count(present.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes }) > 0
 }
 
-// proposeAll ignores refusals: the state may have changed since the scan.
+// proposeAll proposes the commands in order, and stops if the cluster is unavailable. It ignores rejected commands,
+// because the state may have changed since the scan.
 func (d *Driver) proposeAll(ctx context.Context, due []state.Command) error {
 	for _, cmd := range due {
 		if err := d.propose(ctx, cmd); model.CodeOf(err) == model.CodeUnavailable {

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// streamFormat stores a subject as one stream, which a server can read without a mount.
+// streamFormat stores a subject as a single stream, which a server can read without mounting anything.
 type streamFormat struct{ *attempt }
 
 func (f streamFormat) open(ctx context.Context, b *model.Backup) (*backupstore.Output, error) {
@@ -46,7 +46,7 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: from.metrics != nil}, err
 }
 
-// openSource opens the backup that is copied, or else the original.
+// openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original.
 func (f streamFormat) openSource(ctx context.Context) (original, error) {
 	if f.read != nil {
 		saved, err := f.open(ctx, f.read)

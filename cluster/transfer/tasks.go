@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// kind is a class of tasks. Each kind has its own limits, so no task waits for a task of another kind.
+// kind is a type of task. Each kind has its own limits, so a task never waits for one of a different kind.
 type kind string
 
 const (
@@ -24,21 +24,26 @@ const (
 
 type taskKey struct {
 	kind kind
-	id   string // Move.File, or the id of the backup
+	id   string // Move.File for a move or restore, and otherwise the backup's ID
 }
 
-// task is work that the state asks for.
+// task is a move, restore or backup operation that the state calls for.
 type task struct {
 	taskKey
-	subject  model.Subject
-	backup   *model.Backup // that is written, deleted or checked; nil for a move or a restore
-	read     *model.Backup // that is restored, copied or checked; nil: none
-	from, to string        // ids of nodes; empty: the bucket. A deletion or a check has its store in both.
-	dataMiB  int64         // determines the time limits
-	since    time.Time
+	subject model.Subject
+
+	// backup is the backup to write, delete or check. It's nil for a move or restore.
+	backup *model.Backup
+	// read is the backup to restore, copy or check, or nil if the task doesn't read one.
+	read *model.Backup
+	// from and to are node IDs, or empty for the bucket. For a deletion or check, both are the backup's target.
+	from, to string
+
+	dataMiB int64 // determines the time limits
+	since   time.Time
 }
 
-// checkWindow is how long a backup stays due for its check.
+// checkWindow is how long a backup remains due for an integrity check.
 const checkWindow = 4 * time.Hour
 
 // findTasks returns the tasks that a server drives, oldest first.
@@ -60,8 +65,8 @@ func findTasks(view state.View, server string, now time.Time) []task {
 	return tasks
 }
 
-// chooseDriver prefers an end of the task, because the data then crosses the network only once. Otherwise the highest hash
-// wins, so a server that comes or goes interrupts few tasks.
+// chooseDriver returns the server that should drive a task. It prefers the source or target, so that the data crosses
+// the network only once. Otherwise, the highest hash wins, so that few tasks move when a server comes or goes.
 func chooseDriver(t task, servers []string) string {
 	switch {
 	case len(servers) == 0:
@@ -71,10 +76,12 @@ func chooseDriver(t task, servers []string) string {
 	case slices.Contains(servers, t.to):
 		return t.to
 	}
+
 	hash := func(server string) uint32 { return crc32.ChecksumIEEE([]byte(server + t.subject.ID)) }
 	return slices.MaxFunc(servers, func(a, b string) int { return cmp.Compare(hash(a), hash(b)) })
 }
 
+// findIncoming returns a task for each volume that's being moved or restored.
 func findIncoming(view state.View) (tasks []task) {
 	for v := range view.IncomingVolumes() {
 		a := v.Incoming
@@ -90,7 +97,7 @@ func findIncoming(view state.View) (tasks []task) {
 	return tasks
 }
 
-// findBackupTasks returns the backups to write, delete and check.
+// findBackupTasks returns a task for each backup that can be written, deleted or checked now.
 func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	for b := range view.OpenBackups() {
 		s := state.FindSource(view, b.Subject, now)
