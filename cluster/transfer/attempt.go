@@ -17,8 +17,11 @@ import (
 const (
 	// stallTimeout is how long a stream may stall, and how long attempts may keep failing without making progress.
 	stallTimeout = 2 * time.Minute
-	// Before and after the stream, a node may read, sync or check the whole volume without sending anything.
-	silenceTime, silenceTimePerMiB = 5 * time.Minute, 50 * time.Millisecond
+
+	// Before and after the stream, a node may read, sync or check the whole volume without sending anything. It gets
+	// silenceTime for that, plus silenceTimePerMiB for each MiB of data.
+	silenceTime       = 5 * time.Minute
+	silenceTimePerMiB = 50 * time.Millisecond
 )
 
 // errOutdated aborts an attempt whose task the dispatcher is about to cancel.
@@ -39,13 +42,16 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s stalled", describeTask(a.view, a.task))) })
+	a.watchdog = time.AfterFunc(a.maxSilence(), func() {
+		cancel(fmt.Errorf("%s stalled", describeTask(a.view, a.task)))
+	})
 	defer a.watchdog.Stop()
 
 	if a.backup != nil {
 		success, err = a.workOnBackup(ctx)
 	} else {
-		success, err = &state.EndMove{Volume: a.subject.ID, File: a.id}, a.fillTarget(ctx)
+		success = &state.EndMove{Volume: a.subject.ID, File: a.id}
+		err = a.fillTarget(ctx)
 	}
 
 	if err != nil && ctx.Err() != nil {
@@ -63,7 +69,9 @@ func (a *attempt) maxSilence() time.Duration {
 // stallTimeout.
 func (a *attempt) watchStream(stream io.Writer, send func(io.Writer) error) error {
 	defer a.watchdog.Reset(a.maxSilence())
-	return a.blame(a.from, send(watchedWriter{stream, a}))
+
+	err := send(watchedWriter{to: stream, attempt: a})
+	return a.blame(a.from, err)
 }
 
 // watchedWriter counts the bytes that an attempt sends, and resets its watchdog after every write.
@@ -88,7 +96,8 @@ type endError struct {
 func (e *endError) Unwrap() error { return e.cause }
 
 func (e *endError) Error() string {
-	switch text := model.ErrorOf(e.cause).Message; {
+	text := model.ErrorOf(e.cause).Message
+	switch {
 	case errors.Is(e.cause, link.ErrBroken), errors.Is(e.cause, link.ErrNotSent):
 		return "lost connection to " + e.end
 	case strings.Contains(text, e.end):
@@ -101,13 +110,13 @@ func (e *endError) Error() string {
 // blame attributes err to one end of the transfer, unless it's nil or already attributed. end is a node ID, or "" for
 // the bucket.
 func (a *attempt) blame(end string, err error) error {
-	if known, ok := errors.AsType[*endError](err); ok {
-		return known
-	}
 	if err == nil {
 		return nil
 	}
-	return &endError{describeEnd(a.view, end), err}
+	if known, ok := errors.AsType[*endError](err); ok {
+		return known
+	}
+	return &endError{end: describeEnd(a.view, end), cause: err}
 }
 
 // describeEnd names a node or the bucket for an error message.
@@ -115,7 +124,8 @@ func describeEnd(view state.View, end string) string {
 	if node := view.Node(end); node != nil {
 		return "node " + node.Name
 	}
-	if bucket := view.Cluster().Bucket; end == "" && bucket != nil {
+	bucket := view.Cluster().Bucket
+	if end == "" && bucket != nil {
 		return bucket.Describe()
 	}
 	return "a removed node or bucket"

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -36,35 +35,45 @@ func (a *attempt) openStore(b *model.Backup) (model.ObjectStore, error) {
 
 // workOnBackup writes, deletes or checks the task's backup, and returns the command that records the result.
 func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
-	f := format(streamFormat{a})
+	var f format = streamFormat{a}
 	if a.subject.IsDisk() {
 		f = diskFormat{a}
 	}
-	if a.kind == kindDeletion && a.backup.Head == "" && !retry.Sleep(ctx, cancelDelay, nil) {
-		return nil, ctx.Err()
+
+	// A backup without a head was never completed, so it may still have writes in flight.
+	if a.kind == kindDeletion && a.backup.Head == "" {
+		if !retry.Sleep(ctx, cancelDelay, nil) {
+			return nil, ctx.Err()
+		}
 	}
 
 	objects, err := a.openStore(a.backup)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case a.kind == kindCheck:
-		return nil, a.blame(a.to, f.check(ctx, objects))
-	case a.kind == kindDeletion:
+	}
+
+	switch a.kind {
+	case kindCheck:
+		err := f.check(ctx, objects)
+		return nil, a.blame(a.to, err)
+	case kindDeletion:
 		freed, err := f.delete(ctx, objects)
 		return &state.ForgetBackup{ID: a.id, FreedMiB: freed}, a.blame(a.to, err)
 	}
 
-	s := state.FindSource(a.view, a.subject, a.view.At())
-	if s == nil || a.view.Backup(a.id).Phase != model.BackupOpen {
+	src := state.FindSource(a.view, a.subject, a.view.At())
+	if src == nil || a.view.Backup(a.id).Phase != model.BackupOpen {
 		return nil, errOutdated
 	}
 
-	end, err := f.save(ctx, objects, s)
+	end, err := f.save(ctx, objects, src)
 	return end, a.blame(a.to, err)
 }
 
 // slugOf returns the slug of the workspace that s belongs to, or "" if there is no such workspace.
 func (a *attempt) slugOf(s *state.Source) string {
-	return cmp.Or(a.view.Workspace(s.Workspace), &model.Workspace{}).Slug
+	if w := a.view.Workspace(s.Workspace); w != nil {
+		return w.Slug
+	}
+	return ""
 }

@@ -60,32 +60,47 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 	return end, err
 }
 
-// openSource returns a function like DiskService.SendDisk, for the backup that is copied or else for the volume.
-func (f diskFormat) openSource() (send func(context.Context, io.Reader, io.Writer) error, sizeMiB int64, err error) {
-	sizeMiB = f.view.Volume(f.subject.ID).SizeMiB
+// sendFunc works like DiskService.SendDisk: it reads an encoded chunk list from base, and writes the changes to stream.
+type sendFunc func(ctx context.Context, base io.Reader, stream io.Writer) error
+
+// openSource opens the data to back up and returns its size. The source is the existing backup if the task copies one,
+// and otherwise the volume itself.
+func (f diskFormat) openSource() (_ sendFunc, sizeMiB int64, _ error) {
 	if f.read == nil {
 		node, err := f.cluster.Node(f.from)
-		return func(ctx context.Context, base io.Reader, w io.Writer) error {
+		if err != nil {
+			return nil, 0, err
+		}
+		send := func(ctx context.Context, base io.Reader, w io.Writer) error {
 			return node.Disks().SendDisk(ctx, f.id, base, w)
-		}, sizeMiB, err
+		}
+		return send, f.view.Volume(f.subject.ID).SizeMiB, nil
 	}
 
 	load, err := f.openDiskBackup()
-	return func(ctx context.Context, base io.Reader, w io.Writer) error {
-		list, err := chunks.Decode(base, sizeMiB)
+	if err != nil {
+		return nil, 0, err
+	}
+	send := func(ctx context.Context, base io.Reader, w io.Writer) error {
+		list, err := chunks.Decode(base, f.read.SizeMiB)
 		if err != nil {
 			return err
 		}
 		return load(ctx, list, w)
-	}, f.read.SizeMiB, err
+	}
+	return send, f.read.SizeMiB, nil
 }
 
 // openDiskBackup opens the volume backup that the task restores or copies.
 func (a *attempt) openDiskBackup() (source, error) {
 	objects, err := a.openStore(a.read)
+	if err != nil {
+		return nil, err
+	}
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
-		return backupstore.OpenVolume(objects, a.cluster, a.read.Subject.ID).Load(ctx, refOf(a.read), base, stream)
-	}, err
+		volume := backupstore.OpenVolume(objects, a.cluster, a.read.Subject.ID)
+		return volume.Load(ctx, refOf(a.read), base, stream)
+	}, nil
 }
 
 func (f diskFormat) delete(ctx context.Context, objects model.ObjectStore) (int64, error) {

@@ -68,10 +68,13 @@ func (d *Driver) Run(ctx context.Context) error {
 
 	for ctx.Err() == nil {
 		view := d.Cluster.View()
-		waiting, wake := context.WithTimeout(ctx, maxPassPause)
-		p.dispatch(ctx, findTasks(view, d.NodeID, d.Now()), wake)
+		waitCtx, wake := context.WithTimeout(ctx, maxPassPause)
+		tasks := findTasks(view, d.NodeID, d.Now())
+		p.dispatch(ctx, tasks, wake)
+
+		// Whether the wait ends with a change, a finished task or the timeout, it's time for another pass.
 		retry.Sleep(ctx, minPassPause, nil)
-		_ = view.Wait(waiting, state.TopicVolumes, state.TopicBackups, state.TopicNodes) // the next pass finds the change
+		_ = view.Wait(waitCtx, state.TopicVolumes, state.TopicBackups, state.TopicNodes)
 		wake()
 	}
 	return nil
@@ -82,19 +85,23 @@ func (d *Driver) Run(ctx context.Context) error {
 func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.CancelFunc) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-
 	p.wake = wake
+
 	obsolete := maps.Clone(p.begun)
-	used := usage{}
 	for _, t := range tasks {
 		delete(obsolete, t.taskKey)
 	}
 
+	// A running task holds its slots until it returns, even if it's canceled. A finished task is remembered until
+	// repeatAt, which keeps it from being restarted sooner.
+	used := usage{}
 	for key, e := range p.begun {
 		if obsolete[key] != nil {
 			e.cancel()
 		}
-		if e.repeatAt.IsZero() {
+
+		running := e.repeatAt.IsZero()
+		if running {
 			used.add(e.task)
 		} else if obsolete[key] != nil || time.Now().After(e.repeatAt) {
 			delete(p.begun, key)
@@ -120,7 +127,11 @@ func (p *dispatcher) start(ctx context.Context, t task) {
 
 		// If the task panics, OnPanic reports it and the default pause applies.
 		pause := repeatPause
-		_ = p.OnPanic.Guard("volume transfer", func() error { pause = p.runTask(ctx, t); return nil }) // OnPanic reports the error
+		_ = p.OnPanic.Guard("volume transfer", func() error {
+			pause = p.runTask(ctx, t)
+			return nil
+		})
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		e.repeatAt = time.Now().Add(pause)

@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +62,10 @@ func interrupting(times int) fault {
 		times--
 		data := bytes.Repeat([]byte{byte(100 + times)}, chunks.Size)
 		time.Sleep(time.Minute)
-		return cmp.Or[error](w.Put(1, chunks.SumOf(data), data), errBusy)
+		if err := w.Put(1, chunks.SumOf(data), data); err != nil {
+			return err
+		}
+		return errBusy
 	}
 }
 

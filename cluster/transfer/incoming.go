@@ -20,8 +20,12 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 	}
 
 	target := node.Disks()
-	if status, err := target.ReceiveStatus(ctx, a.id); err != nil || status.IsComplete {
+	status, err := target.ReceiveStatus(ctx, a.id)
+	if err != nil {
 		return a.blame(a.to, err)
+	}
+	if status.IsComplete {
+		return nil
 	}
 
 	send, err := a.openSource()
@@ -36,11 +40,13 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 
 	// Listing may have taken a while, so give the source its full time to start sending.
 	a.watchdog.Reset(a.maxSilence())
-	return a.blame(a.to, pipe(ctx,
-		func(ctx context.Context, w io.Writer) error {
-			return a.watchStream(w, func(w io.Writer) error { return send(ctx, base, w) })
-		},
-		func(ctx context.Context, r io.Reader) error { return target.ReceiveDisk(ctx, a.id, r) }))
+
+	sendChanges := func(ctx context.Context, stream io.Writer) error {
+		return a.watchStream(stream, func(w io.Writer) error { return send(ctx, base, w) })
+	}
+	receive := func(ctx context.Context, r io.Reader) error { return target.ReceiveDisk(ctx, a.id, r) }
+	err = pipe(ctx, sendChanges, receive)
+	return a.blame(a.to, err)
 }
 
 // listReceived returns the chunks that the target has already received.
@@ -66,16 +72,23 @@ func (a *attempt) openSource() (source, error) {
 	}
 
 	node, err := a.cluster.Node(a.from)
+	if err != nil {
+		return nil, err
+	}
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
 		return pipe(ctx,
 			func(_ context.Context, w io.Writer) error { return base.Encode(w) },
 			func(ctx context.Context, r io.Reader) error { return node.Disks().SendDisk(ctx, a.id, r, stream) })
-	}, err
+	}, nil
 }
 
 // pipe runs write and read concurrently, connected by a pipe, and waits for both. It returns nil if read succeeds.
 // Otherwise, it returns whichever error came first, since the other is only a consequence of it.
-func pipe(ctx context.Context, write func(context.Context, io.Writer) error, read func(context.Context, io.Reader) error) error {
+func pipe(
+	ctx context.Context,
+	write func(context.Context, io.Writer) error,
+	read func(context.Context, io.Reader) error,
+) error {
 	var writer sync.WaitGroup
 	defer writer.Wait()
 

@@ -31,16 +31,16 @@ type scope struct {
 // scopesOf returns the scopes that a task counts against. One node or bucket gets at most half of the slots, and one
 // pair a quarter. That way, a hung node or bucket can't take all of the server's slots, or all of another node's.
 func scopesOf(t task) []scope {
-	all := maxStreamTasks[t.kind]
+	slots := maxStreamTasks[t.kind]
 	if t.subject.IsDisk() {
-		all = maxDiskTasks[t.kind]
+		slots = maxDiskTasks[t.kind]
 	}
 
 	return []scope{
-		{t.kind, t.subject.Kind, "", "", all},
-		{t.kind, t.subject.Kind, t.from, "", all / 2},
-		{t.kind, t.subject.Kind, t.to, "", all / 2},
-		{t.kind, t.subject.Kind, min(t.from, t.to), max(t.from, t.to), all / 4},
+		{kind: t.kind, of: t.subject.Kind, limit: slots},
+		{kind: t.kind, of: t.subject.Kind, a: t.from, limit: slots / 2},
+		{kind: t.kind, of: t.subject.Kind, a: t.to, limit: slots / 2},
+		{kind: t.kind, of: t.subject.Kind, a: min(t.from, t.to), b: max(t.from, t.to), limit: slots / 4},
 	}
 }
 

@@ -32,19 +32,26 @@ var originals = map[model.SubjectKind]func(*attempt, context.Context, model.Node
 	model.SubjectBlob:    (*attempt).openBlob,
 }
 
-func (a *attempt) openLog(ctx context.Context, node model.NodeService) (log original, err error) {
+// openLog opens a run's log, together with its metrics.
+func (a *attempt) openLog(ctx context.Context, node model.NodeService) (original, error) {
 	run := a.subject.ID
 	summaries, err := node.RunMetrics(ctx, jobmetrics.Request{Runs: []string{run}, Curve: jobmetrics.Everything})
+	if err != nil {
+		return original{}, err
+	}
+
+	var log original
 	if len(summaries) > 0 && summaries[0].Run == run {
 		log.metrics = &summaries[0]
 	}
 	log.send = func(w io.Writer) error {
-		if err := node.Logs(ctx, run, backupstore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
-			return err
+		err := node.Logs(ctx, run, backupstore.WholeLog, w)
+		if model.CodeOf(err) == model.CodeNotFound {
+			return nil // a run without a log gets an empty backup
 		}
-		return nil
+		return err
 	}
-	return log, err
+	return log, nil
 }
 
 func (a *attempt) openResults(ctx context.Context, node model.NodeService) (original, error) {
@@ -62,7 +69,8 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 		last.Kind = model.KindJob
 	}
 	for run := range a.view.RunsOn(volume) {
-		if !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil {
+		started := !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil
+		if started {
 			last = run
 		}
 	}
@@ -82,12 +90,12 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 }
 
 func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (original, error) {
-	_, sum, _ := strings.Cut(a.subject.ID, "-") // see model.IsUploadID
-	return original{send: func(w io.Writer) error {
-		return sendVerified(w, digest.NewDigestFromEncoded(digest.SHA256, sum), func(offset int64) ([]byte, error) {
-			return node.ReadUpload(ctx, a.subject.ID, offset)
-		})
-	}}, nil
+	// An upload's ID ends with the SHA-256 of its content (see model.IsUploadID).
+	_, sum, _ := strings.Cut(a.subject.ID, "-")
+	want := digest.NewDigestFromEncoded(digest.SHA256, sum)
+
+	read := func(offset int64) ([]byte, error) { return node.ReadUpload(ctx, a.subject.ID, offset) }
+	return original{send: func(w io.Writer) error { return sendVerified(w, want, read) }}, nil
 }
 
 // busyPause is how long to wait before retrying a node that's already sending as many blobs as it allows.
@@ -102,27 +110,37 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	}
 
 	blob := holders[0]
-	var node model.NodeService // kept between parts, because Node fails during an outage
-	read := func(offset int64) (_ []byte, err error) {
-		for offset < blob.Bytes {
+	var node model.NodeService // reused between parts, because Cluster.Node fails during an outage
+	read := func(offset int64) ([]byte, error) {
+		if offset >= blob.Bytes {
+			return nil, nil
+		}
+
+		for {
 			if node == nil {
-				if node, err = a.cluster.Node(holders[0].Node.ID); err != nil {
+				var err error
+				node, err = a.cluster.Node(holders[0].Node.ID)
+				if err != nil {
 					return nil, err
 				}
 			}
 
-			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
+			part, err := node.ReadBlob(ctx, holders[0].Blob, offset)
+			switch {
 			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
 				// Try the next node.
 				holders = holders[1:]
 				node = nil
 			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
 				return nil, err
-			case model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, busyPause, nil):
+			case model.CodeOf(err) == model.CodeUnavailable:
+				if !retry.Sleep(ctx, busyPause, nil) {
+					return part.Data, err
+				}
+			default:
 				return part.Data, err
 			}
 		}
-		return nil, nil
 	}
 	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
 }
@@ -135,7 +153,9 @@ func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]by
 	}
 
 	verifier := want.Verifier()
-	for offset := int64(0); ; {
+	out := io.MultiWriter(w, verifier)
+	var offset int64
+	for {
 		data, err := read(offset)
 		if err != nil {
 			return err
@@ -143,7 +163,7 @@ func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]by
 		if len(data) == 0 {
 			break
 		}
-		if _, err := io.MultiWriter(w, verifier).Write(data); err != nil {
+		if _, err := out.Write(data); err != nil {
 			return err
 		}
 		offset += int64(len(data))

@@ -25,23 +25,29 @@ const readTimeout = 30 * time.Second
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
 	server := view.Node(upload.Node)
-	saved := state.BackupToRead(view, state.UploadOf(upload.ID))
-	failure := error(model.Errorf(model.CodeNotFound, "uploaded files no longer exist").Advise("Create a new instance to upload them again"))
-	if server != nil && (server.Reachable || saved == nil) {
+	backup := state.BackupToRead(view, state.UploadOf(upload.ID))
+
+	// Without a backup, even a server that's marked unreachable is worth a try.
+	if server != nil && (server.Reachable || backup == nil) {
 		data, err := readOriginalUpload(ctx, c, upload, offset)
-		switch code := model.CodeOf(err); {
-		case err == nil || code == model.CodeInvalid:
+		code := model.CodeOf(err)
+		if err == nil || code == model.CodeInvalid {
 			return data, err
-		case code != model.CodeNotFound && server.FencedAt.IsZero():
-			failure = model.Errorf(model.CodeUnavailable, "can't read uploaded files from server %s, which has the only copy: %s",
+		}
+
+		mayComeBack := code != model.CodeNotFound && server.FencedAt.IsZero()
+		if backup == nil && mayComeBack {
+			return nil, model.Errorf(model.CodeUnavailable,
+				"can't read uploaded files from server %s, which has the only copy: %s",
 				server.Name, model.ErrorOf(err).Message)
 		}
 	}
 
-	if saved == nil {
-		return nil, failure
+	if backup == nil {
+		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").
+			Advise("Create a new instance to upload them again")
 	}
-	return readBackup(ctx, c, saved, offset, upload.Size)
+	return readBackup(ctx, c, backup, offset, upload.Size)
 }
 
 // CheckUpload returns the error that ReadUpload would, without transferring any data.
@@ -63,15 +69,17 @@ func readOriginalUpload(ctx context.Context, c Reader, upload *model.Upload, off
 
 // ReadBlobBackup returns part of an image blob from its backup. The caller must check access to the image. It returns
 // model.CodeNotFound if the image has no such blob, or the blob has no backup.
-func ReadBlobBackup(ctx context.Context, c Reader, image *model.ImageName, digest string, offset int64) (part oci.BlobPart, err error) {
+func ReadBlobBackup(
+	ctx context.Context, c Reader, image *model.ImageName, digest string, offset int64,
+) (part oci.BlobPart, err error) {
 	i := slices.IndexFunc(image.Blobs, func(b model.ImageBlob) bool { return b.Digest == digest })
-	saved := state.BackupToRead(c.View(), state.BlobOf(image, digest))
-	if i < 0 || saved == nil {
+	backup := state.BackupToRead(c.View(), state.BlobOf(image, digest))
+	if i < 0 || backup == nil {
 		return part, model.Errorf(model.CodeNotFound, "no backup found for blob %.80q", digest)
 	}
 
 	part.Size = image.Blobs[i].Bytes
-	part.Data, err = readBackup(ctx, c, saved, offset, part.Size)
+	part.Data, err = readBackup(ctx, c, backup, offset, part.Size)
 	return part, err
 }
 
@@ -85,13 +93,18 @@ func readBackup(ctx context.Context, c Reader, b *model.Backup, offset, size int
 	defer cancel()
 
 	view := c.View()
-	objects, err := backupstore.OpenStore(c, view.Cluster().Bucket, b.Target)
-	var data []byte
-	if err == nil {
-		data, err = backupstore.OpenOutputs(objects, c).ReadAt(ctx, b.ID, b.Head, offset)
+	unavailable := func(err error) error {
+		return model.Errorf(model.CodeUnavailable,
+			"can't read backup from %s: %s", describeEnd(view, b.Target), model.ErrorOf(err).Message)
 	}
+
+	objects, err := backupstore.OpenStore(c, view.Cluster().Bucket, b.Target)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "can't read backup from %s: %s", describeEnd(view, b.Target), model.ErrorOf(err).Message)
+		return nil, unavailable(err)
+	}
+	data, err := backupstore.OpenOutputs(objects, c).ReadAt(ctx, b.ID, b.Head, offset)
+	if err != nil {
+		return nil, unavailable(err)
 	}
 	return data, nil
 }

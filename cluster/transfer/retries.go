@@ -47,35 +47,48 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 // command that records the success, or else the last error.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
 	limit := taskTime + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
+	timedOut := fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, timedOut)
 	defer cancel()
 
-	var failingSince time.Time
-	var received chunks.List
-	var furthest int64 // of a plain stream, which starts over with each attempt
-	for failures := 0; ctx.Err() == nil; retry.Sleep(ctx, retry.Backoff(failures), nil) {
-		// A server that is cut off from the leader must not take the nodes away from its successor.
+	var (
+		failures     int // failed attempts since the last progress
+		failingSince time.Time
+		received     chunks.List
+		furthest     int64 // the most bytes of a plain stream that any attempt has sent
+	)
+	for ctx.Err() == nil {
+		// A server that's cut off from the leader must not interrupt the server that has taken over its task.
 		view, err := d.Cluster.Consistent(ctx)
 		if err != nil {
 			failures = 0
+			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}
 
 		a := &attempt{task: t, cluster: d.Cluster, view: view, received: &received}
 		success, err := a.run(ctx)
+		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable {
+			return success, err
+		}
+
+		// A volume resumes where it left off, so any chunk sent is progress. A plain stream starts over with each
+		// attempt, so it has to get further than before.
 		if a.sentBytes >= furthest+chunks.Size {
 			failures = 0
 		}
 		if !t.subject.IsDisk() {
 			furthest = max(furthest, a.sentBytes)
 		}
-		if failures++; failures == 1 {
+
+		if failures == 0 {
 			failingSince = time.Now()
 		}
-
-		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable || time.Since(failingSince) >= stallTimeout {
+		failures++
+		if time.Since(failingSince) >= stallTimeout {
 			return success, err
 		}
+		retry.Sleep(ctx, retry.Backoff(failures), nil)
 	}
 	return nil, context.Cause(ctx)
 }
@@ -83,7 +96,11 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 // recordSuccess proposes the command, retrying for as long as the cluster is unavailable.
 func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error {
 	for {
-		if err := d.propose(ctx, success); model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, time.Second, nil) {
+		err := d.propose(ctx, success)
+		if model.CodeOf(err) != model.CodeUnavailable {
+			return err
+		}
+		if !retry.Sleep(ctx, time.Second, nil) {
 			return err
 		}
 	}
@@ -103,8 +120,8 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	case kindDeletion, kindCheck:
 		return nil
 	case kindBackup:
-		_, isNoRoom := errors.AsType[backupstore.NoRoomError](cause)
-		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: isNoRoom})
+		_, noSpace := errors.AsType[backupstore.NoRoomError](cause)
+		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: noSpace})
 	}
 	return d.propose(ctx, &state.EndMove{Volume: t.subject.ID, File: t.id, Error: text})
 }

@@ -16,42 +16,49 @@ const (
 	maxScanPause = 30 * time.Second
 )
 
-// pausePerScanTime makes the scans of a large state take about 1 % of a core.
-const pausePerScanTime = 100
+// Scans are throttled by pausing for a multiple of the time that the last one took.
+const (
+	// pausePerScanTime keeps scans of a large state to about 1% of a core.
+	pausePerScanTime = 100
+	// rarePausePerScanTime keeps scans to 0.1% of a core.
+	rarePausePerScanTime = 1000
+	// urgentPausePerScanTime throttles the scans triggered by node changes, such as a node that keeps reconnecting.
+	urgentPausePerScanTime = 10
+)
 
-// rarePausePerScanTime makes scans take 0.1 % of a core.
-const rarePausePerScanTime = 1000
-
-// urgentPausePerScanTime limits the scans that changes of the nodes cause, for example a node that comes and goes.
-const urgentPausePerScanTime = 10
-
-// proposeDueMoves begins the moves of drains.
+// proposeDueMoves starts the volume moves needed to drain nodes. It runs until ctx is done.
 func (d *Driver) proposeDueMoves(ctx context.Context) {
-	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) ([]state.Command, bool) { return view.DueMoves(now), false })
+	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) ([]state.Command, bool) {
+		return view.DueMoves(now), false
+	})
 }
 
 // proposeDueBackups starts and deletes backups as they come due. It runs until ctx is done.
 func (d *Driver) proposeDueBackups(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
-		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes, state.TopicInstances, state.TopicImageNames)
+		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes,
+			state.TopicInstances, state.TopicImageNames)
 	}
 
 	var scan state.BackupScan
-	var wholeAt time.Time
-	var wholeTook time.Duration
+	var fullScanAt time.Time
+	var fullScanTook time.Duration
 	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) ([]state.Command, bool) {
 		// Unless a full scan is almost free, a busy cluster doesn't run one more often than an idle cluster does.
-		pause := max(pausePerScanTime*wholeTook, min(rarePausePerScanTime*wholeTook, maxScanPause))
+		idlePause := min(rarePausePerScanTime*fullScanTook, maxScanPause)
+		pause := max(pausePerScanTime*fullScanTook, idlePause)
 		if scan.HaveTargetsChanged(view, now) {
-			pause = urgentPausePerScanTime * wholeTook
+			pause = urgentPausePerScanTime * fullScanTook
 		}
-		if time.Since(wholeAt) < pause {
+
+		// Between full scans, look only at what has changed.
+		if time.Since(fullScanAt) < pause {
 			return scan.Changed(view, now), false
 		}
 
-		wholeAt = time.Now()
+		fullScanAt = time.Now()
 		due := scan.All(view, now)
-		wholeTook = time.Since(wholeAt)
+		fullScanTook = time.Since(fullScanAt)
 		return due, true
 	})
 }
@@ -59,20 +66,31 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 // proposeDue calls scan periodically while this server is the leader, and proposes the commands it returns. It scans
 // every maxScanPause, or sooner if scanEarly returns true. A slow scan delays the next one, unless it reports that it's
 // throttled separately.
-func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present state.View) bool,
-	scan func(state.View, time.Time) (due []state.Command, isRare bool)) {
-	for scanned, at, pause := d.Cluster.View(), time.Now(), minScanPause; retry.Sleep(ctx, pause, nil); {
-		if time.Since(at) < maxScanPause && !isEarly(scanned, d.Cluster.View()) {
+func (d *Driver) proposeDue(
+	ctx context.Context,
+	scanEarly func(scanned, current state.View) bool,
+	scan func(state.View, time.Time) (due []state.Command, throttled bool),
+) {
+	scanned := d.Cluster.View()
+	scannedAt := time.Now()
+	pause := minScanPause
+	for retry.Sleep(ctx, pause, nil) {
+		if time.Since(scannedAt) < maxScanPause && !scanEarly(scanned, d.Cluster.View()) {
 			continue
 		}
-		if scanned, at = d.Cluster.View(), time.Now(); !d.IsLeader() {
+
+		scanned = d.Cluster.View()
+		scannedAt = time.Now()
+		if !d.IsLeader() {
 			continue
 		}
 
 		err := d.OnPanic.Guard("move and backup scheduling", func() error {
-			due, isRare := scan(scanned, d.Now())
-			if pause = minScanPause; !isRare {
-				pause = min(max(pause, pausePerScanTime*time.Since(at)), maxScanPause)
+			due, throttled := scan(scanned, d.Now())
+			pause = minScanPause
+			if !throttled {
+				took := time.Since(scannedAt)
+				pause = min(max(pausePerScanTime*took, minScanPause), maxScanPause)
 			}
 			return d.proposeAll(ctx, due)
 		})
@@ -83,8 +101,12 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 }
 
 // needsEarlyScan reports whether a draining node's next move may have become possible since the last scan.
-func needsEarlyScan(scanned, present state.View) bool {
-	return scanned.Changed(state.TopicVolumes, state.TopicNodes) && memdb.Count(present.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes }) > 0
+func needsEarlyScan(scanned, current state.View) bool {
+	if !scanned.Changed(state.TopicVolumes, state.TopicNodes) {
+		return false
+	}
+	draining := memdb.Count(current.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes })
+	return draining > 0
 }
 
 // proposeAll proposes the commands in order, and stops if the cluster is unavailable. It ignores rejected commands,

@@ -53,14 +53,16 @@ func (f streamFormat) openSource(ctx context.Context) (original, error) {
 		if err != nil {
 			return original{}, err
 		}
-		return original{saved.Metrics, func(w io.Writer) error { return saved.Load(ctx, w) }}, nil
+		send := func(w io.Writer) error { return saved.Load(ctx, w) }
+		return original{metrics: saved.Metrics, send: send}, nil
 	}
 
 	node, err := f.cluster.Node(f.from)
 	if err != nil {
 		return original{}, err
 	}
-	return originals[f.subject.Kind](f.attempt, ctx, node)
+	openOriginal := originals[f.subject.Kind]
+	return openOriginal(f.attempt, ctx, node)
 }
 
 func (f streamFormat) delete(ctx context.Context, objects model.ObjectStore) (int64, error) {

@@ -83,13 +83,21 @@ func chooseDriver(t task, servers []string) string {
 
 // findIncoming returns a task for each volume that's being moved or restored.
 func findIncoming(view state.View) (tasks []task) {
-	for v := range view.IncomingVolumes() {
-		a := v.Incoming
-		t := task{taskKey{kindMove, a.File}, v.Subject(), nil, view.Backup(a.Backup), v.Node, a.Node, a.DataMiB, a.Since}
+	for volume := range view.IncomingVolumes() {
+		move := volume.Incoming
+		t := task{
+			taskKey: taskKey{kindMove, move.File},
+			subject: volume.Subject(),
+			read:    view.Backup(move.Backup),
+			from:    volume.Node,
+			to:      move.Node,
+			dataMiB: move.DataMiB,
+			since:   move.Since,
+		}
 		if t.read != nil {
 			t.kind = kindRestore
 			t.from = t.read.Target
-		} else if a.Run != "" {
+		} else if move.Run != "" {
 			t.kind = kindAwaitedMove
 		}
 		tasks = append(tasks, t)
@@ -100,31 +108,79 @@ func findIncoming(view state.View) (tasks []task) {
 // findBackupTasks returns a task for each backup that can be written, deleted or checked now.
 func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	for b := range view.OpenBackups() {
-		s := state.FindSource(view, b.Subject, now)
-		read := view.Backup(b.From)
-		switch t := (task{taskKey{kindBackup, b.ID}, b.Subject, b, read, "", b.Target, 0, b.CreatedAt}); {
-		case s == nil:
-		case read != nil:
-			t.from = read.Target
-			t.dataMiB = max(s.SizeMiB, read.DataMiB)
-			tasks = append(tasks, t)
-		case b.ReadsDisk() || b.From == "" && (s.IsReadable() || state.IsBrieflyAway(view.Node(s.Node), now)):
-			t.from = s.Node
-			t.dataMiB = s.SizeMiB
+		if t, ok := writeTask(view, b, now); ok {
 			tasks = append(tasks, t)
 		}
 	}
 
 	for _, b := range view.BackupsToDelete() {
-		tasks = append(tasks, task{taskKey{kindDeletion, b.ID}, b.Subject, b, nil, b.Target, b.Target, max(b.SizeMiB, b.StoredMiB), b.CreatedAt})
+		tasks = append(tasks, storeTask(kindDeletion, b))
 	}
 
 	for _, b := range view.BackupsToCheck(now, checkWindow) {
-		tasks = append(tasks, task{taskKey{kindCheck, b.ID}, b.Subject, b, b, b.Target, b.Target, max(b.SizeMiB, b.StoredMiB), b.CreatedAt})
+		t := storeTask(kindCheck, b)
+		t.read = b
+		tasks = append(tasks, t)
 	}
 
-	return slices.DeleteFunc(tasks, func(t task) bool { // these wait for their target
-		node := view.Node(t.to)
-		return node != nil && !node.Reachable && (t.kind != kindBackup || !t.backup.ReadsDisk() && !state.IsBrieflyAway(node, now))
-	})
+	return slices.DeleteFunc(tasks, func(t task) bool { return waitsForTarget(view, t, now) })
+}
+
+// writeTask returns the task that writes an open backup. It returns false if there's nothing to read from right now.
+func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
+	src := state.FindSource(view, b.Subject, now)
+	read := view.Backup(b.From)
+	if src == nil {
+		return task{}, false
+	}
+
+	t := task{
+		taskKey: taskKey{kindBackup, b.ID},
+		subject: b.Subject,
+		backup:  b,
+		read:    read,
+		from:    src.Node,
+		to:      b.Target,
+		dataMiB: src.SizeMiB,
+		since:   b.CreatedAt,
+	}
+
+	switch {
+	case read != nil: // copy an existing backup
+		t.from = read.Target
+		t.dataMiB = max(src.SizeMiB, read.DataMiB)
+		return t, true
+	case b.ReadsDisk():
+		return t, true
+	case b.From != "": // the backup to copy is gone
+		return task{}, false
+	}
+	return t, src.IsReadable() || state.IsBrieflyAway(view.Node(src.Node), now)
+}
+
+// storeTask returns a task that involves only the store that holds b.
+func storeTask(k kind, b *model.Backup) task {
+	return task{
+		taskKey: taskKey{k, b.ID},
+		subject: b.Subject,
+		backup:  b,
+		from:    b.Target,
+		to:      b.Target,
+		dataMiB: max(b.SizeMiB, b.StoredMiB),
+		since:   b.CreatedAt,
+	}
+}
+
+// waitsForTarget reports whether a backup task should be put off because its backup node is unreachable.
+func waitsForTarget(view state.View, t task, now time.Time) bool {
+	node := view.Node(t.to)
+	if node == nil || node.Reachable {
+		return false
+	}
+	if t.kind != kindBackup {
+		return true
+	}
+
+	// A write goes ahead anyway if it reads a volume, or if the node has only just disconnected.
+	return !t.backup.ReadsDisk() && !state.IsBrieflyAway(node, now)
 }
