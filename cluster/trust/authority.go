@@ -25,11 +25,12 @@ import (
 	"berth/model"
 )
 
-// Validity of certificates.
+// Certificate validity periods.
 const (
 	authorityYears = 20
 	nodeValidity   = 24 * time.Hour
-	backdating     = time.Hour // a certificate is valid from this time before its creation, because the clocks of hosts differ
+	// backdating is how long before its creation a certificate becomes valid, to allow for clock skew between nodes.
+	backdating = time.Hour
 )
 
 const (
@@ -37,34 +38,37 @@ const (
 	keyBlock         = "PRIVATE KEY" // PKCS #8
 )
 
-// Authority issues the certificates of a cluster's nodes. Every server has the key of the
-// authority, and no worker does. An Authority is immutable.
+// Authority is the CA that issues certificates to a cluster's nodes. Every server has its key, and no worker does. An
+// Authority is immutable.
 type Authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
-	raftGroup   model.RaftGroup // in issued certificates, see WithRaftGroup
+	raftGroup   model.RaftGroup // set by WithRaftGroup, and included in every certificate issued
 }
 
-// NewAuthority creates the authority of a new cluster. Its certificate is limited to node ids,
-// so the key can't be used for certificates of web servers.
+// NewAuthority creates the CA for a new cluster. Its name constraints allow only node IDs, so its key can't be used to
+// issue certificates for web servers.
 func NewAuthority(now time.Time) (*Authority, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err
 	}
 
-	_, everyIPv4, _ := net.ParseCIDR("0.0.0.0/0") // constants
+	// Parsing these constants can't fail.
+	_, everyIPv4, _ := net.ParseCIDR("0.0.0.0/0")
 	_, everyIPv6, _ := net.ParseCIDR("::/0")
+
 	template := &x509.Certificate{
-		Subject:                     pkix.Name{CommonName: "berth-ca"},
-		NotBefore:                   time.Unix(0, 0), // the CA can't be replaced, so it must survive a clock that was ahead
+		Subject: pkix.Name{CommonName: "berth-ca"},
+		// The CA can't be replaced, so it must be valid even if the clock was ahead when it was created.
+		NotBefore:                   time.Unix(0, 0),
 		NotAfter:                    now.AddDate(authorityYears, 0, 0),
 		IsCA:                        true,
 		BasicConstraintsValid:       true,
 		MaxPathLenZero:              true,
 		KeyUsage:                    x509.KeyUsageCertSign,
 		ExtKeyUsage:                 []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		PermittedDNSDomainsCritical: true, // also makes the limits below critical
+		PermittedDNSDomainsCritical: true, // also marks the constraints below as critical
 		// A certificate names its node by a URI such as berth://worker/ID, so the "domain" is the role.
 		PermittedURIDomains: []string{Server, Worker},
 		ExcludedDNSDomains:  []string{""}, // all domains
@@ -83,7 +87,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	return &Authority{certificate: certificate, key: key}, nil
 }
 
-// ParseAuthority reads the output of PEM. Errors never contain the key.
+// ParseAuthority parses the output of Authority.PEM. Errors never contain the key.
 func ParseAuthority(text []byte) (*Authority, error) {
 	key, certificates, err := parsePEM(text)
 	switch {
@@ -97,19 +101,18 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	return &Authority{certificate: certificates[0], key: key}, nil
 }
 
-// PEM returns the certificate and the private key, for a file on servers.
+// PEM returns the CA's certificate and private key, in the form that servers store on disk.
 func (a *Authority) PEM() []byte {
 	return append(certificatePEM(a.certificate.Raw), keyPEM(a.key)...)
 }
 
-// Certificate returns the certificate of the authority, which is public.
+// Certificate returns the CA's certificate, which is public.
 func (a *Authority) Certificate() *x509.Certificate { return a.certificate }
 
-// Hash returns the fingerprint of the authority: the SHA-256 of its certificate in lower-case
-// hex.
+// Hash returns the CA's fingerprint: the SHA-256 of its certificate, in lowercase hex.
 func (a *Authority) Hash() string { return AuthorityHash(a.certificate) }
 
-// AuthorityHash returns the Hash of the authority with a certificate.
+// AuthorityHash is like Authority.Hash, but needs only the CA's certificate.
 func AuthorityHash(authority *x509.Certificate) string { return hash(authority.Raw) }
 
 func hash(b []byte) string {
@@ -117,8 +120,8 @@ func hash(b []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Issue returns a new certificate for a node's key, valid for 24 h, and the authority's
-// certificate, as PEM.
+// Issue signs a certificate for a node's key, valid for 24 hours. It returns that certificate followed by the CA's, in
+// PEM format.
 func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain []byte, err error) {
 	uri, err := peer.uri()
 	if err != nil {
@@ -166,12 +169,12 @@ func certificatePEM(der []byte) []byte {
 func keyPEM(key *ecdsa.PrivateKey) []byte {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		panic(err) // never happens with a key on P-256
+		panic(err) // can't happen with a P-256 key
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der})
 }
 
-// parsePEM reads certificates and at most one private key, in any order.
+// parsePEM parses any number of certificates and at most one private key, in any order.
 func parsePEM(text []byte) (key *ecdsa.PrivateKey, certificates []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
@@ -200,25 +203,27 @@ func parsePEM(text []byte) (key *ecdsa.PrivateKey, certificates []*x509.Certific
 	}
 }
 
-// raftGroupExtension is the id of the certificate extension with a Raft group: a random number under the OID arc 2.25,
-// which needs no registration.
+// raftGroupExtension identifies the certificate extension that holds the Raft group. It's a random number under the OID
+// arc 2.25, which needs no registration.
 var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 
-// WithRaftGroup returns the same authority for the nodes of a Raft group (the servers that share one log; berthd
-// recover begins a new group). The issued certificates contain the group. So two nodes compare their groups in the TLS
-// handshake, before any message, and a node can claim only a group that a server has signed for it.
+// WithRaftGroup returns a copy of the CA that includes a Raft group in the certificates it issues. A Raft group is the
+// set of servers that share one log, and `berthd recover` starts a new one.
+//
+// This lets two nodes compare their groups during the TLS handshake, before they exchange any messages. It also means
+// that a node can claim only a group that a server has signed for it.
 func (a *Authority) WithRaftGroup(group model.RaftGroup) *Authority {
 	return &Authority{a.certificate, a.key, group}
 }
 
-// HasRaftGroupOf reports whether a certificate has the same Raft group as the certificates that the authority issues.
+// HasRaftGroupOf reports whether a certificate belongs to the Raft group that this CA issues certificates for.
 func (a *Authority) HasRaftGroupOf(certificate *x509.Certificate) bool {
 	group, err := RaftGroupOf(certificate)
-	return err == nil && group.ID == a.raftGroup.ID // ids are random
+	return err == nil && group.ID == a.raftGroup.ID // IDs are random, so comparing them is enough
 }
 
-// RaftGroupOf returns the Raft group in a certificate of a node. The group is zero if the certificate was issued without
-// WithRaftGroup, as by a server that rejoins.
+// RaftGroupOf returns the Raft group in a node's certificate. It's the zero value if the certificate was issued without
+// WithRaftGroup, as happens when a server rejoins.
 func RaftGroupOf(certificate *x509.Certificate) (group model.RaftGroup, err error) {
 	i := slices.IndexFunc(certificate.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(raftGroupExtension) })
 	if i < 0 {

@@ -14,8 +14,7 @@ import (
 	"berth/internal/message"
 )
 
-// Identity is the private key of a node with its certificate. An Identity is immutable; a
-// renewed certificate needs a new Identity.
+// Identity is a node's private key and certificate. It's immutable, so renewing the certificate takes a new Identity.
 type Identity struct {
 	key       *ecdsa.PrivateKey
 	leaf      *x509.Certificate
@@ -23,7 +22,7 @@ type Identity struct {
 	peer      Peer
 }
 
-// NewKey creates the private key of a node.
+// NewKey generates a private key for a node.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -32,8 +31,8 @@ func NewKey() (*ecdsa.PrivateKey, error) {
 	return key, nil
 }
 
-// NewIdentity combines a key with the output of Authority.Issue. An expired certificate is
-// accepted, because a node needs it to ask for the next certificate.
+// NewIdentity combines a key with the output of Authority.Issue. It accepts an expired certificate, because the node
+// needs it to request a new one.
 func NewIdentity(key *ecdsa.PrivateKey, chain []byte) (*Identity, error) {
 	_, certificates, err := parsePEM(chain)
 	if err != nil {
@@ -64,27 +63,27 @@ func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Iden
 // Key returns the node's private key.
 func (i *Identity) Key() *ecdsa.PrivateKey { return i.key }
 
-// Peer returns the node's id and role.
+// Peer returns the node's ID and role.
 func (i *Identity) Peer() Peer { return i.peer }
 
 // Certificate returns the node's certificate.
 func (i *Identity) Certificate() *x509.Certificate { return i.leaf }
 
-// Authority returns the certificate of the cluster's authority.
+// Authority returns the certificate of the cluster's CA.
 func (i *Identity) Authority() *x509.Certificate { return i.authority }
 
 // NotAfter returns when the node's certificate expires.
 func (i *Identity) NotAfter() time.Time { return i.leaf.NotAfter }
 
-// IsDue reports whether the certificate should be renewed: after half of its validity, or if its validity
-// begins in the future, because the clock was ahead.
+// IsDue reports whether the certificate should be renewed. That's the case once half of its lifetime has passed, or if
+// it isn't valid yet because the clock was ahead when it was issued.
 func (i *Identity) IsDue(now time.Time) bool {
 	issued := i.leaf.NotBefore.Add(backdating)
 	return now.Before(i.leaf.NotBefore) || !now.Before(issued.Add(i.leaf.NotAfter.Sub(issued)/2))
 }
 
-// ReadKeyFile reads a file with private keys or another secret, and fails if other users have access to the file.
-// afterLeak is the advice in that error: what to do if somebody else has read the secret.
+// ReadKeyFile reads a file that contains a private key or another secret. It fails if other users can access the file.
+// afterLeak goes into that error's advice, and says what to do if someone else may have read the secret.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
 		return nil, message.Errorf("%s is accessible to other users (mode %04o)", path, info.Mode().Perm()).
@@ -93,8 +92,8 @@ func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// LoadIdentity reads the file from Save, or returns fs.ErrNotExist. Errors never contain the
-// key.
+// LoadIdentity reads a file written by Identity.Save. If there is none, the error wraps fs.ErrNotExist. Errors never
+// contain the key.
 func LoadIdentity(path string) (*Identity, error) {
 	text, err := ReadKeyFile(path, "reset the node key (berth admin node reset-key NODE)")
 	if err != nil {
@@ -114,8 +113,7 @@ func LoadIdentity(path string) (*Identity, error) {
 	return i, nil
 }
 
-// Save writes the identity to a file with mode 0600. After a power failure the file has either
-// its old content or all of the new content.
+// Save writes the identity to a file with mode 0600. The write is atomic, even across a power failure.
 func (i *Identity) Save(path string) error {
 	text := append(keyPEM(i.key), certificatePEM(i.leaf.Raw)...)
 	if err := durablefile.Write(path, append(text, certificatePEM(i.authority.Raw)...)); err != nil {

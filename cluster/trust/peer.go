@@ -13,20 +13,21 @@ import (
 	"berth/internal/words"
 )
 
-// The roles of nodes.
+// The roles that a node can have.
 const (
 	Server = "server"
 	Worker = "worker"
 )
 
-// Peer is the id and the role of a node in a certificate.
+// Peer is the node ID and role named in a certificate.
 type Peer struct{ Node, Role string }
 
 func (p Peer) String() string { return p.Role + " " + p.Node }
 
-// nodeID matches ids that need no escaping in a URI.
+// nodeID matches IDs that need no escaping in a URI.
 var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
+// uri returns the URI that identifies the peer in its certificate, such as berth://worker/ID.
 func (p Peer) uri() (*url.URL, error) {
 	if p.Role != Server && p.Role != Worker || !nodeID.MatchString(p.Node) {
 		return nil, fmt.Errorf("invalid certificate role %q or node ID %q", p.Role, p.Node)
@@ -34,7 +35,7 @@ func (p Peer) uri() (*url.URL, error) {
 	return &url.URL{Scheme: "berth", Host: p.Role, Path: "/" + p.Node}, nil
 }
 
-// peerOf reads the peer from the only URI in a node's certificate.
+// peerOf returns the peer named in a node's certificate, which must contain exactly one URI.
 func peerOf(certificate *x509.Certificate) (Peer, error) {
 	if len(certificate.URIs) == 1 && len(certificate.URIs[0].Path) > 1 {
 		found := certificate.URIs[0]
@@ -46,26 +47,27 @@ func peerOf(certificate *x509.Certificate) (Peer, error) {
 	return Peer{}, fmt.Errorf("%w: no node identity found", ErrUnknownAuthority)
 }
 
-// Errors of VerifyCertificate.
+// Errors returned by VerifyCertificate.
 var (
-	// ErrUnknownAuthority says that another authority has issued the certificate.
+	// ErrUnknownAuthority means that the certificate was issued by a different CA.
 	ErrUnknownAuthority = errors.New("certificate isn't signed by this cluster's CA")
-	// ErrExpired says that the certificate was valid and has expired.
+	// ErrExpired means that the certificate is genuine but has expired.
 	ErrExpired = errors.New("certificate expired")
-	// ErrNotYetValid says that the validity begins in the future, so the clock of this node or
-	// of the issuer is wrong.
+	// ErrNotYetValid means that the certificate's validity starts in the future, so either this node's clock or the
+	// issuer's is wrong.
 	ErrNotYetValid = errors.New("certificate isn't valid yet")
 )
 
-// NeedsRenewal reports whether the only problem of a certificate is its dates. A node with such a certificate may ask for
-// the next one, so that neither downtime nor an issuer's wrong clock locks it out.
+// NeedsRenewal reports whether err means that a certificate is valid except for its dates. A node with such a
+// certificate may still request a new one, so that neither downtime nor a wrong clock on the issuer locks it out.
 func NeedsRenewal(err error) bool {
 	return errors.Is(err, ErrExpired) || errors.Is(err, ErrNotYetValid)
 }
 
-// VerifyCertificate returns the node that a certificate of the authority names. If the error is one of NeedsRenewal,
-// it returns the Peer too. It doesn't check whether the node is still a member.
+// VerifyCertificate checks that a certificate was issued by the CA, and returns the node that it names. It also returns
+// the node along with an error for which NeedsRenewal is true. It doesn't check that the node is still in the cluster.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
+	// If the dates are wrong, verify at a time when they're right, to find out whether that's the only problem.
 	at := now
 	problem := error(nil)
 	if now.Before(certificate.NotBefore) {
@@ -92,8 +94,8 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 	return p, err
 }
 
-// KeyHash returns the SHA-256 of a public key in PKIX form, in lower-case hex; empty if key
-// isn't a public key.
+// KeyHash returns the SHA-256 of a public key's PKIX encoding, in lowercase hex. It returns "" if key isn't a public
+// key.
 func KeyHash(key crypto.PublicKey) string {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {

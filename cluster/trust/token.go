@@ -11,19 +11,18 @@ import (
 	"berth/internal/message"
 )
 
-// Token is a join token. It also names the authority of the cluster: the joining host checks
-// the server's authority before it sends the secret. Formatting a Token never shows the secret;
-// only Text does.
+// Token is a join token. It includes the fingerprint of the cluster's CA, so that a joining node can verify the server
+// before sending it the secret. Formatting a Token never reveals the secret. Only Text does.
 type Token struct {
-	Role      string // of the host after joining
+	Role      string // the role that the node will have
 	ID        string
-	Secret    string // 128 bits
-	Authority string // Authority.Hash
+	Secret    string // at least 128 random bits
+	Authority string // the CA's fingerprint, from Authority.Hash
 }
 
-// NewToken creates a token for a role and the Hash of an authority.
+// NewToken creates a token for joining with the given role. authority is the result of Authority.Hash.
 func NewToken(role, authority string) Token {
-	// rand.Text has 130 random bits in 26 letters and digits.
+	// rand.Text returns 26 letters and digits, which hold 130 random bits.
 	return Token{
 		Role:      role,
 		ID:        strings.ToLower(rand.Text()[:10]),
@@ -32,8 +31,8 @@ func NewToken(role, authority string) Token {
 	}
 }
 
-// Text returns the token in the form for operators: letters, digits and hyphens, with a
-// checksum at the end.
+// Text returns the full token, including the secret, as it's shown to operators. It consists of letters, digits and
+// hyphens, and ends with a checksum.
 func (t Token) Text() string {
 	text := strings.Join([]string{"berth", t.Role, t.ID, t.Secret, t.Authority}, "-")
 	return text + "-" + checksum(text)
@@ -43,7 +42,7 @@ func checksum(text string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEE
 
 func (t Token) String() string { return "berth-" + t.Role + "-" + t.ID + "-[redacted]" }
 
-// Format hides the secret for every verb of fmt.
+// Format hides the secret, whichever fmt verb is used.
 func (t Token) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, t.String()) }
 
 // MarshalText hides the secret from encoders (JSON, slog).
@@ -52,20 +51,20 @@ func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 // SecretHash returns the hash of the secret. The cluster stores only the hash.
 func (t Token) SecretHash() string { return hash([]byte(t.Secret)) }
 
-// Patterns for the text of a token.
+// These match a token's prefix, a token up to the end of its secret, and a complete token.
 var (
 	tokenPrefix  = regexp.MustCompile(`^berth-(` + Server + `|` + Worker + `)-`)
 	tokenSecret  = regexp.MustCompile(`berth-[a-z]+-([a-z2-7]{10})-[a-z2-7]{26}`)
 	tokenPattern = regexp.MustCompile(`^berth-([a-z]+)-([a-z2-7]{10})-([a-z2-7]{26})-([0-9a-f]{64})-([0-9a-f]{8})$`)
 )
 
-// tokenLength is the length of a token's text, the same for both roles.
+// tokenLength is the length of a complete token, which is the same for both roles.
 const tokenLength = len("berth-server-") + 10 + len("-") + 26 + len("-") + 64 + len("-") + 8
 
 const copyHint = "Copy the full token printed by `berth admin cluster token create`"
 
-// TokenID returns the id of the join token in a text that has the secret of the token; "" for any other text, also
-// for the name of a host such as berth-server-1.
+// TokenID returns the ID of a join token that appears in text along with its secret. It returns "" for anything else,
+// including a host name that looks similar, such as berth-server-1.
 func TokenID(text string) string {
 	if parts := tokenSecret.FindStringSubmatch(strings.ToLower(text)); parts != nil {
 		return parts[1]
@@ -73,8 +72,8 @@ func TokenID(text string) string {
 	return ""
 }
 
-// ParseToken reads the text of a token. It ignores white space, because a terminal may have
-// wrapped the line. Errors never contain the text.
+// ParseToken parses the output of Token.Text. It ignores whitespace, because a terminal may have wrapped the line.
+// Errors never quote the text.
 func ParseToken(text string) (Token, error) {
 	text = strings.ToLower(strings.Join(strings.Fields(text), ""))
 	parts := tokenPattern.FindStringSubmatch(text)
