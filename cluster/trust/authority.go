@@ -90,9 +90,11 @@ func NewAuthority(now time.Time) (*Authority, error) {
 // ParseAuthority parses the output of Authority.PEM. Errors never contain the key.
 func ParseAuthority(text []byte) (*Authority, error) {
 	key, certificates, err := parsePEM(text)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("read cluster CA: %w", err)
+	}
+
+	switch {
 	case key == nil || len(certificates) != 1:
 		return nil, errors.New("read cluster CA: expected one certificate and its key")
 	case !certificates[0].IsCA || !key.PublicKey.Equal(certificates[0].PublicKey):
@@ -127,7 +129,8 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 	if err != nil {
 		return nil, err
 	}
-	if public, ok := key.(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
+	public, ok := key.(*ecdsa.PublicKey)
+	if !ok || public.Curve != elliptic.P256() {
 		return nil, fmt.Errorf("issue certificate for %s: key must be ECDSA P-256 (got %T)", peer, key)
 	}
 	if now.Before(a.certificate.NotBefore) || now.After(a.certificate.NotAfter) {
@@ -139,6 +142,11 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		end = a.certificate.NotAfter
 	}
 
+	group, err := asn1.Marshal(a.raftGroup)
+	if err != nil {
+		return nil, fmt.Errorf("encode Raft group: %w", err)
+	}
+
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: peer.Node},
 		NotBefore:             now.Add(-backdating),
@@ -147,14 +155,8 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:                  []*url.URL{uri},
+		ExtraExtensions:       []pkix.Extension{{Id: raftGroupExtension, Value: group}},
 	}
-
-	group, err := asn1.Marshal(a.raftGroup)
-	if err != nil {
-		return nil, fmt.Errorf("encode Raft group: %w", err)
-	}
-
-	template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: group}}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate for %s: %w", peer, err)
@@ -213,7 +215,7 @@ var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 // This lets two nodes compare their groups during the TLS handshake, before they exchange any messages. It also means
 // that a node can claim only a group that a server has signed for it.
 func (a *Authority) WithRaftGroup(group model.RaftGroup) *Authority {
-	return &Authority{a.certificate, a.key, group}
+	return &Authority{certificate: a.certificate, key: a.key, raftGroup: group}
 }
 
 // HasRaftGroupOf reports whether a certificate belongs to the Raft group that this CA issues certificates for.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"berth/internal/durablefile"
@@ -57,7 +58,7 @@ func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Iden
 	if err != nil {
 		return nil, fmt.Errorf("verify node certificate: %w", err)
 	}
-	return &Identity{key, leaf, authority, peer}, nil
+	return &Identity{key: key, leaf: leaf, authority: authority, peer: peer}, nil
 }
 
 // Key returns the node's private key.
@@ -78,14 +79,24 @@ func (i *Identity) NotAfter() time.Time { return i.leaf.NotAfter }
 // IsDue reports whether the certificate should be renewed. That's the case once half of its lifetime has passed, or if
 // it isn't valid yet because the clock was ahead when it was issued.
 func (i *Identity) IsDue(now time.Time) bool {
+	if now.Before(i.leaf.NotBefore) {
+		return true
+	}
+
 	issued := i.leaf.NotBefore.Add(backdating)
-	return now.Before(i.leaf.NotBefore) || !now.Before(issued.Add(i.leaf.NotAfter.Sub(issued)/2))
+	lifetime := i.leaf.NotAfter.Sub(issued)
+	renewAt := issued.Add(lifetime / 2)
+	return !now.Before(renewAt)
 }
 
 // ReadKeyFile reads a file that contains a private key or another secret. It fails if other users can access the file.
 // afterLeak goes into that error's advice, and says what to do if someone else may have read the secret.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
-	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
+	const groupOrOthers = 0o077
+
+	// If Stat fails, leave it to ReadFile to report the problem.
+	info, err := os.Stat(path)
+	if err == nil && info.Mode().Perm()&groupOrOthers != 0 {
 		return nil, message.Errorf("%s is accessible to other users (mode %04o)", path, info.Mode().Perm()).
 			Advise("Run chmod 600 on it. If someone may have read it, also %s", afterLeak)
 	}
@@ -115,8 +126,8 @@ func LoadIdentity(path string) (*Identity, error) {
 
 // Save writes the identity to a file with mode 0600. The write is atomic, even across a power failure.
 func (i *Identity) Save(path string) error {
-	text := append(keyPEM(i.key), certificatePEM(i.leaf.Raw)...)
-	if err := durablefile.Write(path, append(text, certificatePEM(i.authority.Raw)...)); err != nil {
+	text := slices.Concat(keyPEM(i.key), certificatePEM(i.leaf.Raw), certificatePEM(i.authority.Raw))
+	if err := durablefile.Write(path, text); err != nil {
 		return fmt.Errorf("write node identity: %w", err)
 	}
 	return nil

@@ -29,7 +29,8 @@ var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
 // uri returns the URI that identifies the peer in its certificate, such as berth://worker/ID.
 func (p Peer) uri() (*url.URL, error) {
-	if p.Role != Server && p.Role != Worker || !nodeID.MatchString(p.Node) {
+	knownRole := p.Role == Server || p.Role == Worker
+	if !knownRole || !nodeID.MatchString(p.Node) {
 		return nil, fmt.Errorf("invalid certificate role %q or node ID %q", p.Role, p.Node)
 	}
 	return &url.URL{Scheme: "berth", Host: p.Role, Path: "/" + p.Node}, nil
@@ -69,29 +70,36 @@ func NeedsRenewal(err error) bool {
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
 	// If the dates are wrong, verify at a time when they're right, to find out whether that's the only problem.
 	at := now
-	problem := error(nil)
+	var dateErr error
 	if now.Before(certificate.NotBefore) {
 		at = certificate.NotAfter
-		problem = ErrNotYetValid
+		dateErr = ErrNotYetValid
 	} else if now.After(certificate.NotAfter) {
 		at = certificate.NotAfter
-		problem = ErrExpired
+		dateErr = ErrExpired
 	}
 
 	roots := x509.NewCertPool()
 	roots.AddCert(authority)
-	if _, err := certificate.Verify(x509.VerifyOptions{
-		Roots: roots, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	}); err != nil {
+	options := x509.VerifyOptions{
+		Roots:       roots,
+		CurrentTime: at,
+		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
+	if _, err := certificate.Verify(options); err != nil {
 		return Peer{}, fmt.Errorf("%w: %w", ErrUnknownAuthority, err)
 	}
 
-	p, err := peerOf(certificate)
-	if err == nil && problem != nil {
-		err = message.Errorf("%w (%s, valid from %s to %s, but the clock reads %s)", problem, p,
-			words.Time(certificate.NotBefore), words.Time(certificate.NotAfter), words.Time(now)).Advise("Check the clocks on both nodes")
+	peer, err := peerOf(certificate)
+	if err != nil {
+		return Peer{}, err
 	}
-	return p, err
+	if dateErr != nil {
+		return peer, message.Errorf("%w (%s, valid from %s to %s, but the clock reads %s)",
+			dateErr, peer, words.Time(certificate.NotBefore), words.Time(certificate.NotAfter), words.Time(now)).
+			Advise("Check the clocks on both nodes")
+	}
+	return peer, nil
 }
 
 // KeyHash returns the SHA-256 of a public key's PKIX encoding, in lowercase hex. It returns "" if key isn't a public

@@ -75,16 +75,27 @@ func TokenID(text string) string {
 // ParseToken parses the output of Token.Text. It ignores whitespace, because a terminal may have wrapped the line.
 // Errors never quote the text.
 func ParseToken(text string) (Token, error) {
-	text = strings.ToLower(strings.Join(strings.Fields(text), ""))
-	parts := tokenPattern.FindStringSubmatch(text)
-	switch {
-	case text == "":
+	text = strings.Join(strings.Fields(text), "")
+	text = strings.ToLower(text)
+	if text == "" {
 		return Token{}, message.Errorf("join token is empty").Advise(copyHint)
-	case !tokenPrefix.MatchString(text):
-		return Token{}, message.Errorf("not a join token: must start with berth-%s- or berth-%s-", Server, Worker).Advise(copyHint)
-	case parts == nil && len(text) < tokenLength:
+	}
+	if !tokenPrefix.MatchString(text) {
+		return Token{}, message.Errorf("not a join token: must start with berth-%s- or berth-%s-", Server, Worker).
+			Advise(copyHint)
+	}
+
+	parts := tokenPattern.FindStringSubmatch(text)
+	if parts == nil && len(text) < tokenLength {
 		return Token{}, message.Errorf("join token is truncated").Advise(copyHint)
-	case parts == nil || checksum(strings.TrimSuffix(text, "-"+parts[5])) != parts[5]:
+	}
+	if parts == nil {
+		return Token{}, message.Errorf("join token has a typo").Advise(copyHint)
+	}
+
+	sum := parts[5]
+	body := strings.TrimSuffix(text, "-"+sum)
+	if checksum(body) != sum {
 		return Token{}, message.Errorf("join token has a typo").Advise(copyHint)
 	}
 	return Token{Role: parts[1], ID: parts[2], Secret: parts[3], Authority: parts[4]}, nil
