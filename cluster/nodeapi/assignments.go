@@ -85,7 +85,7 @@ func (s *Server) buildView(
 	runs := sentRuns{}
 	for run := range view.NodeRuns(s.node) {
 		// Skip runs that haven't changed since they were last sent.
-		keys := ownersKeys(view, run)
+		keys := ownerKeys(view, run)
 		sentKeys, sent := s.runs[run.ID]
 		sameKeys := sent && sentKeys == keys
 		if !complete && sameKeys && lastChange(view, run) <= s.sent.At.Index {
@@ -168,8 +168,8 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	return nil
 }
 
-// ownersKeys returns the SSH keys of the user who owns the run's instance, or nil if there are none.
-func ownersKeys(view state.View, run *model.Run) *model.AuthorizedKeys {
+// ownerKeys returns the SSH keys of the user who owns the run's instance, or nil if there are none.
+func ownerKeys(view state.View, run *model.Run) *model.AuthorizedKeys {
 	if inst := view.Instance(run.Instance); inst != nil {
 		return view.AuthorizedKeys(inst.Workspace, inst.Owner)
 	}

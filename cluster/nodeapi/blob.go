@@ -21,9 +21,9 @@ const maxBlobWait = 10 * time.Second
 
 // blobSource is another node that may be able to send a blob.
 type blobSource struct {
-	node         string
-	getting      bool // the node is still fetching the image, and may have the blob soon
-	isLastResort bool // there is no other source, so reads wait out a connection outage
+	node       string
+	fetching   bool // the node is still fetching the image, and may have the blob soon
+	lastResort bool // there is no other source, so reads wait out a connection outage
 }
 
 // neededImage is an image that a node is allowed to copy from other nodes.
@@ -68,7 +68,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	backedUp := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
 	if len(sources) > 0 && !needsRegistry && backedUp == nil {
-		sources[len(sources)-1].isLastResort = true
+		sources[len(sources)-1].lastResort = true
 	}
 
 	blob := oci.Blob{Image: image.spec.ImageDigest, Digest: request.Digest}
@@ -162,7 +162,7 @@ func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest
 func (b blobSource) read(
 	ctx context.Context, agent model.NodeService, blob oci.Blob, offset int64,
 ) (oci.BlobPart, error) {
-	if !b.isLastResort {
+	if !b.lastResort {
 		var cancel context.CancelFunc
 		ctx, cancel = link.FailFast(ctx, agent)
 		defer cancel()
@@ -197,7 +197,7 @@ func (s *Server) readFrom(
 		}
 
 		// CodeUnavailable means that the node is busy sending other parts.
-		if err == nil || source.getting || model.CodeOf(err) == model.CodeUnavailable {
+		if err == nil || source.fetching || model.CodeOf(err) == model.CodeUnavailable {
 			mayComeLater = true
 		}
 	}
@@ -246,7 +246,7 @@ func (s *Server) blobSources(view state.View, image *neededImage) (sources []blo
 
 	for _, n := range s.selectSources(image.before) {
 		if !slices.Contains(sources, blobSource{node: n.ID}) {
-			sources = append(sources, blobSource{node: n.ID, getting: true})
+			sources = append(sources, blobSource{node: n.ID, fetching: true})
 		}
 	}
 	return sources

@@ -243,7 +243,7 @@ func TestReadBlobOfMembers(t *testing.T) {
 	}
 
 	// The node of alice's run is still getting the image that alice has imported.
-	for owner, want := range map[string][]blobSource{"alice": {{node: testNode, getting: true}}, "bob": nil} {
+	for owner, want := range map[string][]blobSource{"alice": {{node: testNode, fetching: true}}, "bob": nil} {
 		c.propose(&state.SetMember{Workspace: "ws-default", User: owner, Role: model.RoleMember, New: true}, admin)
 		other := createInstance("inst-"+owner, nil)
 		other.Spec.ImageDigest, other.Resources.GPUCount = cmd.Spec.ImageDigest, 0

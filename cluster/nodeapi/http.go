@@ -79,13 +79,13 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 		mux.Handle(path, http.MaxBytesHandler(handler, maxBytes))
 	}
 	quota := h.Reports.quotaOf(s.node)
-	handle(pathAssignments, MaxQuestionBytes, limitOpen(quota.assignments, assignments))
+	handle(pathAssignments, MaxQuestionBytes, limitConcurrent(quota.assignments, assignments))
 	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, report))
 	handle(pathGoAhead, MaxQuestionBytes, goAhead)
-	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, upload))
-	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, inputs))
-	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, blob))
-	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, heartbeat))
+	handle(pathUpload, MaxQuestionBytes, limitConcurrent(quota.uploads, upload))
+	handle(pathInputs, MaxQuestionBytes, limitConcurrent(quota.inputs, inputs))
+	handle(pathBlob, MaxQuestionBytes, limitConcurrent(quota.blobs, blob))
+	handle(pathHeartbeat, maxHeartbeatBytes, limitConcurrent(quota.heartbeats, heartbeat))
 }
 
 // handleWhile is like link.Handle, but calls f with a context from current, which is Handler.WhileCurrent.

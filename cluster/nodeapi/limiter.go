@@ -35,7 +35,7 @@ type RequestLimiter struct {
 // nodeQuota tracks one node's use of its limits.
 type nodeQuota struct {
 	// These are semaphores, with one element for each request in progress.
-	reports, beats, assignments, uploads, inputs, blobs chan struct{}
+	reports, heartbeats, assignments, uploads, inputs, blobs chan struct{}
 
 	reportBytes *rate.Limiter
 }
@@ -51,7 +51,7 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	if l.nodes[node] == nil {
 		l.nodes[node] = &nodeQuota{
 			reports:     make(chan struct{}, 1),
-			beats:       make(chan struct{}, maxHeartbeats),
+			heartbeats:  make(chan struct{}, maxHeartbeats),
 			assignments: make(chan struct{}, maxAssignments),
 			uploads:     make(chan struct{}, maxUploadReads),
 			inputs:      make(chan struct{}, maxInputReads),
@@ -66,7 +66,7 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 // The body isn't read until the delay is over.
 func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	quota := l.quotaOf(node)
-	return limitOpen(quota.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return limitConcurrent(quota.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bytes := r.ContentLength
 		if bytes < 0 { // the length is unknown
 			bytes = maxReportBytes
@@ -83,9 +83,9 @@ func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	}))
 }
 
-// limitOpen handles at most cap(slots) requests at a time, so that a node that doesn't read its responses can't exhaust
+// limitConcurrent handles at most cap(slots) requests at a time, so that a node that doesn't read its responses can't exhaust
 // the server's memory.
-func limitOpen(slots chan struct{}, next http.Handler) http.Handler {
+func limitConcurrent(slots chan struct{}, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case slots <- struct{}{}:

@@ -17,7 +17,7 @@ func (s *Server) Report(ctx context.Context, r model.Report) error {
 	}
 	if err := r.Validate(); err != nil {
 		s.log.Warn("rejected node report", "node", s.node, "error", err)
-		return errors.Join(err, s.showRefusal(ctx, err))
+		return errors.Join(err, s.markNotReady(ctx, err))
 	}
 	return s.propose(ctx, r)
 }
@@ -29,8 +29,8 @@ func (s *Server) propose(ctx context.Context, r model.Report) error {
 
 const reasonReportRefused = "report_refused"
 
-// showRefusal marks the node as not ready, so that operators can see why its reports aren't getting through.
-func (s *Server) showRefusal(ctx context.Context, why error) error {
+// markNotReady marks the node as not ready, so that operators can see why its reports aren't getting through.
+func (s *Server) markNotReady(ctx context.Context, why error) error {
 	n := s.cluster.View().Node(s.node)
 	if n == nil || n.Reason == reasonReportRefused {
 		return nil

@@ -32,7 +32,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		GangWait:    run.GangWait,
 	}
 
-	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
+	if keys := ownerKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
 			key := &keys.Keys[i]
 			a.AuthorizedKeys = append(a.AuthorizedKeys, key.AuthorizedLine(key.PublicKey))
@@ -66,7 +66,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	a.Name = inst.Name
 	a.Owner = inst.Owner
 	a.Cache = view.CacheID(inst, run)
-	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
+	restrictSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
@@ -156,10 +156,10 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	return gang
 }
 
-// confineSSHKeys moves restricted public keys (those with an expiry or allowed client addresses) from a run's
+// restrictSSHKeys moves restricted public keys (those with an expiry or allowed client addresses) from a run's
 // environment to its authorized_keys file. That file can express the restrictions, and can change while the container
 // is running.
-func confineSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Restrictions) {
+func restrictSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Restrictions) {
 	if restrictions.IsEmpty() {
 		return
 	}
