@@ -72,7 +72,7 @@ func nextMessage(
 	if t.PendingTest != 0 {
 		record.Test = t.PendingTest
 		text := "Notifications for " + t.User + " will be sent here."
-		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", text), record
+		return targetMessage(view, t, now, "test", t.PendingTest, "test notification", text), record
 	}
 
 	// Take as many notifications as fit in one message, skipping those that the target may no longer receive.
@@ -126,13 +126,13 @@ func droppedMessage(
 	text := fmt.Sprintf("The queue for this target exceeded %d notifications, so those from before %s were dropped. Newer ones will follow.",
 		model.MaxQueuedNotifications, words.Time(oldest.Event.At))
 
-	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, title, text)
+	m := targetMessage(view, t, now, "dropped", oldest.Place.Index, title, text)
 	m.ID += fmt.Sprintf("_%d", oldest.Place.Number)
 	return m
 }
 
-// ownMessage returns a message about the target itself, rather than about an event. index makes its ID unique.
-func ownMessage(
+// targetMessage returns a message about the target itself, rather than about an event. index makes its ID unique.
+func targetMessage(
 	view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string,
 ) send.Message {
 	m := messageOf(view, &model.Event{

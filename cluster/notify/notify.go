@@ -97,8 +97,8 @@ func (n *Notifier) limiterOf(t *model.NotificationTarget) *rate.Limiter {
 
 // Run delivers notifications until ctx is done. Each target has its own goroutine, so a slow one can't delay others.
 func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
-	var workers sync.WaitGroup
-	defer workers.Wait()
+	var couriers sync.WaitGroup
+	defer couriers.Wait()
 
 	stops := map[string]context.CancelFunc{} // keyed by target ID
 	for {
@@ -114,10 +114,10 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 			if stops[t.ID] != nil {
 				continue
 			}
-			workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
+			courierCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
 			stops[t.ID] = stop
-			w := &worker{Notifier: n, cluster: cluster, target: t.ID}
-			workers.Go(func() { w.run(workerCtx) })
+			c := &courier{Notifier: n, cluster: cluster, target: t.ID}
+			couriers.Go(func() { c.run(courierCtx) })
 		}
 
 		if err := view.Wait(ctx, state.TopicTargets); err != nil {
@@ -133,8 +133,8 @@ const (
 	maxRetryDelay = 15 * time.Minute
 )
 
-// worker delivers one target's notifications in order.
-type worker struct {
+// courier delivers one target's notifications in order.
+type courier struct {
 	*Notifier
 	cluster Cluster
 	target  string
@@ -142,21 +142,21 @@ type worker struct {
 	failingSince time.Time // zero if the last attempt succeeded
 	failedAt     time.Time
 
-	// hasReportedDrops is set if the last message delivered only reported how many notifications were dropped. The next
+	// reportedDrops is set if the last message delivered only reported how many notifications were dropped. The next
 	// one must then come from the queue, so that a queue that keeps overflowing still makes progress.
-	hasReportedDrops bool
+	reportedDrops bool
 }
 
-func (w *worker) run(ctx context.Context) {
+func (c *courier) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		view := w.cluster.View()
-		t := view.Target(w.target)
+		view := c.cluster.View()
+		t := view.Target(c.target)
 		if t == nil || (t.Queued == 0 && t.PendingTest == 0) {
 			_ = view.Wait(ctx, state.TopicTargets) // the loop condition checks ctx
 			continue
 		}
 
-		if delay := w.delay(t); delay > 0 {
+		if delay := c.delay(t); delay > 0 {
 			// Wake up early if a target changes, because a test message shortens the delay.
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
 			_ = view.Wait(waitCtx, state.TopicTargets) // timing out is expected
@@ -164,30 +164,30 @@ func (w *worker) run(ctx context.Context) {
 			continue
 		}
 
-		if w.isLimited(t) {
-			allowed := w.limiterOf(t).Allow()
+		if c.isLimited(t) {
+			allowed := c.limiterOf(t).Allow()
 			if !allowed {
 				continue // another of the user's targets took the token first
 			}
 		}
-		w.deliver(ctx, view, t)
+		c.deliver(ctx, view, t)
 	}
 }
 
 // delay returns the time until the next attempt.
-func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
-	if !w.failingSince.IsZero() {
+func (c *courier) delay(t *model.NotificationTarget) (delay time.Duration) {
+	if !c.failingSince.IsZero() {
 		pause := minRetryDelay
 		if t.PendingTest == 0 {
-			failingFor := w.failedAt.Sub(w.failingSince)
+			failingFor := c.failedAt.Sub(c.failingSince)
 			pause = min(max(failingFor/4, minRetryDelay), maxRetryDelay)
 		}
-		delay = time.Until(w.failedAt.Add(pause))
+		delay = time.Until(c.failedAt.Add(pause))
 	}
 
 	// Also wait until the rate limiter has a whole token.
-	missing := 1 - w.limiterOf(t).Tokens()
-	if w.isLimited(t) && missing > 0 {
+	missing := 1 - c.limiterOf(t).Tokens()
+	if c.isLimited(t) && missing > 0 {
 		refill := time.Duration(missing * float64(messageInterval))
 		delay = max(delay, refill+time.Millisecond)
 	}
@@ -197,65 +197,65 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 // isLimited reports whether the next attempt counts against the rate limit. Test messages always do. Webhooks don't,
 // because each event needs its own request. Nor do retries, so that a failing target can't use up the limit that it
 // shares with other targets.
-func (w *worker) isLimited(t *model.NotificationTarget) bool {
+func (c *courier) isLimited(t *model.NotificationTarget) bool {
 	if t.PendingTest != 0 {
 		return true
 	}
-	return t.Service != send.Webhook && w.failingSince.IsZero()
+	return t.Service != send.Webhook && c.failingSince.IsZero()
 }
 
 // deliver makes one attempt to send the next message, and records the outcome in the state.
-func (w *worker) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
-	message, record := nextMessage(view, t, !w.hasReportedDrops, time.Now())
+func (c *courier) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
+	message, record := nextMessage(view, t, !c.reportedDrops, time.Now())
 
 	var sendErr error
 	if !record.IsDiscarded {
-		sendErr = w.send(ctx, t, message)
+		sendErr = c.send(ctx, t, message)
 		if ctx.Err() != nil {
 			return
 		}
-		w.countAttempt(t.Service, sendErr)
+		c.countAttempt(t.Service, sendErr)
 	}
 
 	if sendErr != nil {
 		record.Error = sendErr.Error()
-		w.noteFailure()
+		c.noteFailure()
 		if record.Error == t.LastError && record.Test == 0 {
 			return // this error is already recorded
 		}
-		w.Log.Warn("failed to deliver notification",
+		c.Log.Warn("failed to deliver notification",
 			"target", t.ID, "user", t.User, "service", t.Service, "error", sendErr)
 	}
 
-	if _, err := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); err != nil {
-		w.noteFailure() // the message is still queued, so back off before sending it again
+	if _, err := c.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); err != nil {
+		c.noteFailure() // the message is still queued, so back off before sending it again
 		return
 	}
 	if sendErr == nil {
-		w.failingSince = time.Time{}
-		w.hasReportedDrops = record.Dropped > 0
+		c.failingSince = time.Time{}
+		c.reportedDrops = record.Dropped > 0
 	}
 }
 
-func (w *worker) noteFailure() {
-	w.failedAt = time.Now()
-	if w.failingSince.IsZero() {
-		w.failingSince = w.failedAt
+func (c *courier) noteFailure() {
+	c.failedAt = time.Now()
+	if c.failingSince.IsZero() {
+		c.failingSince = c.failedAt
 	}
 }
 
-func (w *worker) send(ctx context.Context, t *model.NotificationTarget, m send.Message) error {
-	url, err := w.cluster.Open(t.URL)
+func (c *courier) send(ctx context.Context, t *model.NotificationTarget, m send.Message) error {
+	url, err := c.cluster.Open(t.URL)
 	if err != nil {
 		return err
 	}
 
 	var signingSecret model.Secret
 	if t.SigningSecret != nil {
-		signingSecret, err = w.cluster.Open(*t.SigningSecret)
+		signingSecret, err = c.cluster.Open(*t.SigningSecret)
 		if err != nil {
 			return err
 		}
 	}
-	return w.Send(ctx, url, signingSecret, m)
+	return c.Send(ctx, url, signingSecret, m)
 }

@@ -29,7 +29,7 @@ type MailServer struct {
 	from         *mail.Address
 	user         string
 	password     model.Secret
-	isTLS        bool // use TLS from the start of the connection
+	implicitTLS  bool // use TLS from the start of the connection
 	usesStartTLS bool // upgrade to TLS if the server offers STARTTLS
 }
 
@@ -54,12 +54,12 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 		password: password,
 	}
 
-	s.isTLS = u.Scheme == "smtps" || s.port == "465"
-	if s.isTLS {
+	s.implicitTLS = u.Scheme == "smtps" || s.port == "465"
+	if s.implicitTLS {
 		s.port = cmp.Or(u.Port(), "465")
 	}
 
-	s.usesStartTLS = !s.isTLS && option(u, "starttls", "usestarttls") != "no"
+	s.usesStartTLS = !s.implicitTLS && option(u, "starttls", "usestarttls") != "no"
 	return s, nil
 }
 
@@ -144,7 +144,7 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
 
-	conn := limitedConn{Conn: tcp, rest: io.LimitReader(tcp, maxAnswer)}
+	conn := limitedConn{Conn: tcp, rest: io.LimitReader(tcp, maxResponseBytes)}
 	client, err := t.server.logIn(conn, s.mailRoots)
 	if err != nil {
 		return err
@@ -177,7 +177,7 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 // logIn starts an SMTP session. It sends the password only over an encrypted connection or to a server on this host.
 func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, error) {
 	config := &tls.Config{ServerName: s.host, RootCAs: roots, MinVersion: tls.VersionTLS12}
-	if s.isTLS {
+	if s.implicitTLS {
 		conn = tls.Client(conn, config)
 	}
 

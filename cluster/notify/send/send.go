@@ -167,8 +167,8 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	return explain(err)
 }
 
-// maxAnswer is the most bytes to read from a response body or a mail server.
-const maxAnswer = 1 << 20
+// maxResponseBytes is the most bytes to read from a response body or a mail server.
+const maxResponseBytes = 1 << 20
 
 // do sends a request to a permitted address. A status other than 2xx is an error, and redirects aren't followed.
 func (s *Sender) do(r *http.Request) (*http.Response, error) {
@@ -208,7 +208,7 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 		return nil, failure(text)
 	}
 
-	response.Body = http.MaxBytesReader(nil, response.Body, maxAnswer)
+	response.Body = http.MaxBytesReader(nil, response.Body, maxResponseBytes)
 	return response, nil
 }
 
