@@ -44,8 +44,8 @@ type Store struct {
 	snapshots *snapshotStore
 	fatal     FatalError
 
-	writing sync.Mutex                // serializes writes
-	beganAt atomic.Pointer[time.Time] // when the current write started, or nil if there is none
+	writeMu    sync.Mutex                // serializes writes
+	writeStart atomic.Pointer[time.Time] // when the current write started, or nil if there is none
 }
 
 // Open verifies and opens the files in dir, creating an empty log if the directory is new. If a file is corrupt, Open
@@ -185,19 +185,19 @@ func read[T any](s *Store, get func() (T, error)) (value T, err error) {
 
 // write is Store.call for an operation that changes the log. It records the start time for Hanging.
 func (s *Store) write(verb string, operation func() error) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 
 	now := time.Now()
-	s.beganAt.Store(&now)
-	defer s.beganAt.Store(nil)
+	s.writeStart.Store(&now)
+	defer s.writeStart.Store(nil)
 
 	return s.call(verb, operation)
 }
 
 // Hanging returns how long the current write has been waiting for the disk, or 0 if there is none.
 func (s *Store) Hanging() time.Duration {
-	if began := s.beganAt.Load(); began != nil {
+	if began := s.writeStart.Load(); began != nil {
 		return time.Since(*began)
 	}
 	return 0
