@@ -24,8 +24,8 @@ const (
 	silenceTimePerMiB = 50 * time.Millisecond
 )
 
-// errOutdated aborts an attempt whose task the dispatcher is about to cancel.
-var errOutdated = model.Errorf(model.CodeUnavailable, "source data or bucket was removed")
+// errObsolete aborts an attempt whose task the dispatcher is about to cancel.
+var errObsolete = model.Errorf(model.CodeUnavailable, "source data or bucket was removed")
 
 // attempt is one try at a task. It resumes from whatever earlier attempts left on the target.
 type attempt struct {

@@ -26,7 +26,7 @@ type format interface {
 func (a *attempt) openStore(b *model.Backup) (model.ObjectStore, error) {
 	if a.view.Backup(b.ID) == nil {
 		// The backup is gone, and the cluster may have switched to a different bucket.
-		return nil, errOutdated
+		return nil, errObsolete
 	}
 
 	objects, err := backupstore.OpenStore(a.cluster, a.view.Cluster().Bucket, b.Target)
@@ -63,7 +63,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 
 	src := state.FindSource(a.view, a.subject, a.view.At())
 	if src == nil || a.view.Backup(a.id).Phase != model.BackupOpen {
-		return nil, errOutdated
+		return nil, errObsolete
 	}
 
 	end, err := f.save(ctx, objects, src)

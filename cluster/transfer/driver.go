@@ -53,14 +53,14 @@ type dispatcher struct {
 	*Driver
 	work sync.WaitGroup
 
-	mu    sync.Mutex
-	begun map[taskKey]*execution
-	wake  context.CancelFunc // triggers the next pass
+	mu      sync.Mutex
+	started map[taskKey]*execution
+	wake    context.CancelFunc // triggers the next pass
 }
 
 // Run drives transfers until ctx is done, and then returns nil.
 func (d *Driver) Run(ctx context.Context) error {
-	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
+	p := &dispatcher{Driver: d, started: map[taskKey]*execution{}}
 	defer p.work.Wait()
 
 	p.work.Go(func() { d.proposeDueMoves(ctx) })
@@ -87,7 +87,7 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 	defer p.mu.Unlock()
 	p.wake = wake
 
-	obsolete := maps.Clone(p.begun)
+	obsolete := maps.Clone(p.started)
 	for _, t := range tasks {
 		delete(obsolete, t.taskKey)
 	}
@@ -95,7 +95,7 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 	// A running task holds its slots until it returns, even if it's canceled. A finished task is remembered until
 	// repeatAt, which keeps it from being restarted sooner.
 	used := usage{}
-	for key, e := range p.begun {
+	for key, e := range p.started {
 		if obsolete[key] != nil {
 			e.cancel()
 		}
@@ -104,12 +104,12 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 		if running {
 			used.add(e.task)
 		} else if obsolete[key] != nil || time.Now().After(e.repeatAt) {
-			delete(p.begun, key)
+			delete(p.started, key)
 		}
 	}
 
 	for _, t := range tasks {
-		if p.begun[t.taskKey] == nil && used.hasRoomFor(t) {
+		if p.started[t.taskKey] == nil && used.hasSlotFor(t) {
 			used.add(t)
 			p.start(ctx, t)
 		}
@@ -120,7 +120,7 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 func (p *dispatcher) start(ctx context.Context, t task) {
 	ctx, cancel := context.WithCancel(ctx)
 	e := &execution{task: t, cancel: cancel}
-	p.begun[t.taskKey] = e
+	p.started[t.taskKey] = e
 
 	p.work.Go(func() {
 		defer cancel()

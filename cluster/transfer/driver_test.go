@@ -97,7 +97,7 @@ func TestMove(t *testing.T) {
 		"source hangs":     {hanging("a", "send", forever), 121 * time.Second, "transfer from node a to node b stalled"},
 		"target hangs":     {hanging("b", "receive", forever), 121 * time.Second, "stalled"},
 		"check never ends": {hanging("b", "answer", forever), 6 * time.Minute, "stalled"},
-		"endless stream":   {pretendProgress, taskTime + volumeChunks*resume.MaxTimePerMiB + time.Second, "timed out after"},
+		"endless stream":   {pretendProgress, baseTaskTimeout + volumeChunks*resume.MaxTimePerMiB + time.Second, "timed out after"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLab(t, c.fault, func(l *lab) {

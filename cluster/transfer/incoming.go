@@ -53,7 +53,7 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (list *chunks.List, err error) {
 	volume := a.view.Volume(a.subject.ID)
 	if volume == nil {
-		return nil, errOutdated
+		return nil, errObsolete
 	}
 
 	err = pipe(ctx,

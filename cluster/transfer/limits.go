@@ -50,7 +50,7 @@ func (u usage) add(t task) {
 	}
 }
 
-func (u usage) hasRoomFor(t task) bool {
+func (u usage) hasSlotFor(t task) bool {
 	for _, s := range scopesOf(t) {
 		if u[s] >= s.limit {
 			return false

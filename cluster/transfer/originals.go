@@ -106,7 +106,7 @@ const busyPause = 200 * time.Millisecond
 func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, error) {
 	holders := state.BlobHolders(a.view, a.subject)
 	if len(holders) == 0 {
-		return original{}, errOutdated
+		return original{}, errObsolete
 	}
 
 	blob := holders[0]

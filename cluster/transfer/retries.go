@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// taskTime is the base time limit for a task. There has to be one, because a malicious node can fake progress.
-	taskTime = time.Hour
+	// baseTaskTimeout is the base time limit for a task. There has to be one, because a malicious node can fake progress.
+	baseTaskTimeout = time.Hour
 	// repeatPause is how long to wait before repeating a failed deletion or check.
 	repeatPause = 10 * time.Minute
 )
@@ -46,7 +46,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 // repeatAttempts makes attempts at a task until one succeeds, fails permanently or runs out of time. It returns the
 // command that records the success, or else the last error.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
-	limit := taskTime + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
+	limit := baseTaskTimeout + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	timedOut := fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit))
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, timedOut)
 	defer cancel()
