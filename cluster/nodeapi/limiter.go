@@ -83,8 +83,8 @@ func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	}))
 }
 
-// limitConcurrent handles at most cap(slots) requests at a time, so that a node that doesn't read its responses can't exhaust
-// the server's memory.
+// limitConcurrent handles at most cap(slots) requests at a time, so that a node that doesn't read its responses can't
+// exhaust the server's memory.
 func limitConcurrent(slots chan struct{}, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// baseTaskTimeout is the base time limit for a task. There has to be one, because a malicious node can fake progress.
+	// baseTaskTimeout is a task's time limit before adding time for its size. Tasks need a limit because a malicious
+	// node can fake progress.
 	baseTaskTimeout = time.Hour
 	// repeatPause is how long to wait before repeating a failed deletion or check.
 	repeatPause = 10 * time.Minute
