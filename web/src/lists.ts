@@ -7,7 +7,10 @@ export function groupBy<T, K>(rows: T[], keyOf: (row: T) => K): Map<K, T[]> {
     if (group) group.push(row);
     else groups.set(key, [row]);
   }
+
   return groups;
 }
 
-export const sumOf = <T>(list: T[], value: (item: T) => number | undefined) => list.reduce((sum, item) => sum + (value(item) ?? 0), 0);
+/** Adds up a value over all items. Missing values count as zero. */
+export const sumOf = <T>(list: T[], value: (item: T) => number | undefined) =>
+  list.reduce((sum, item) => sum + (value(item) ?? 0), 0);

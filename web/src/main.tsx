@@ -5,6 +5,7 @@ import { loadPastedCode, loadSession, protectTabStorage } from "./session";
 protectTabStorage();
 void loadSession();
 addEventListener("hashchange", loadPastedCode);
+
 const root = document.getElementById("app")!;
 root.replaceChildren();
 render(<App />, root);

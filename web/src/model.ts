@@ -1,4 +1,4 @@
-// Types of the API, from the OpenAPI document.
+// Short names for the API types that are generated from the OpenAPI document.
 import type { components } from "./native.gen";
 
 type Schemas = components["schemas"];
@@ -18,7 +18,7 @@ export type Run = Schemas["Run"];
 export type Node = Schemas["Node"];
 export type Device = Schemas["Device"];
 export type Sample = Schemas["Sample"];
-// The page gets the status from a server, which always knows the cluster.
+// The UI gets the status from a server, so the cluster field is always set.
 export type Overview = Schemas["Overview"] & { cluster: Cluster };
 export type Cluster = Schemas["Cluster"];
 export type Workspace = Schemas["Workspace"];
@@ -55,13 +55,13 @@ export type Problem = Schemas["Problem"];
 export type Resources = Schemas["Resources"];
 export type MetricsHistory = Schemas["MetricsHistory"];
 
-/** A workspace that the signed-in user sees, with the role of the user. */
+/** A workspace that the signed-in user can see, with their role in it. */
 export type OwnWorkspace = Schemas["WorkspaceRole"];
 
 /** The signed-in user. */
 export type Me = Schemas["Identity"];
 
-/** A file or directory of an instance. Names are text of the user of the instance. */
+/** A file or directory in an instance. Its name is whatever the instance's user chose. */
 export type FileEntry = Schemas["File"];
 
 /** A directory with its entries, or a file without entries. */

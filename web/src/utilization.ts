@@ -1,6 +1,6 @@
-// GPU utilization over time, as the timeline API encodes it and as both charts of it draw it.
+// How the timeline API encodes GPU utilization over time, and how the two utilization charts draw it.
 
-/** Each step of a series is one base64-encoded byte: a percentage, or this value. */
+/** A series is base64 with one byte per step. The byte is a percentage, or this value if the load is unknown. */
 export const unknownLoad = 255;
 
 /** The areas to draw, back to front. A mean alone would hide a short burst or stall. */

@@ -1,15 +1,21 @@
-// Small signs for people and for states.
+// Small badges for people and states.
 import type { ComponentChildren } from "preact";
 import { colour, initials, isMe } from "../people";
 
-/** The initials of a user on the colour of the user. */
+/** A user's initials on their color. */
 export function Avatar({ user, large }: { user: string; large?: boolean }) {
   return (
-    <span class={large ? "who large" : "who"} style={{ "--c": colour(user) }} data-short={initials(user)} title={user} aria-hidden="true" />
+    <span
+      class={large ? "who large" : "who"}
+      style={{ "--c": colour(user) }}
+      data-short={initials(user)}
+      title={user}
+      aria-hidden="true"
+    />
   );
 }
 
-/** The initials and the name of a user. */
+/** A user's avatar and name. The signed-in user's name is bold. */
 export function Person({ user }: { user: string }) {
   return (
     <span class="person" title={user}>
@@ -19,6 +25,7 @@ export function Person({ user }: { user: string }) {
   );
 }
 
+/** The CSS class and icon of each state. */
 const states = {
   running: ["good", <circle cx="6" cy="6" r="4.5" fill="currentColor" stroke="none" />],
   idle: ["warn", <circle cx="6" cy="6" r="4" />],
@@ -31,7 +38,10 @@ const states = {
 
 export type StateKind = keyof typeof states;
 
-/** A state as a shape and a word, so that the colour is never the only sign. With a label, only screen readers get the word. */
+/**
+ * Shows a state as an icon and a word, so that color is never the only cue. If label is set, only the icon is
+ * visible, and the label is its tooltip and its name for screen readers.
+ */
 export function State({ kind, label, children }: { kind: StateKind; label?: string; children?: ComponentChildren }) {
   const [tone, shape] = states[kind];
   return (
@@ -44,10 +54,12 @@ export function State({ kind, label, children }: { kind: StateKind; label?: stri
   );
 }
 
-/** How a host, a GPU or a request is doing. */
+/** The condition of a node, GPU or request. */
 export type Tone = "good" | "busy" | "warn" | "bad" | "off";
 
 const toneStates = { good: "running", busy: "stopped", warn: "idle", bad: "failed", off: "stopped" } as const;
 
 /** The state of something that isn't a run. */
-export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => <State kind={toneStates[tone]}>{children}</State>;
+export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => (
+  <State kind={toneStates[tone]}>{children}</State>
+);

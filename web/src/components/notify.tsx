@@ -1,4 +1,4 @@
-// The offer of the browser's notifications, for the end of a sentence about work that the user waits for.
+// Offers browser notifications. It goes at the end of a sentence about work that the user is waiting for.
 import { askForNotifications, permission } from "../notifications";
 
 const answers = {
@@ -7,9 +7,11 @@ const answers = {
   unavailable: "Watch this tab's title for status updates.",
 };
 
+/** A button that asks for permission to notify. Once that's decided, it shows the outcome instead. */
 export function NotifyMe({ text = "Notify me when it finishes" }: { text?: string }) {
   const answer = permission();
   if (answer !== "default") return <small>{answers[answer]}</small>;
+
   return (
     <button type="button" class="link" onClick={askForNotifications}>
       {text}

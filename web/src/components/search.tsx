@@ -1,7 +1,7 @@
-// The search of a screen. The text is in the address: ?q=…
+// The search within a screen. The search text is kept in the URL, as ?q=…
 import { query, setQuery } from "../router";
 
-/** The search field. The frame moves the focus into the field when "/" is pressed. */
+/** The search field. Pressing "/" focuses it. */
 export function Search({ label }: { label: string }) {
   return (
     <input
@@ -15,7 +15,7 @@ export function Search({ label }: { label: string }) {
   );
 }
 
-/** Returns a function that says whether a text contains all words of the search. */
+/** Returns a function that reports whether a string contains every word of the search, ignoring case. */
 export function searchFilter(): (text: string) => boolean {
   const words = query("q").toLowerCase().split(/\s+/).filter(Boolean);
   return (text) => words.every((word) => text.toLowerCase().includes(word));

@@ -1,7 +1,7 @@
 import { absolute, relative, span } from "../format";
 import { now } from "../live";
 
-/** A time as its distance from now. The exact time is in the tooltip. */
+/** A relative time, such as "5m ago". The tooltip shows the exact time. */
 export function Time({ at }: { at: string | undefined }) {
   return (
     <time dateTime={at} title={absolute(at)}>
@@ -10,10 +10,11 @@ export function Time({ at }: { at: string | undefined }) {
   );
 }
 
-/** The time since something has begun, such as "5 min". The exact time is in the tooltip. */
+/** The time that has passed since something started, such as "5m". The tooltip shows the exact start time. */
 export function Elapsed({ since }: { since: string | undefined }) {
   const start = Date.parse(since ?? "");
   if (!Number.isFinite(start)) return <>–</>;
+
   return (
     <time dateTime={since} title={`Since ${absolute(since)}`}>
       {span(now.value - start)}

@@ -1,4 +1,4 @@
-// All screens, in the order of the navigation.
+// All screens, in navigation order.
 import type { ComponentType } from "preact";
 import { Compare } from "./compare";
 import { Help } from "./help";
@@ -12,17 +12,17 @@ const Costs = lazy(async () => (await import("./costs")).Costs);
 const People = lazy(async () => (await import("./people")).People);
 
 export interface Screen {
-  /** The first part of the path below /ui/. The screen itself reads the rest of the path. */
+  /** The first path segment below /ui/. The screen itself interprets the rest of the path. */
   path: string;
   title: string;
   view: ComponentType;
-  /** The key that opens the screen. */
+  /** The keyboard shortcut that opens the screen. */
   key?: string;
-  /** The path of an SVG icon of 20 × 20 pixels. On phones, the screens without an icon are behind "More". */
+  /** SVG path data for a 20 × 20 icon. On phones, screens without an icon are listed under "More". */
   icon?: string;
-  /** The screen takes the whole width of the window. */
+  /** Whether the screen uses the full width of the window. */
   isWide?: boolean;
-  /** The navigation has no link to the screen. */
+  /** Whether to leave the screen out of the navigation. */
   isHidden?: boolean;
 }
 
