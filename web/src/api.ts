@@ -1,11 +1,11 @@
-// Requests to the API of the server that has sent this page.
+// The client for the API of the server that served this page.
 import createClient from "openapi-fetch";
 import { withAdvice } from "./format";
 import type { Problem } from "./model";
 import type { paths } from "./native.gen";
 import { sessionEnded } from "./session";
 
-/** An answer that is no success. The message says what happened and what to do. */
+/** A failed request. The message says what happened and what to do about it. */
 export class ApiError extends Error {
   constructor(
     message: string,
@@ -18,19 +18,22 @@ export class ApiError extends Error {
   }
 }
 
+const retryDelaysMs = [200, 1000];
+
 /**
- * Sends a request. A read without an answer is repeated twice: browsers cancel requests when the network of their
- * computer changes, for example when a container starts there.
+ * Sends a request. A GET that gets no response is retried twice, because browsers cancel requests when the
+ * computer's network changes, for example when a local container starts.
  */
 export async function send(request: Request): Promise<Response> {
-  for (const pause of [200, 1000]) {
+  for (const delay of retryDelaysMs) {
     try {
       return await fetch(request.clone());
     } catch (cause) {
       if (request.method !== "GET" || request.signal.aborted) throw cause;
-      await new Promise((resolve) => setTimeout(resolve, pause));
+      await new Promise((resolve) => setTimeout(resolve, delay));
     }
   }
+
   return fetch(request);
 }
 
@@ -40,48 +43,57 @@ const client = createClient<paths>({ fetch: send, querySerializer: { array: { st
 /** Typed requests, such as api.GET("/berth/v1/instances/{id}", { params: { path: { id } } }). */
 export const api = { GET: client.GET, POST: client.POST, PUT: client.PUT, PATCH: client.PATCH, DELETE: client.DELETE };
 
-interface Answer<T> {
+interface ApiResult<T> {
   data?: T;
   error?: unknown;
   response: Response;
 }
 
-/** Waits for an answer and returns the body. Errors are of type ApiError. */
-export async function bodyOf<T>(request: Promise<Answer<T>>): Promise<NonNullable<T>> {
-  let answer: Answer<T>;
+/** Waits for a response and returns its body. Throws an ApiError if the request fails. */
+export async function bodyOf<T>(request: Promise<ApiResult<T>>): Promise<NonNullable<T>> {
+  let result: ApiResult<T>;
   try {
-    answer = await request;
+    result = await request;
   } catch (cause) {
     throw unreachable(cause);
   }
-  if (!answer.response.ok) throw problemError(answer.response.status, answer.error);
-  return answer.data as NonNullable<T>;
+
+  if (!result.response.ok) throw problemError(result.response.status, result.error);
+  return result.data as NonNullable<T>;
 }
 
 /**
- * Reads a text from the server in parts of whole lines, without the line ends. An empty text has no body.
- * If the connection breaks, the error is an ApiError.
+ * Streams a text response as batches of complete lines, without their newlines. The body is undefined for an
+ * empty response. Throws an ApiError if the connection breaks.
  */
 export async function* linesOf(body: ReadableStream<Uint8Array<ArrayBuffer>> | undefined): AsyncGenerator<string[]> {
-  const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
-  const read = () => reader?.read().catch((cause) => Promise.reject(unreachable(cause)));
-  let rest = "";
-  for (let part = await read(); part && !part.done; part = await read()) {
-    const lines = (rest + part.value).split("\n");
-    rest = lines.pop()!;
+  if (!body) return;
+
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let partialLine = "";
+  while (true) {
+    const chunk = await reader.read().catch((cause) => Promise.reject(unreachable(cause)));
+    if (chunk.done) break;
+
+    const lines = (partialLine + chunk.value).split("\n");
+    partialLine = lines.pop()!;
     yield lines;
   }
-  if (rest) yield [rest];
+
+  if (partialLine) yield [partialLine];
 }
 
+/** Converts a network failure to an ApiError. The error of an aborted request is returned unchanged. */
 function unreachable(cause: unknown) {
   if (cause instanceof DOMException && cause.name === "AbortError") return cause;
   return new ApiError("Can't reach the server.\nCheck your connection and that berthd is running.", "unreachable");
 }
 
+/** Converts an error response to an ApiError. A 401 also sends the user to the sign-in screen. */
 function problemError(status: number, body: unknown) {
   const problem = (body ?? {}) as Partial<Problem>;
   if (status === 401) sessionEnded(problem.detail);
+
   const message = withAdvice({ ...problem, message: problem.detail }) || `Request failed (HTTP ${status})`;
   return new ApiError(message, problem.code ?? "", problem.fields, problem.command);
 }
@@ -91,14 +103,14 @@ interface Page<T> {
   next_cursor: string;
 }
 
-/** The part of a query that chooses a page of a list. */
+/** The query parameters that select one page of a list. */
 export interface PageQuery {
   cursor?: string;
   limit: number;
 }
 
 /** Reads all pages of a list. */
-export async function listAll<T>(readPage: (page: PageQuery) => Promise<Answer<Page<T>>>): Promise<T[]> {
+export async function listAll<T>(readPage: (page: PageQuery) => Promise<ApiResult<Page<T>>>): Promise<T[]> {
   const all: T[] = [];
   let cursor: string | undefined;
   do {
@@ -106,22 +118,37 @@ export async function listAll<T>(readPage: (page: PageQuery) => Promise<Answer<P
     all.push(...page.items);
     cursor = page.next_cursor || undefined;
   } while (cursor);
+
   return all;
 }
 
 /**
- * Sends a body of any size and reports the progress from 0 to 1. The signal stops the request. All errors
- * are of type ApiError.
+ * Uploads a body of any size and reports progress as a fraction from 0 to 1. The signal cancels the upload.
+ * Rejects with an ApiError if the upload fails or is canceled.
  */
-export function upload(path: string, body: Blob, onProgress: (fraction: number) => void, signal: AbortSignal): Promise<void> {
+export function upload(
+  path: string,
+  body: Blob,
+  onProgress: (fraction: number) => void,
+  signal: AbortSignal,
+): Promise<void> {
   return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest(); // fetch reports no progress
+    const request = new XMLHttpRequest(); // fetch can't report upload progress
     request.open("PUT", path);
+
     request.upload.onprogress = ({ loaded, total }) => onProgress(total ? loaded / total : 0);
-    request.onload = () => (request.status < 300 ? resolve() : reject(problemError(request.status, parseProblem(request.responseText))));
+    request.onload = () => {
+      if (request.status < 300) {
+        resolve();
+        return;
+      }
+      const problem = parseProblem(request.responseText);
+      reject(problemError(request.status, problem));
+    };
     request.onerror = () => reject(unreachable(undefined));
     request.onabort = () => reject(new ApiError("Upload canceled", "canceled"));
     signal.addEventListener("abort", () => request.abort());
+
     request.send(body);
   });
 }

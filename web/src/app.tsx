@@ -1,4 +1,4 @@
-// The frame around all screens: navigation, Find, notices, and the sign-in.
+// The root component. It shows the sign-in screen, or the current screen with navigation, search and notices.
 import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
 import { StopQuestion } from "./components/stop";
@@ -23,23 +23,28 @@ export function App() {
 function Frame() {
   useEffect(connect, []);
   useResource(loadMe, [], { changedBy: eventsOf("member.", "workspace.") });
-  const isFinding = useSignal(false);
-  const find = () => void (isFinding.value = true);
-  useShortcuts(find);
-  const [first = ""] = path.value;
-  const screen = screens.find((candidate) => candidate.path === first) ?? screens[0];
+
+  const searchOpen = useSignal(false);
+  const openSearch = () => {
+    searchOpen.value = true;
+  };
+  useShortcuts(openSearch);
+
+  const [screenPath = ""] = path.value;
+  const screen = screens.find((candidate) => candidate.path === screenPath) ?? screens[0];
   useLayoutEffect(() => {
     document.title = `${screen.title} · berth`;
   }, [path.value.join("/")]);
+
   return (
     <>
-      <Bar current={screen} onFind={find} />
+      <Bar current={screen} onFind={openSearch} />
       <StaleNotice />
       <main class={`${screen.isWide ? "" : "column"} ${isStale.value ? "stale" : ""}`}>
         <screen.view key={path.value.join("/")} />
       </main>
       <TabBar current={screen} />
-      {isFinding.value && <Find onClose={() => (isFinding.value = false)} />}
+      {searchOpen.value && <Find onClose={() => (searchOpen.value = false)} />}
       <RefusedCode />
       <Toasts />
       <StopQuestion />

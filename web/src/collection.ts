@@ -1,41 +1,48 @@
-// Lists that can be long: after an event, the page reads only the changed objects again.
+// Keeps long lists up to date by refetching only the objects that an event changed.
 import type { Event } from "./model";
 import type { Listener, Resource } from "./resource";
 import { throttled } from "./throttle";
 
 export interface CollectionOptions<T> {
   all: () => Promise<T[]>;
-  /** Reads a single object, or the row that stands for the object; undefined: the object is gone. */
+  /** Fetches one object, or the row that represents it. Returns undefined if the object no longer exists. */
   one: (id: string) => Promise<T | undefined>;
   idOf: (row: T) => string;
   /** Returns the id of the object that an event changes, or undefined. */
   changed: (event: Event) => string | undefined;
 }
 
-/** The largest number of changed objects that are read one by one. More changes read the whole list. */
+/** If more objects than this have changed, the whole list is refetched instead of each object. */
 const maxSingleReads = 20;
 
-/** Returns a listener that keeps a list up to date. After a failed request, the whole list is read. */
-export function collectionUpdater<T>({ value, error, refresh }: Resource<T[]>, options: CollectionOptions<T>): Listener {
+/** Returns a listener that keeps a list up to date. If a request fails, it refetches the whole list. */
+export function collectionUpdater<T>(
+  { value: list, error, refresh }: Resource<T[]>,
+  options: CollectionOptions<T>,
+): Listener {
   const changed = new Set<string>();
-  let isIncomplete = false; // events may be missing
+  let mayHaveMissedEvents = false;
+
   const update = throttled(async () => {
     const ids = [...changed];
     changed.clear();
-    if (isIncomplete || error.value || !value.value || ids.length > maxSingleReads) {
-      isIncomplete = false;
+
+    if (mayHaveMissedEvents || error.value || !list.value || ids.length > maxSingleReads) {
+      mayHaveMissedEvents = false;
       return refresh();
     }
+
     try {
       const rows = await Promise.all(ids.map(options.one));
-      value.value = merge(value.value, ids, rows, options.idOf);
+      list.value = merge(list.value, ids, rows, options.idOf);
     } catch {
-      return refresh(); // a lasting problem is an error of the list
+      return refresh(); // if the problem persists, this reports it as the list's error
     }
   });
+
   return (event) => {
     if (event === "reconnected") {
-      isIncomplete = true;
+      mayHaveMissedEvents = true;
     } else {
       const id = options.changed(event);
       if (!id) return;
@@ -45,15 +52,27 @@ export function collectionUpdater<T>({ value, error, refresh }: Resource<T[]>, o
   };
 }
 
-/** Replaces the rows with the given ids. A missing row removes an object; new objects follow at the end. */
+/**
+ * Returns a copy of list with the refetched rows applied. rows[i] is the result for ids[i], or undefined if that
+ * object was deleted. New rows go at the end.
+ */
 function merge<T>(list: T[], ids: string[], rows: (T | undefined)[], idOf: (row: T) => string): T[] {
-  const fresh = new Map(ids.map((id, at) => [rows[at] ? idOf(rows[at]) : id, rows[at]]));
+  // A row's ID can differ from the ID that was requested, for example when a gang represents its ranks.
+  const updates = new Map<string, T | undefined>();
+  for (const [index, id] of ids.entries()) {
+    const row = rows[index];
+    updates.set(row ? idOf(row) : id, row);
+  }
+
   const merged = list.flatMap((row) => {
     const id = idOf(row);
-    if (!fresh.has(id)) return [row];
-    const next = fresh.get(id);
-    fresh.delete(id);
-    return next ? [next] : [];
+    if (!updates.has(id)) return [row];
+
+    const updated = updates.get(id);
+    updates.delete(id);
+    return updated ? [updated] : [];
   });
-  return [...merged, ...[...fresh.values()].filter((row) => row !== undefined)];
+
+  const added = [...updates.values()].filter((row) => row !== undefined);
+  return [...merged, ...added];
 }

@@ -1,34 +1,53 @@
-// Commands of the command line that do the same as the page.
+// Builds the CLI commands that the UI shows as the equivalent of its actions.
 import { findWorkspace, openWorkspaces } from "./me";
 import type { Instance } from "./model";
 import { session } from "./session";
 
-/** Returns a text as one word of a shell. */
-export const quote = (text: string) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+const shellSafe = /^[\w@%+=:,./-]+$/;
 
-/** Returns the option that selects a workspace, or an empty text if the user has only the default workspace. */
+/** Quotes text, if necessary, so that a shell treats it as one word. */
+export function quote(text: string): string {
+  if (shellSafe.test(text)) return text;
+
+  const escaped = text.replaceAll("'", `'\\''`);
+  return `'${escaped}'`;
+}
+
+/** Returns the flag that selects a workspace, or an empty string if the user has only the default workspace. */
 export function workspaceOption(workspace: string): string {
   const found = findWorkspace(workspace);
-  return found?.default && openWorkspaces().length === 1 ? "" : `-w ${quote(found?.slug ?? workspace)}`;
+  if (found?.default && openWorkspaces().length === 1) return "";
+  return `-w ${quote(found?.slug ?? workspace)}`;
 }
 
 type Named = Pick<Instance, "name" | "owner" | "needs_id"> & { id?: string };
 
-/** Returns the name of an instance in a command. That of a colleague has its owner, and one that several repositories use becomes the ID. */
-export const refOf = ({ name, owner, id, needs_id }: Named) => (needs_id && id ? id : owner === session.value?.user ? name : `${owner}/${name}`);
+/**
+ * Returns how a command refers to an instance: by ID if several repositories use its name, by name if it's the
+ * user's own, and otherwise as owner/name.
+ */
+export function refOf({ name, owner, id, needs_id }: Named): string {
+  if (needs_id && id) return id;
+  if (owner === session.value?.user) return name;
+  return `${owner}/${name}`;
+}
 
-/** Returns a command about an instance, such as berth("logs", nb, "-f"). */
-export const berth = (verb: string, instance: Instance, rest = "") =>
-  ["berth", verb, quote(refOf(instance)), rest, workspaceOption(instance.workspace)].filter(Boolean).join(" ");
+/** Returns a command that acts on an instance, such as berth("logs", notebook, "-f"). */
+export function berth(verb: string, instance: Instance, rest = ""): string {
+  const words = ["berth", verb, quote(refOf(instance)), rest, workspaceOption(instance.workspace)];
+  return words.filter(Boolean).join(" ");
+}
 
-/** Returns the command that starts the shell of a container: bash if the image has bash, otherwise sh. */
+/** Returns the command that starts a shell in a container: bash if the image has it, otherwise sh. */
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
-/** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
+/** The commands that depend on a workspace. A CLI test checks this list against the real commands. */
 const workspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
+
+/** Matches the "berth " at the start of one of those commands. */
 const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
-/** Adds the workspace of an object to the commands in a message of the server about this object. */
+/** Adds the flag that selects a workspace to the commands in a server message. */
 export function withWorkspace(workspace: string | undefined, message: string | undefined): string {
   const option = workspace && workspaceOption(workspace);
   return (message ?? "").replace(workspaceCommand, (program) => (option ? `berth ${option} ` : program));
@@ -37,14 +56,22 @@ export function withWorkspace(workspace: string | undefined, message: string | u
 /** Matches a command and its first argument. cmd/berth/cli/advice.go has the same pattern, and the same tests. */
 const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)/g;
 
-/** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
-export const withOwner = ({ name, owner, id, needs_id }: Named, text: string) =>
-  text.replace(namedArgument, (command, words: string, argument: string) =>
-    [argument, argument.replace(/[-_]\d+$/, ""), argument.split("_")[0]].includes(name)
-      ? words + quote(refOf({ name: argument, owner, needs_id, id: id && id + argument.slice(name.length) }))
-      : command,
-  );
+/**
+ * Rewrites the commands in text so that they refer to an instance as refOf does, for example as owner/name.
+ * This includes the jobs of an array or gang, which are named after it with a suffix.
+ */
+export function withOwner({ name, owner, id, needs_id }: Named, text: string): string {
+  return text.replace(namedArgument, (command, words: string, argument: string) => {
+    const withoutIndex = argument.replace(/[-_]\d+$/, "");
+    const beforeUnderscore = argument.split("_")[0];
+    if (![argument, withoutIndex, beforeUnderscore].includes(name)) return command;
 
-/** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */
+    const suffix = argument.slice(name.length);
+    const ref = refOf({ name: argument, owner, needs_id, id: id ? id + suffix : undefined });
+    return words + quote(ref);
+  });
+}
+
+/** Adds an instance's workspace and owner, where needed, to the commands in a server message about it. */
 export const about = (instance: Named & { workspace?: string }, text = "") =>
   withWorkspace(instance.workspace, withOwner(instance, text));

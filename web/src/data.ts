@@ -1,117 +1,152 @@
 // Data that several screens read.
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
-import type { Device, Instance, Listing, NamedSecret, Node, Overview, OwnWorkspace, Sample, Run, Volume, WorkspaceUsage } from "./model";
+import type {
+  Device,
+  Instance,
+  Listing,
+  NamedSecret,
+  Node,
+  Overview,
+  OwnWorkspace,
+  Sample,
+  Run,
+  Volume,
+  WorkspaceUsage,
+} from "./model";
 import type { paths } from "./native.gen";
 
-export const useNodes = () =>
-  useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], {
-    changedBy: eventsOf("node.", "run."),
-  });
+/** Keeps the list of nodes up to date. */
+export function useNodes() {
+  const load = () => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } }));
+  return useResource(load, [], { changedBy: eventsOf("node.", "run.") });
+}
 
-/** Reads the GPUs of a host, or of all hosts. */
+/** Fetches the GPUs of one node, or of all nodes. */
 export const readDevices = (node?: string) =>
   listAll<Device>((page) => api.GET("/berth/v1/devices", { params: { query: { node, ...page } } }));
 
-/** Keeps the GPUs of a host, or of all hosts, up to date. */
+/** Keeps the GPUs of one node, or of all nodes, up to date. */
 export const useDevices = (node?: string) =>
   useResource(() => readDevices(node), [node], {
     changedBy: eventsOf("device.", "node.", "run."),
   });
 
-/** Reads every 10 s what the GPUs of a host, or of all hosts, have measured. The result has the samples by UUID. */
-export const useDeviceMetrics = (node?: string) =>
-  useResource(
-    async () => {
-      const samples = await listAll<Sample>((page) => api.GET("/berth/v1/devices/metrics", { params: { query: { node, ...page } } }));
-      return new Map(samples.map((sample) => [sample.uuid, sample]));
-    },
-    [node],
-    { polls: true },
-  );
+/** Polls the latest GPU samples of one node, or of all nodes, every 10 seconds. The result is keyed by GPU UUID. */
+export function useDeviceMetrics(node?: string) {
+  const load = async () => {
+    const samples = await listAll<Sample>((page) =>
+      api.GET("/berth/v1/devices/metrics", { params: { query: { node, ...page } } }),
+    );
+    return new Map(samples.map((sample) => [sample.uuid, sample]));
+  };
+  return useResource(load, [node], { polls: true });
+}
 
-export const useStatus = () =>
-  useResource(async () => (await bodyOf(api.GET("/berth/v1/status"))) as Overview, [], {
+/** Keeps the cluster overview up to date. */
+export function useStatus() {
+  const load = async () => (await bodyOf(api.GET("/berth/v1/status"))) as Overview;
+  return useResource(load, [], {
     changedBy: eventsOf("node.", "device.", "run.", "instance.", "cluster.", "kill_switch.", "price."),
   });
+}
 
 type InstanceQuery = NonNullable<paths["/berth/v1/instances"]["get"]["parameters"]["query"]>;
 
-/** How many waiting jobs, and how many ended jobs, the page reads at first. A cluster may have 100,000. */
+/** How many queued jobs, and how many finished jobs, are loaded at first. A cluster can have 100,000. */
 export const recentJobs = 100;
 
-/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. */
-export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) => readInstances({ ...query, max_waiting: jobs, max_ended: jobs });
+/** Fetches the matching instances, but only the newest queued jobs and the newest finished jobs. */
+export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) =>
+  readInstances({ ...query, max_waiting: jobs, max_ended: jobs });
 
-/** Reads all matching instances. */
+/** Fetches all matching instances. */
 export const readInstances = (query: InstanceQuery) =>
   listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { ...query, ...page } } }));
 
-/** Returns a word of a search that a name may contain: the longest. */
-export const searchedName = (text: string) => text.split(/\s+/).reduce((a, b) => (b.length > a.length ? b : a));
-
-/** Returns the rows of both lists, each once. */
-export const withOlder = (recent: Instance[], older: Instance[] = []) => [
-  ...new Map([...older, ...recent].map((instance) => [instance.id, instance])).values(),
-];
-
-function unlessNotFound(error: unknown): undefined {
-  if (!(error instanceof ApiError && error.code === "not_found")) throw error;
+/** Picks the word of a search to look for in names, which is the longest one. */
+export function searchedName(text: string): string {
+  const words = text.split(/\s+/);
+  return words.reduce((longest, word) => (word.length > longest.length ? word : longest));
 }
 
-/** Returns undefined if the instance was deleted. */
-export const readInstance = (id: string) =>
-  bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id } } })).catch(unlessNotFound) as Promise<Instance | undefined>;
+/** Merges two lists of instances. If an instance is in both, the copy from recent is used. */
+export function withOlder(recent: Instance[], older: Instance[] = []): Instance[] {
+  const byId = new Map([...older, ...recent].map((instance) => [instance.id, instance]));
+  return [...byId.values()];
+}
 
-/** Returns undefined if the volume was deleted. */
-export const readVolume = (id: string) =>
-  bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } })).catch(unlessNotFound) as Promise<Volume | undefined>;
+/** Swallows a "not found" error and rethrows any other. */
+function ignoreNotFound(error: unknown): undefined {
+  const notFound = error instanceof ApiError && error.code === "not_found";
+  if (!notFound) throw error;
+}
 
-/** Reads an instance, or the whole gang if the instance is a rank of a gang; undefined: the instance is gone. */
+/** Fetches an instance. Returns undefined if it was deleted. */
+export function readInstance(id: string) {
+  const request = api.GET("/berth/v1/instances/{id}", { params: { path: { id } } });
+  return bodyOf(request).catch(ignoreNotFound) as Promise<Instance | undefined>;
+}
+
+/** Fetches a volume. Returns undefined if it was deleted. */
+export function readVolume(id: string) {
+  const request = api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } });
+  return bodyOf(request).catch(ignoreNotFound) as Promise<Volume | undefined>;
+}
+
+/** Fetches an instance, or its whole gang if it's a rank. Returns undefined if it was deleted. */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
   return instance?.group ? readInstance(instance.group) : instance;
 }
 
-export const readRun = (id: string) => bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id } } })) as Promise<Run>;
+export const readRun = (id: string) =>
+  bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id } } })) as Promise<Run>;
 
-/** Reads all runs of an instance, the oldest first. */
+/** Fetches all runs of an instance, oldest first. */
 export const readRuns = (id: string) =>
   listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
-/** Reads the directory in which relative paths of "berth cp" begin. Its files are kept when the instance stops. */
+/** Fetches the base directory for relative paths in "berth cp". Its files are kept when the instance stops. */
 export async function readStartDirectory({ id }: Instance): Promise<string> {
-  return (await readInstance(id))?.start_dir || "/";
+  const instance = await readInstance(id);
+  return instance?.start_dir || "/";
 }
 
-/** Returns what runs cost together, in micro-USD an hour. */
+/** Returns the combined cost of runs, in micro-USD per hour. */
 export const rateOf = (runs: { rate_micro_usd_per_hour?: number }[]) =>
   runs.reduce((sum, run) => sum + (run.rate_micro_usd_per_hour ?? 0), 0);
 
+const maxPolledWorkspaces = 3;
+
 /**
- * Reads the budgets and the current runs of workspaces. Money is spent without events, so the page also
- * reads a few workspaces again every 10 s.
+ * Keeps the budgets and active runs of workspaces up to date. Spending doesn't produce events, so this also polls
+ * every 10 seconds if there are only a few workspaces.
  */
-export const useWorkspaceUsages = (workspaces: OwnWorkspace[]) =>
-  useResource(
-    () =>
-      Promise.all(
-        workspaces.map(
-          async ({ id }) => (await bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } }))) as WorkspaceUsage,
-        ),
-      ),
-    [workspaces.map(({ id }) => id).join()],
-    { polls: workspaces.length <= 3, changedBy: eventsOf("workspace.", "kill_switch.", "run.") },
-  );
+export function useWorkspaceUsages(workspaces: OwnWorkspace[]) {
+  const ids = workspaces.map(({ id }) => id);
+  return useResource(() => Promise.all(ids.map(readWorkspaceUsage)), [ids.join()], {
+    polls: workspaces.length <= maxPolledWorkspaces,
+    changedBy: eventsOf("workspace.", "kill_switch.", "run."),
+  });
+}
+
+async function readWorkspaceUsage(id: string) {
+  const request = api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } });
+  return (await bodyOf(request)) as WorkspaceUsage;
+}
 
 /** Lists the secrets in a workspace that the user can use. */
-export const useSecrets = (id: string) =>
-  useResource(
-    () => listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id }, query: page } })),
-    [id],
-    { changedBy: eventsOf("secret.") },
-  );
+export function useSecrets(id: string) {
+  const load = () =>
+    listAll<NamedSecret>((page) =>
+      api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id }, query: page } }),
+    );
+  return useResource(load, [id], { changedBy: eventsOf("secret.") });
+}
 
 /** Lists a directory in an instance or a detached volume. */
-export const listFiles = (id: string, path: string) =>
-  bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } })) as Promise<Listing>;
+export function listFiles(id: string, path: string) {
+  const request = api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } });
+  return bodyOf(request) as Promise<Listing>;
+}

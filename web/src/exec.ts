@@ -1,6 +1,7 @@
-// A process in a container over a websocket. Each binary message is a frame: one byte with the channel,
-// then the content. The operation "exec-in-instance" in the OpenAPI document describes the protocol.
-// A kept terminal is a shell in the container that outlives the connection, as in tmux.
+// Runs a process in a container over a WebSocket. Each binary message is a frame: a channel byte followed by the
+// content. The operation "exec-in-instance" in the OpenAPI document describes the protocol.
+//
+// A persistent terminal is a shell in the container that outlives the connection, as in tmux.
 
 export interface Size {
   columns: number;
@@ -15,82 +16,110 @@ export interface Spec {
 }
 
 export interface Handlers {
-  /** Gets output. The server sends at most 512 KiB before the page has called done. */
+  /** Receives output. Call done once it's displayed: the server sends at most 512 KiB that isn't acknowledged. */
   onOutput: (bytes: Uint8Array, done: () => void) => void;
-  /** Called once: with the exit code, or with a message that says why there is none. */
+  /** Called once, with the exit code or with a message that explains why there is none. */
   onEnd: (end: End) => void;
 }
 
-/** isTemporary means that another attempt may succeed: the connection broke, or a server restarts. */
+/** How a process ended. isTemporary means a retry may succeed: the connection broke, or a server is restarting. */
 export type End = { code: number } | { problem: string; isTemporary?: boolean };
 
 export interface Process {
   write: (bytes: Uint8Array) => void;
   resize: (size: Size) => void;
-  /** Closes the connection. The process ends, unless it runs in a kept terminal. */
+  /** Closes the connection. This ends the process, unless it runs in a persistent terminal. */
   close: () => void;
 }
 
 const channel = { stdin: 0, stdout: 1, stderr: 2, resize: 3, ended: 5, acknowledgement: 6 };
-const windowSize = 512 * 1024; // bytes of a channel that are sent and not yet acknowledged
+
+/** The most bytes that can be in flight on a channel without being acknowledged. */
+const windowSize = 512 * 1024;
 const frameSize = 32 * 1024;
 
 /**
- * Shows one of the user's kept terminals in the container of an instance. The command starts only if there is no
- * terminal with this number. Without a command, the terminal is ended.
+ * Attaches to one of the user's persistent terminals in an instance's container. The command starts only if no
+ * terminal has this number yet. An empty command ends the terminal.
  */
 export function openTerminal(instance: string, terminal: number, spec: Spec, handlers: Handlers): Process {
-  const address = new URL(`/berth/v1/instances/${encodeURIComponent(instance)}/exec?terminal=${terminal}`, location.href);
+  const path = `/berth/v1/instances/${encodeURIComponent(instance)}/exec?terminal=${terminal}`;
+  const address = new URL(path, location.href);
   address.protocol = address.protocol.replace("http", "ws");
+
   return runOver(new WebSocket(address), spec, handlers);
 }
 
-/** Runs the protocol over a websocket that is about to open. */
+/** Runs the protocol over a WebSocket that hasn't opened yet. */
 export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Handlers): Process {
   socket.binaryType = "arraybuffer";
+
   const send = (kind: number, content: Uint8Array) => {
     if (socket.readyState !== WebSocket.OPEN) return;
+
     const frame = new Uint8Array(content.length + 1);
     frame[0] = kind;
     frame.set(content, 1);
     socket.send(frame);
   };
+
   const input = inputQueue((bytes) => send(channel.stdin, bytes));
   const acknowledge = acknowledger((content) => send(channel.acknowledgement, content));
-  let isEnded = false;
-  let unread = 0; // bytes of output for which the page hasn't called done
-  const end: Handlers["onEnd"] = (result) => {
-    if (!isEnded) onEnd(result);
-    isEnded = true;
+
+  let ended = false;
+  const end = (result: End) => {
+    if (!ended) onEnd(result);
+    ended = true;
+  };
+
+  let unread = 0; // bytes of output that the caller hasn't displayed yet
+  const receiveOutput = (kind: number, content: Uint8Array) => {
+    unread += content.length;
+    if (unread > 2 * windowSize) {
+      // That's more than the windows of stdout and stderr together allow.
+      end({ problem: "Disconnected: too much output to display" });
+      socket.close();
+      return;
+    }
+
+    onOutput(content, () => {
+      unread -= content.length;
+      acknowledge(kind, content.length);
+    });
   };
 
   socket.onopen = () => {
     socket.send(JSON.stringify(spec));
     input.grant(windowSize);
   };
+
   socket.onmessage = ({ data }) => {
     const frame = new Uint8Array(data);
+    const kind = frame[0];
     const content = frame.subarray(1);
-    if (frame[0] === channel.stdout || frame[0] === channel.stderr) {
-      unread += content.length;
-      if (unread > 2 * windowSize) {
-        end({ problem: "Disconnected: too much output to display" });
-        socket.close();
-        return;
-      }
-      onOutput(content, () => {
-        unread -= content.length;
-        acknowledge(frame[0], content.length);
-      });
-    } else if (frame[0] === channel.acknowledgement) input.grant(new DataView(data).getUint32(2));
-    else if (frame[0] === channel.ended) end(resultOf(content));
+
+    switch (kind) {
+      case channel.stdout:
+      case channel.stderr:
+        receiveOutput(kind, content);
+        break;
+      case channel.acknowledgement:
+        // The byte count comes after the frame's channel byte and the acknowledged channel's.
+        input.grant(new DataView(data).getUint32(2));
+        break;
+      case channel.ended:
+        end(parseEnd(content));
+        break;
+    }
   };
+
   socket.onclose = () => end({ problem: "Lost connection to the instance", isTemporary: true });
+
   return {
     write: input.add,
     resize: (size) => send(channel.resize, encode(size)),
     close: () => {
-      isEnded = true;
+      ended = true;
       socket.close();
     },
   };
@@ -98,44 +127,54 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
 
 const encode = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
 
-function resultOf(content: Uint8Array): End {
+function parseEnd(content: Uint8Array): End {
   const { code, error } = JSON.parse(new TextDecoder().decode(content));
   if (!error) return { code };
-  return { problem: error.message, ...(error.code === "unavailable" && { isTemporary: true }) };
+  if (error.code === "unavailable") return { problem: error.message, isTemporary: true };
+  return { problem: error.message };
 }
 
-/** Holds input until the server has room. */
+/** Buffers input until the server is ready for it. Calling grant allows that many more bytes to be sent. */
 function inputQueue(send: (bytes: Uint8Array) => void) {
   const waiting: Uint8Array[] = [];
-  let room = 0;
+  let credit = 0; // bytes that can be sent now
+
   const flush = () => {
-    while (room > 0 && waiting.length) {
+    while (credit > 0 && waiting.length) {
       const first = waiting.shift()!;
-      const part = first.subarray(0, Math.min(frameSize, room));
+      const part = first.subarray(0, Math.min(frameSize, credit));
       if (part.length < first.length) waiting.unshift(first.subarray(part.length));
-      room -= part.length;
+
+      credit -= part.length;
       send(part);
     }
   };
+
   return {
     add(bytes: Uint8Array) {
       if (bytes.length) waiting.push(bytes);
       flush();
     },
     grant(bytes: number) {
-      room += bytes;
+      credit += bytes;
       flush();
     },
   };
 }
 
-/** Returns a function that counts shown bytes, and tells the server a few times per window. */
+/** Returns a function that counts the displayed bytes of each channel and acknowledges every quarter of a window. */
 function acknowledger(send: (content: Uint8Array) => void) {
   const counts = new Map<number, number>();
+
   return (kind: number, length: number) => {
     const count = (counts.get(kind) ?? 0) + length;
-    counts.set(kind, count < windowSize / 4 ? count : 0);
-    if (count < windowSize / 4) return;
+    if (count < windowSize / 4) {
+      counts.set(kind, count);
+      return;
+    }
+    counts.set(kind, 0);
+
+    // An acknowledgement is the channel byte followed by a 32-bit byte count.
     const content = new Uint8Array(5);
     content[0] = kind;
     new DataView(content.buffer).setUint32(1, count);

@@ -1,5 +1,5 @@
-// Data that follows the cluster. One stream of events says what has changed, and the page then reads
-// only these objects again. A hidden page reads nothing.
+// Keeps data in sync with the cluster. A single event stream reports what changed, and the page refetches only
+// those objects. Nothing is refetched while the page is hidden.
 import { computed, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { api, bodyOf } from "./api";
@@ -10,141 +10,178 @@ import { createResource, type Listener, type Resource } from "./resource";
 import { isServerAnswering } from "./session";
 import { throttled } from "./throttle";
 
-/** The time at which the stream of events broke, in ms; undefined while events arrive. */
+const reconnectDelayMs = 2000;
+const pollIntervalMs = 10_000;
+const connectionTimeoutMs = 15_000;
+
+/** The highest number that an event can have within one Raft log entry. */
+const maxEventNumber = 2 ** 32 - 1;
+
+/** When the event stream broke, in milliseconds since the epoch, or undefined while it's connected. */
 export const staleSince = signal<number | undefined>(undefined);
 
-/** Whether the page shows old data, because the connection is lost. */
+/** Whether the page shows old data because the connection is lost. */
 export const isStale = computed(() => staleSince.value !== undefined);
 
-/** The time for texts such as "5 min ago", in ms. The value changes every 10 s while the page is visible. */
+/** The time in milliseconds, for labels like "5m ago". It updates every 10 seconds while the page is visible. */
 export const now = signal(Date.now());
 
 const listeners = new Set<Listener>();
-const tickers = new Set<() => void>();
+const pollers = new Set<() => void>();
 
-/** Adds a listener, and returns a function that removes the listener. */
+/** Adds a listener, and returns a function that removes it. */
 function listen(listener: Listener): () => void {
   listeners.add(listener);
-  return () => void listeners.delete(listener);
+  return () => {
+    listeners.delete(listener);
+  };
 }
 
 /**
- * Opens the stream of events. After a lost connection, the stream continues behind the last event, so that no
- * notification is lost. Returns a function that closes the stream.
+ * Opens the event stream, and returns a function that closes it. If the connection drops, the stream resumes after
+ * the last event it received, so that no notification is lost.
  */
 export function connect() {
   let stream: EventSource | undefined;
   let position: string | undefined;
-  let isClosed = false;
+  let closed = false;
+
   const retry = () => {
     staleSince.value ??= Date.now();
     stream?.close();
-    setTimeout(open, 2000);
+    setTimeout(open, reconnectDelayMs);
   };
+
   async function open() {
-    if (isClosed) return;
-    // Browsers don't say why the server has refused a stream. If the session has ended, this request shows the sign-in.
+    if (closed) return;
+
+    // Browsers don't say why the server refused a stream, so send an ordinary request first. If the session has
+    // expired, that brings up the sign-in screen.
     const request = api.GET("/berth/v1/me");
-    const hasAnswer = await bodyOf(request).catch(() => undefined);
-    if (isClosed) return;
-    if (!hasAnswer) return retry();
-    // A position is "INDEX.NUMBER": the index of an entry of the Raft log, and the number of an event of this entry.
-    position ??= `${(await request).response.headers.get("X-Berth-Index")}.${2 ** 32 - 1}`; // behind all events of this log index
+    const identity = await bodyOf(request).catch(() => undefined);
+    if (closed) return;
+    if (!identity) return retry();
+
+    // A position is "INDEX.NUMBER": the index of a Raft log entry, and the number of an event within that entry.
+    // The first stream starts after all events of the current entry.
+    if (position === undefined) {
+      const { response } = await request;
+      position = `${response.headers.get("X-Berth-Index")}.${maxEventNumber}`;
+    }
+
     stream = new EventSource(`/berth/v1/events/stream?after=${position}`);
     stream.onopen = () => {
-      publish("reconnected"); // also the first time: a screen may have read its data before the position of the stream
+      // Do this on the first connection too: a screen may have loaded its data before the stream's position.
+      publish("reconnected");
       staleSince.value = undefined;
     };
     stream.onerror = retry;
     stream.onmessage = (message) => {
       const event: Event = JSON.parse(message.data);
       position = event.id;
-      showNotification(event); // also while the page is hidden
+      showNotification(event); // even while the page is hidden
       publish(event);
     };
   }
+
   void open();
   return () => {
-    isClosed = true;
+    closed = true;
     stream?.close();
   };
 }
 
 const publish: Listener = (event) => {
-  if (document.hidden) return; // a page that becomes visible reads everything again
-  if (Date.now() - now.value > 1000) now.value = Date.now(); // the time of the event isn't in the future
+  if (document.hidden) return; // everything is refetched when the page becomes visible
+
+  // Advance the clock, so that the event doesn't appear to be in the future.
+  if (Date.now() - now.value > 1000) now.value = Date.now();
+
   listeners.forEach((listener) => listener(event));
 };
 
-/** Whether only checkConnection knows that the connection is lost. */
-let isSilent = false;
+/** Whether checkConnection found the connection lost although the stream reported no error. */
+let lostSilently = false;
 
-/** A stream reports no error when the network or the server silently stops, so the page asks the server. */
+/** Probes the server, because a stream reports no error when the network or the server just goes quiet. */
 async function checkConnection() {
-  if (listeners.size === 0 || (isStale.value && !isSilent)) return;
-  const since = Date.now();
-  const wasSilent = isSilent;
-  const hasAnswer = await isServerAnswering(15_000);
-  if (!hasAnswer && !isStale.value) {
-    isSilent = true;
-    staleSince.value = since;
+  if (listeners.size === 0) return;
+  if (isStale.value && !lostSilently) return; // the stream is already reconnecting
+
+  const startedAt = Date.now();
+  const wasLost = lostSilently;
+  const reachable = await isServerAnswering(connectionTimeoutMs);
+
+  if (!reachable && !isStale.value) {
+    lostSilently = true;
+    staleSince.value = startedAt;
   }
-  if (!hasAnswer || !wasSilent) return;
-  isSilent = false;
-  staleSince.value = undefined;
-  publish("reconnected");
+
+  if (reachable && wasLost) {
+    lostSilently = false;
+    staleSince.value = undefined;
+    publish("reconnected");
+  }
 }
 
 setInterval(() => {
   if (document.hidden) return;
+
   now.value = Date.now();
-  tickers.forEach((tick) => tick());
+  pollers.forEach((poll) => poll());
   void checkConnection();
-}, 10_000);
+}, pollIntervalMs);
 
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return;
+
   now.value = Date.now();
   publish("reconnected");
 });
 
 interface Options {
-  /** Says whether an event changes the data. Without this function, events change nothing. */
+  /** Reports whether an event changes the data. If it's omitted, events never trigger a refetch. */
   changedBy?: (event: Event) => boolean;
-  /** Reads the data every 10 s, for values that cause no events. */
+  /** Whether to refetch every 10 seconds, for values that change without an event. */
   polls?: boolean;
 }
 
-/** Returns a function for changedBy: it finds the events whose type begins with one of the prefixes. */
+/** Returns a changedBy function that matches the events whose type starts with one of the prefixes. */
 export const eventsOf =
   (...prefixes: string[]) =>
   (event: Event) =>
     prefixes.some((prefix) => event.type.startsWith(prefix));
 
-/** Reads data when a component appears, and again after each event that changes the data. */
+/** Loads data when a component mounts or its keys change, and again after each event that changes the data. */
 export function useResource<T>(load: () => Promise<T>, keys: unknown[], options: Options = {}): Resource<T> {
   const resource = useMemo(() => createResource(load), keys);
+
   useEffect(() => {
     void resource.refresh();
-    const soon = throttled(resource.refresh);
-    const stop = listen((event) => {
-      if (event === "reconnected" || options.changedBy?.(event)) soon();
+
+    const refreshSoon = throttled(resource.refresh);
+    const stopListening = listen((event) => {
+      if (event === "reconnected" || options.changedBy?.(event)) refreshSoon();
     });
-    if (options.polls) tickers.add(resource.refresh);
+    if (options.polls) pollers.add(resource.refresh);
+
     return () => {
-      stop();
-      tickers.delete(resource.refresh);
+      stopListening();
+      pollers.delete(resource.refresh);
     };
   }, [resource]);
+
   return resource;
 }
 
-/** Keeps a list that can be long up to date by reading only the changed objects. */
+/** Keeps a potentially long list up to date by refetching only the objects that changed. */
 export function useCollection<T>(options: CollectionOptions<T>, keys: unknown[]): Resource<T[]> {
   const resource = useMemo(() => createResource(options.all), keys);
+
   useEffect(() => {
     void resource.refresh();
     return listen(collectionUpdater(resource, options));
   }, [resource]);
+
   return resource;
 }

@@ -1,53 +1,68 @@
-// Notifications of the browser. The server decides which events are notifications, and for whom.
+// Browser notifications. The server decides which events are notifications, and who gets them.
 import { signal } from "@preact/signals";
 import type { Event } from "./model";
 import { navigate } from "./router";
 import { session } from "./session";
 
-/** Browsers have no notifications on pages without HTTPS, except at localhost. */
-const readPermission = () => ("Notification" in window && isSecureContext ? Notification.permission : "unavailable");
+/** Browsers offer notifications only over HTTPS or on localhost. */
+function readPermission() {
+  const supported = "Notification" in window && isSecureContext;
+  return supported ? Notification.permission : "unavailable";
+}
 
-const changes = signal(0);
+/** Incremented whenever the permission may have changed. */
+const permissionVersion = signal(0);
 
-/** Returns what the user has answered to the browser's question. A component that calls this function follows later answers. */
+/** Returns the notification permission. A component that calls this rerenders when the permission changes. */
 export function permission(): NotificationPermission | "unavailable" {
-  void changes.value;
+  void permissionVersion.value; // subscribes the caller
   return readPermission();
 }
 
-/** Asks for the permission. Browsers ask only after a click. */
+/** Asks for permission to show notifications. Browsers only prompt in response to a click. */
 export async function askForNotifications() {
   await Notification.requestPermission();
-  changes.value++;
+  permissionVersion.value++;
 }
 
-// After this number of notifications within the period, each further notification silently replaces the one before.
-const burst = 5;
-const periodMs = 60_000;
+// After maxBurst notifications within burstPeriodMs, each new one silently replaces the previous one.
+const maxBurst = 5;
+const burstPeriodMs = 60_000;
 let shownAt: number[] = [];
 
-/** Shows the notification of an event if the notification is for the signed-in user. */
+/** Shows an event's notification, if it has one for the signed-in user. */
 export function showNotification({ notification, id, instance, job }: Event) {
-  if (!notification || !(notification.for_members || (notification.user && notification.user === session.value?.user))) return;
+  if (!notification || !isForMe(notification)) return;
   if (document.hidden) markTab(notification.title);
   if (readPermission() !== "granted") return;
-  shownAt = [...shownAt.filter((at) => at > Date.now() - periodMs), Date.now()];
-  const more = shownAt.length - burst - 1;
-  const title = more > 0 ? `${notification.title} (+${more} more)` : notification.title;
+
+  shownAt = shownAt.filter((time) => time > Date.now() - burstPeriodMs);
+  shownAt.push(Date.now());
+
+  // Notifications with the same tag replace each other, so several open tabs show each event only once.
+  // The ones over the limit all share a tag, and the title counts those that were replaced.
+  const overLimit = shownAt.length - maxBurst;
+  const tag = overLimit > 0 ? "berth" : `berth ${id}`;
+  const title = overLimit > 1 ? `${notification.title} (+${overLimit - 1} more)` : notification.title;
+
   try {
-    // Tabs that use the same tag show one notification together.
-    const shown = new Notification(title, { body: notification.text, tag: more < 0 ? `berth ${id}` : "berth" });
+    const shown = new Notification(title, { body: notification.text, tag });
     shown.onclick = () => {
       window.focus();
       shown.close();
       if (instance) navigate(`${notification.of_job ? "jobs" : "instances"}/${job ?? instance}`);
     };
   } catch {
-    // Browsers on phones show only the notifications of service workers.
+    // Mobile browsers only allow notifications from service workers.
   }
 }
 
-/** The title of the browser's tab, while the tab shows a notification instead. */
+function isForMe(notification: NonNullable<Event["notification"]>): boolean {
+  if (notification.for_members) return true;
+  return !!notification.user && notification.user === session.value?.user;
+}
+
+/** The tab's normal title, saved while a notification is shown in its place. */
 let usualTitle: string | undefined;
 
 /** Shows a notification in the title of a hidden tab, which needs no permission. */
@@ -58,7 +73,10 @@ function markTab(text: string) {
 
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return;
-  changes.value++; // the user may have answered in another tab, or in the settings of the browser
+
+  // The user may have changed the permission in another tab, or in the browser's settings.
+  permissionVersion.value++;
+
   if (usualTitle !== undefined && document.title.startsWith("●")) document.title = usualTitle;
   usualTitle = undefined;
 });

@@ -1,13 +1,13 @@
-// The colours of people and projects. palette.test.ts measures their distances.
+// The colors of people and projects. palette.test.ts checks that they're far enough apart.
 
-/** What a colour is for: a filling (load), the pale area behind the filling (held), or lines (edge). */
+/** What a color is used for: a fill (load), the pale area behind the fill (held), or lines (edge). */
 export type Use = "load" | "held" | "edge";
 
-type Colour = [hue: number, step: number];
+type Color = [hue: number, step: number];
 
-// Pairs of a hue and a step of lightness. Neighbours in hue differ in lightness, which helps people who see few
-// hues. No hue is near green or red, because green means free, and red means broken.
-export const palette: Colour[] = [
+// Each color is a hue and a lightness offset. Similar hues differ in lightness, which helps color-blind users.
+// No hue is close to green or red, because green means free and red means broken.
+export const palette: Color[] = [
   [280, 0],
   [75, 0.03],
   [330, 0.03],
@@ -25,10 +25,19 @@ export const palette: Colour[] = [
   [245, 0],
 ];
 
-/** Returns a colour for CSS. A strength below 1 makes the colour greyer. */
-export function shade([hue, step]: Colour, use: Use, isDark: boolean, strength = 1): string {
-  const [lightness, chroma] = isDark
-    ? { load: [0.48 + step * 0.6, 0.112], held: [0.29 + step * 0.2, 0.04], edge: [0.72 + step * 0.5, 0.12] }[use]
-    : { load: [0.79 + step, 0.1], held: [0.94 + step * 0.25, 0.032], edge: [0.6 + step * 0.8, 0.13] }[use];
+/** Returns a palette entry as a CSS color. A strength below 1 makes it grayer. */
+export function shade([hue, step]: Color, use: Use, isDark: boolean, strength = 1): string {
+  const dark = {
+    load: { lightness: 0.48 + step * 0.6, chroma: 0.112 },
+    held: { lightness: 0.29 + step * 0.2, chroma: 0.04 },
+    edge: { lightness: 0.72 + step * 0.5, chroma: 0.12 },
+  };
+  const light = {
+    load: { lightness: 0.79 + step, chroma: 0.1 },
+    held: { lightness: 0.94 + step * 0.25, chroma: 0.032 },
+    edge: { lightness: 0.6 + step * 0.8, chroma: 0.13 },
+  };
+
+  const { lightness, chroma } = isDark ? dark[use] : light[use];
   return `oklch(${lightness.toFixed(3)} ${(chroma * strength).toFixed(3)} ${hue})`;
 }

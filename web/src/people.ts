@@ -1,4 +1,4 @@
-// The colours and short names of people. A name or initials always go with a colour.
+// The colors and initials of people. A color is always shown together with a name or initials.
 import { computed } from "@preact/signals";
 import { me } from "./me";
 import { palette, shade, type Use } from "./palette";
@@ -7,32 +7,40 @@ import { isDark } from "./theme";
 
 export type { Use };
 
-/** The number that the server has given to each member of the user's workspaces. */
+/** The palette index that the server assigned to each member of the user's workspaces. */
 export const colourNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
-const grey = (use: Use) => shade([250, 0], use, isDark.value, 0.1);
+const gray = (use: Use) => shade([250, 0], use, isDark.value, 0.1);
 
-/** Returns a colour of the palette. */
-export const colourOf = (number: number, use: Use = "load") => shade(palette[number % palette.length], use, isDark.value);
+/** Returns the color at an index of the palette, wrapping around at the end. */
+export const colourOf = (number: number, use: Use = "load") =>
+  shade(palette[number % palette.length], use, isDark.value);
 
 const hash = (name: string) => [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
 
-/** Cluster admins and former members have no number. The server gives the first colour of the palette last. */
-const numberOf = (user: string) => colourNumbers.value.get(user) ?? (user === "root" ? 0 : hash(user));
+function paletteIndexOf(user: string): number {
+  const assigned = colourNumbers.value.get(user);
+  if (assigned !== undefined) return assigned;
 
-/** Returns the colour of a user. Without a user, as for the runs of another workspace, the colour is grey. */
-export const colour = (user: string | undefined, use: Use = "load") => (user ? colourOf(numberOf(user), use) : grey(use));
+  // Cluster admins and former members have no assigned color. Root gets the first, which the server hands out last.
+  return user === "root" ? 0 : hash(user);
+}
 
-/** Returns the colour of a project, which follows from the name. */
-export const projectColour = (name: string | undefined, use: Use = "load") => (name ? colourOf(hash(name), use) : grey(use));
+/** Returns a user's color, or gray if there is no user, as with runs in another workspace. */
+export const colour = (user: string | undefined, use: Use = "load") =>
+  user ? colourOf(paletteIndexOf(user), use) : gray(use);
+
+/** Returns a project's color, which is derived from its name. */
+export const projectColour = (name: string | undefined, use: Use = "load") =>
+  name ? colourOf(hash(name), use) : gray(use);
 
 /** Returns two letters for a user: "an" for anna, "ab" for anna.berg@example.org. */
 export function initials(user: string): string {
-  const [first = user, second] = user
-    .split("@")[0]
-    .split(/[._\s-]+/)
-    .filter(Boolean);
-  return (second ? first[0] + second[0] : first.slice(0, 2)).toLowerCase();
+  const localPart = user.split("@")[0];
+  const [first = user, second] = localPart.split(/[._\s-]+/).filter(Boolean);
+
+  const letters = second ? first[0] + second[0] : first.slice(0, 2);
+  return letters.toLowerCase();
 }
 
 export const isMe = (user: string | undefined) => !!user && user === session.value?.user;

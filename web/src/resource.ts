@@ -1,12 +1,12 @@
-// Data from the API that can be read again.
+// API data that can be refetched.
 import { type Signal, signal } from "@preact/signals";
 import { ApiError } from "./api";
 import type { Event } from "./model";
 
-/** Gets events. "reconnected" means that events may be missing. */
+/** Receives events. "reconnected" means that some events may have been missed. */
 export type Listener = (event: Event | "reconnected") => void;
 
-/** Data from the API. While new data is being read, value keeps the old data. */
+/** Data from the API. During a refresh, and after a failed one, value keeps the previous data. */
 export interface Resource<T> {
   value: Signal<T | undefined>;
   error: Signal<ApiError | undefined>;
@@ -15,16 +15,23 @@ export interface Resource<T> {
 
 export function createResource<T>(load: () => Promise<T>): Resource<T> {
   const resource: Resource<T> = { value: signal(undefined), error: signal(undefined), refresh };
-  let sent = 0;
-  let received = 0; // the number of the latest request with an answer
+
+  // Requests are numbered, so that a slow response can't overwrite a newer one.
+  let lastSent = 0;
+  let lastReceived = 0;
+
   async function refresh() {
-    const request = ++sent;
+    lastSent++;
+    const request = lastSent;
+
     const receive = (value: T | undefined, error: ApiError | undefined) => {
-      if (request < received) return; // a later request has newer data
-      received = request;
+      if (request < lastReceived) return;
+      lastReceived = request;
+
       if (!error) resource.value.value = value;
       resource.error.value = error;
     };
+
     try {
       receive(await load(), undefined);
     } catch (error) {
@@ -32,5 +39,6 @@ export function createResource<T>(load: () => Promise<T>): Resource<T> {
       receive(undefined, error);
     }
   }
+
   return resource;
 }

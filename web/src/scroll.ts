@@ -1,44 +1,50 @@
-// Back, Forward and a reload return to the place where the user was. Browsers can't do that themselves, because
-// a screen is short until its data arrives.
+// Restores the scroll position after Back, Forward or a reload. The browser can't do that itself, because a screen
+// is short until its data arrives.
 
 history.scrollRestoration = "manual";
 
-/** The scroll position of each entry of the history, by the key in the state of the entry. */
+/** The scroll position of each history entry, by the key that enterEntry stores in the entry's state. */
 const positions = new Map<string, number>(JSON.parse(sessionStorage.getItem("positions") ?? "[]"));
-const mostPositions = 100;
+const maxSavedPositions = 100;
 
-let current = "";
-let isRestoring = false;
+let currentKey = "";
+let restoring = false;
 
-/** Tries again each time the page grows, until the position is reached. */
+/** Scrolls again each time the page grows, until it reaches the saved position. */
 const restorer = new ResizeObserver(() => {
-  const top = positions.get(current) ?? 0;
+  const top = positions.get(currentKey) ?? 0;
   scrollTo({ top, behavior: "instant" });
   if (Math.abs(scrollY - top) < 1) stopRestoring();
 });
 
 function stopRestoring() {
   restorer.disconnect();
-  isRestoring = false;
+  restoring = false;
 }
 
-/** Notes the position before the page leaves the current entry of the history. */
+/** Saves the scroll position. Call it before leaving the current history entry. */
 export function leaveEntry() {
-  if (!isRestoring) positions.set(current, scrollY);
+  if (!restoring) positions.set(currentKey, scrollY);
   stopRestoring();
 }
 
-/** Returns to the position that the current entry of the history had. A new entry gets a key. */
+/** Starts restoring the scroll position of the current history entry. It assigns a key if the entry is new. */
 export function enterEntry() {
   if (!history.state?.key) history.replaceState({ key: Math.random().toString(36) }, "");
-  current = history.state.key;
-  isRestoring = positions.has(current);
-  if (isRestoring) restorer.observe(document.body);
+  currentKey = history.state.key;
+
+  restoring = positions.has(currentKey);
+  if (restoring) restorer.observe(document.body);
 }
 
-for (const type of ["wheel", "touchstart", "mousedown", "keydown"]) addEventListener(type, stopRestoring, { passive: true, capture: true });
+// Stop restoring as soon as the user interacts with the page.
+for (const type of ["wheel", "touchstart", "mousedown", "keydown"]) {
+  addEventListener(type, stopRestoring, { passive: true, capture: true });
+}
 
 addEventListener("pagehide", () => {
   leaveEntry();
-  sessionStorage.setItem("positions", JSON.stringify([...positions].slice(-mostPositions)));
+
+  const newest = [...positions].slice(-maxSavedPositions);
+  sessionStorage.setItem("positions", JSON.stringify(newest));
 });

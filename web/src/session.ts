@@ -1,59 +1,72 @@
-// The user who is signed in. The cookie of the session is invisible to scripts.
+// Tracks who is signed in. Scripts can't read the session cookie, so the page asks the server.
 import { effect, signal } from "@preact/signals";
 import { withAdvice } from "./format";
 
 interface Session {
-  user: string; // empty: nobody is signed in
+  /** The signed-in user, or empty if nobody is signed in. */
+  user: string;
   role: "cluster_admin" | "member" | "";
-  workspace: string; // id of the only workspace that the user may see; empty: all workspaces of the user
+  /** The ID of the only workspace that the session can see, or empty if it can see all of the user's workspaces. */
+  workspace: string;
   read_only: boolean;
   expires_at?: string;
-  provider: string; // host of the identity provider; empty: users sign in with an API key only
-  problem?: string; // why an earlier session has ended, or why a one-time code has signed nobody in
-  is_demo?: boolean; // all people and hosts are made up
+  /** The identity provider's hostname, or empty if users can only sign in with an API key. */
+  provider: string;
+  /** Why the previous session ended, or why a one-time code was refused. */
+  problem?: string;
+  /** Whether this is the demo, in which all people and nodes are made up. */
+  is_demo?: boolean;
 }
 
 const path = "/ui/session";
 
-/** The session; undefined until the server has answered for the first time. */
+/** The current session, or undefined until the server first responds. */
 export const session = signal<Session | undefined>();
 
 const signedOut: Session = { user: "", role: "", workspace: "", read_only: false, provider: "" };
 
-/** Reads the session. A one-time code in the address, as "berth ui" prints, signs the user in. */
+/** Loads the session. If the URL contains a one-time code from "berth ui", it signs in with that code. */
 export async function loadSession() {
   const code = codeInAddress();
   if (code) {
     history.replaceState(history.state, "", location.pathname + location.search);
     const problem = await signIn({ code });
     if (!problem) return;
+
     session.value = { ...signedOut, ...(await readSession()), problem };
     return;
   }
+
   session.value = (await readSession()) ?? { ...signedOut, problem: "Can't reach the server. Reload to try again." };
   if (session.value.user) continueToWebApp();
 }
 
 const codeInAddress = () => new URLSearchParams(location.hash.slice(1)).get("code");
 
-/** Browsers don't load the page again when a pasted address differs only in the code. */
-export const loadPastedCode = () => void (codeInAddress() && loadSession());
+/** Signs in with a code pasted into the address bar. Browsers don't reload when only the URL's fragment changes. */
+export function loadPastedCode() {
+  if (codeInAddress()) void loadSession();
+}
 
 async function readSession(): Promise<Session | undefined> {
   const response = await fetch(path).catch(() => undefined);
   return response?.ok ? response.json() : undefined;
 }
 
-/** Says whether the server answers in time. If another tab has signed in as another user, this tab follows. */
+/** Reports whether the server responds in time. If another tab has signed in as someone else, this tab follows. */
 export async function isServerAnswering(timeoutMs: number): Promise<boolean> {
   const before = session.value;
   const response = await fetch(path, { signal: AbortSignal.timeout(timeoutMs) }).catch(() => undefined);
   const current: Session | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
-  if (current?.user && current.user !== before?.user && session.value === before) session.value = current;
+
+  // Don't overwrite a session that this tab changed while the request was in flight.
+  const otherUser = current?.user && current.user !== before?.user;
+  if (otherUser && session.value === before) session.value = current;
+
   return !!response;
 }
 
-/** Signs in with an API key or a one-time code. Returns why the server has refused, or undefined. */
+/** Signs in with an API key or a one-time code. Returns an error message, or undefined on success. */
 export async function signIn(credential: { key: string } | { code: string }): Promise<string | undefined> {
   const response = await fetch(path, {
     method: "POST",
@@ -61,26 +74,32 @@ export async function signIn(credential: { key: string } | { code: string }): Pr
     body: JSON.stringify(credential),
   }).catch(() => undefined);
   if (!response) return "Can't reach the server.";
+
   const body = await response.json().catch(() => ({}));
   if (!response.ok) return withAdvice({ ...body, message: body.detail }) || `Sign-in failed (HTTP ${response.status})`;
+
   session.value = body;
   continueToWebApp();
 }
 
 /**
- * Continues to the page of an instance. At the address /ui/open, the server sends the sign-in to browsers
- * without a session, and leads browsers with a session to the page.
+ * Continues to the web app that the user was trying to open. At /ui/open, the server shows the sign-in screen to
+ * browsers without a session, and redirects those with a session to the web app.
  */
 function continueToWebApp() {
   const query = new URLSearchParams(location.search);
   if (location.pathname !== "/ui/open" || query.get("again") === "page") return;
+
   query.set("again", "page"); // prevents a loop if the server refuses the session
   location.replace(`${location.pathname}?${query}`);
 }
 
 export async function signOut() {
   const response = await fetch(path, { method: "DELETE" }).catch(() => undefined);
-  const problem = response?.ok ? undefined : "Sign-out didn't finish. On a shared computer, clear the browser's cookies.";
+  const problem = response?.ok
+    ? undefined
+    : "Sign-out didn't finish. On a shared computer, clear the browser's cookies.";
+
   session.value = { ...signedOut, provider: session.value?.provider ?? "", problem };
   new BroadcastChannel(signOuts).postMessage(null);
 }
@@ -89,27 +108,32 @@ export async function signOut() {
 const signOuts = "sign-out";
 
 /**
- * Keeps what a tab has stored, such as a form with a token in it, from reaching the next user. An expired session
- * keeps it, so the same user can sign in again and continue.
+ * Clears the tab's storage on sign-out or when the user changes, so that the next user can't see something like a
+ * form with a token in it. An expired session keeps its storage, so the same user can sign in again and continue.
  */
 export function protectTabStorage() {
   new BroadcastChannel(signOuts).onmessage = () => {
     sessionStorage.clear();
     sessionEnded("You signed out in another tab.");
   };
+
   effect(() => {
     const user = session.value?.user;
     if (!user || user === sessionStorage.getItem("user")) return;
+
     sessionStorage.clear();
     sessionStorage.setItem("user", user);
   });
 }
 
-/**
- * Shows the sign-in instead of the screen, which stays in the address: after the sign-in, the user is back
- * at the same place.
- */
+/** Shows the sign-in screen. The URL doesn't change, so signing in again brings the user back to the same place. */
 export function sessionEnded(problem = "") {
   const old = session.value;
-  if (old?.user) session.value = { ...signedOut, provider: old.provider, problem: problem || "Your session expired. Sign in again." };
+  if (!old?.user) return;
+
+  session.value = {
+    ...signedOut,
+    provider: old.provider,
+    problem: problem || "Your session expired. Sign in again.",
+  };
 }

@@ -1,32 +1,42 @@
-// Calls that follow each other quickly, combined into one.
+// Combines calls that come in quick succession into one.
 
-const shortestPause = 200; // ms
-const longestPause = 30_000;
+const minDelayMs = 200;
+const maxDelayMs = 30_000;
+
+/** The delay is this many times the duration of the previous run. */
+const delayFactor = 10;
 
 /**
- * Returns a function that calls run after a pause. All calls during the pause cause one run; a call while
- * run works causes another run afterwards. The pause grows with the time that run needs.
+ * Returns a function that calls run after a delay. All calls during the delay result in a single run, and a call
+ * during a run schedules another one. The longer a run takes, the longer the next delay.
  */
 export function throttled(run: () => Promise<void>): () => void {
-  let isBusy = false; // the pause or run hasn't ended yet
-  let isCalled = false; // since the beginning of the last run
-  let pause = shortestPause;
+  let busy = false; // a run is scheduled or in progress
+  let requested = false; // there has been a call since the last run started
+  let delay = minDelayMs;
+
   const start = async () => {
-    isCalled = false;
-    const begin = performance.now();
+    requested = false;
+    const startedAt = performance.now();
+
     try {
       await run();
     } finally {
-      pause = Math.min(longestPause, Math.max(shortestPause, 10 * (performance.now() - begin)));
-      isBusy = false;
-      if (isCalled) call();
+      const elapsed = performance.now() - startedAt;
+      delay = Math.min(maxDelayMs, Math.max(minDelayMs, delayFactor * elapsed));
+
+      busy = false;
+      if (requested) schedule();
     }
   };
-  const call = () => {
-    isCalled = true;
-    if (isBusy) return;
-    isBusy = true;
-    setTimeout(start, pause);
+
+  const schedule = () => {
+    requested = true;
+    if (busy) return;
+
+    busy = true;
+    setTimeout(start, delay);
   };
-  return call;
+
+  return schedule;
 }

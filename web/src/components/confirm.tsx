@@ -5,31 +5,32 @@ import { Action, Dialog } from "./controls";
 import { Command } from "./copy";
 
 interface ConfirmProps {
-  /** What the button says, such as "Remove". */
+  /** The button's label, such as "Remove". */
   text: string;
   /** The question, such as "Remove anna?". */
   title: string;
-  /** What the change does. */
+  /** An explanation of what will happen. */
   children: ComponentChildren;
-  /** The command that does the same. */
+  /** The equivalent CLI command. */
   command?: string;
   run: () => Promise<unknown>;
 }
 
-/** A button that first says what the change does. */
+/** A button that asks for confirmation in a dialog before it makes the change. */
 export function Confirm({ text, title, children, command, run }: ConfirmProps) {
-  const isOpen = useSignal(false);
+  const open = useSignal(false);
   const change = async () => {
     await run();
-    isOpen.value = false;
+    open.value = false;
   };
+
   return (
     <>
-      <button type="button" onClick={() => (isOpen.value = true)}>
+      <button type="button" onClick={() => (open.value = true)}>
         {text}
       </button>
-      {isOpen.value && (
-        <Dialog title={title} onClose={() => (isOpen.value = false)}>
+      {open.value && (
+        <Dialog title={title} onClose={() => (open.value = false)}>
           <div class="content">
             <p>{children}</p>
             <footer>

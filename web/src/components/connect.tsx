@@ -1,4 +1,4 @@
-// How a user connects to an instance: its pages, a terminal, ssh, and editors.
+// The ways to connect to an instance: its web apps, a terminal, SSH and editors.
 import { api, bodyOf } from "../api";
 import { about, refOf, berth, quote } from "../commands";
 import { readStartDirectory } from "../data";
@@ -13,10 +13,11 @@ import { Menu } from "./menu";
 import { Failure } from "./placeholders";
 import { isSleeping } from "./status";
 
-/** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
+/** A menu of ways to connect to a running instance. For a stopped instance, it's a Start button. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
-  if (instance.job_array) return null; // each member has its own container
+  if (instance.job_array) return null; // each task of an array has its own container
   if (!mayChange(instance)) return <SharedWebApps instance={instance} kind={kind} />;
+
   if (instance.status === "RUNNING") {
     return (
       <Menu text="Connect" kind={kind} label={`Connect to ${instance.name}`}>
@@ -24,13 +25,16 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
       </Menu>
     );
   }
+
   if (instance.kind === "job" || !["STOPPED", "FAILED"].includes(instance.status)) return null;
   return <Action run={() => start(instance)}>Start</Action>;
 }
 
-/** A menu with the pages that the owner of a running or sleeping instance has opened to the other members. */
+/** A menu of the web apps that the owner of a running or sleeping instance has shared with other members. */
 function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary" }) {
-  if ((instance.status !== "RUNNING" && !isSleeping(instance)) || !mayVisit(instance)) return null;
+  const available = instance.status === "RUNNING" || isSleeping(instance);
+  if (!available || !mayVisit(instance)) return null;
+
   return (
     <Menu text="Open" kind={kind} label={`Open ${instance.name}`}>
       {() => <WebApps instance={instance} />}
@@ -40,10 +44,11 @@ function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary
 
 function WebApps({ instance }: { instance: Instance }) {
   const { value, error } = useResource(() => readEndpoints(instance), [instance.id, instance.run]);
-  const pages = value.value?.filter(({ web_app_url }) => web_app_url);
+  const webApps = value.value?.filter(({ web_app_url }) => web_app_url);
+
   return (
     <>
-      {pages?.map((endpoint) => (
+      {webApps?.map((endpoint) => (
         <>
           <EndpointLink instance={instance} endpoint={endpoint} />
           <p>
@@ -51,7 +56,7 @@ function WebApps({ instance }: { instance: Instance }) {
           </p>
         </>
       ))}
-      {pages?.length === 0 && <small>No web app URL available</small>}
+      {webApps?.length === 0 && <small>No web app URL available</small>}
       <Failure error={error.value} />
     </>
   );
@@ -60,6 +65,7 @@ function WebApps({ instance }: { instance: Instance }) {
 function Connections({ instance }: { instance: Instance }) {
   const { value, error } = useResource(() => readConnections(instance), [instance.id, instance.run]);
   const host = sshHost(instance);
+
   return (
     <>
       {value.value?.endpoints.map((endpoint) => (
@@ -81,9 +87,11 @@ function Connections({ instance }: { instance: Instance }) {
   );
 }
 
-/** Reads the endpoints of an instance, and the directory for editors. */
+/** Fetches an instance's endpoints, and the directory that editors should open. */
 async function readConnections(instance: Instance) {
-  return { endpoints: await readEndpoints(instance), directory: await readStartDirectory(instance) };
+  const endpoints = await readEndpoints(instance);
+  const directory = await readStartDirectory(instance);
+  return { endpoints, directory };
 }
 
 export const readAccess = ({ id }: Instance, query?: { hide_secrets: boolean }) =>
@@ -91,18 +99,24 @@ export const readAccess = ({ id }: Instance, query?: { hide_secrets: boolean }) 
 
 export const readEndpoints = async (instance: Instance) => (await readAccess(instance)).endpoints ?? [];
 
-/** Returns the address at which this browser opens an endpoint, or an empty text. */
+/** Returns the URL at which this browser can open an endpoint, or an empty string if it can't. */
 export function addressOf({ web_app_url: webApp, url }: Endpoint): string {
-  // This address gives the browser a login for this page only, and then opens the page. The first label of
-  // the host name is the name of the page.
-  if (webApp) return `/ui/open?app=${new URL(webApp).hostname.split(".")[0]}`;
-  return url && /^https?:\/\//.test(url) && isReachable(new URL(url).hostname) ? url : "";
+  if (webApp) {
+    // /ui/open signs the browser in to this one web app and then redirects to it. The app's name is the first
+    // label of its hostname.
+    const appName = new URL(webApp).hostname.split(".")[0];
+    return `/ui/open?app=${appName}`;
+  }
+
+  if (!url || !/^https?:\/\//.test(url)) return "";
+  return isReachable(new URL(url).hostname) ? url : "";
 }
 
-/** An endpoint as a link if this browser can open the endpoint, or else as a command. */
+/** Shows an endpoint as a link if this browser can open it, and otherwise as a command. */
 export function EndpointLink({ instance, endpoint }: { instance: Instance; endpoint: Endpoint }) {
   const { name, command, host = "", port } = endpoint;
   const address = addressOf(endpoint);
+
   if (address) {
     return (
       <a href={address} target="_blank" rel="noreferrer">
@@ -110,6 +124,7 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
       </a>
     );
   }
+
   if (!isReachable(host)) {
     return (
       <small>
@@ -118,6 +133,7 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
       </small>
     );
   }
+
   return (
     <p>
       <Command text={about(instance, command) || `${host}:${port}`} />
@@ -128,17 +144,22 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
 export const isLoopback = (host: string) =>
   host === "localhost" || host.endsWith(".localhost") || host.startsWith("127.") || host === "::1" || host === "[::1]";
 
-/** Whether this browser can reach a host: loopback addresses are those of the server. */
+/** Whether this browser can reach a host. A loopback address only works if the browser runs on the server. */
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);
 
-/** Returns the name of an instance for ssh, as "berth ssh-config" defines it. A whole gang is entered at its first member. */
+/** Returns an instance's SSH hostname, as "berth ssh-config" defines it. A gang is reached through its first rank. */
 export function sshHost(instance: Instance): string {
-  const { workspace, gang_jobs } = instance;
-  const entered = gang_jobs?.[0] ?? instance;
-  const name = refOf(instance) === instance.name ? entered.name : entered.id; // editors take no slash in the name of a host
-  const found = findWorkspace(workspace);
-  return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;
+  // Editors don't accept a slash in a hostname, so use the ID when the plain name isn't enough.
+  const target = instance.gang_jobs?.[0] ?? instance;
+  const name = refOf(instance) === instance.name ? target.name : target.id;
+
+  const workspace = findWorkspace(instance.workspace);
+  if (!workspace) return `${name}.berth`;
+
+  const onlyDefaultWorkspace = workspace.default && openWorkspaces().length === 1;
+  return onlyDefaultWorkspace ? `${name}.berth` : `${name}.${workspace.slug}.berth`;
 }
 
-/** Returns the address that opens a directory of an instance in VS Code. */
-export const editorAddress = (instance: Instance, directory = "/") => `vscode://vscode-remote/ssh-remote+${sshHost(instance)}${directory}`;
+/** Returns the URL that opens a directory of an instance in VS Code. */
+export const editorAddress = (instance: Instance, directory = "/") =>
+  `vscode://vscode-remote/ssh-remote+${sshHost(instance)}${directory}`;

@@ -1,4 +1,4 @@
-// Buttons, dialogs and the fields of forms.
+// Buttons, dialogs and form fields.
 import { useSignal } from "@preact/signals";
 import { cloneElement, type ComponentChildren, type JSX } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
@@ -16,43 +16,57 @@ interface ActionProps {
   disabled?: boolean;
 }
 
-/** A button for a change. While the change runs, the button is disabled. A refusal is shown beside the button. */
+/** A button that runs an action. It's disabled while the action runs, and any error appears next to it. */
 export function Action({ run, children, kind = "plain", small, disabled }: ActionProps) {
-  const isBusy = useSignal(false);
+  const busy = useSignal(false);
   const error = useSignal<Error | undefined>(undefined);
+
   const click = async () => {
-    isBusy.value = true;
+    busy.value = true;
     error.value = undefined;
+
     try {
       await run();
     } catch (cause) {
       if (!(cause instanceof ApiError)) throw cause;
-      error.value = cause.code === "unreachable" && isStale.value ? new Error(noConnection) : cause;
+      const disconnected = cause.code === "unreachable" && isStale.value;
+      error.value = disconnected ? new Error(noConnection) : cause;
     } finally {
-      isBusy.value = false;
+      busy.value = false;
     }
   };
+
+  // The "not connected" error goes away by itself when the connection is back.
+  const reconnected = error.value?.message === noConnection && !isStale.value;
+
   return (
     <span class="action">
       <button
         type="button"
         class={small ? `${kind} small` : kind}
         title={isStale.value ? noConnection : undefined}
-        disabled={disabled || isBusy.value}
-        aria-busy={isBusy.value}
+        disabled={disabled || busy.value}
+        aria-busy={busy.value}
         onClick={click}
       >
         {children}
       </button>
-      <Failure error={error.value?.message === noConnection && !isStale.value ? undefined : error.value} />
+      <Failure error={reconnected ? undefined : error.value} />
     </span>
   );
 }
 
-/** A window above the page. The browser keeps the focus inside, and Escape closes the window. */
-export function Dialog({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }) {
+interface DialogProps {
+  title: string;
+  onClose: () => void;
+  children: ComponentChildren;
+}
+
+/** A modal dialog. The browser keeps the focus inside it, and Escape closes it. */
+export function Dialog({ title, onClose, children }: DialogProps) {
   const ref = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => ref.current?.showModal(), []);
+
   return (
     <dialog ref={ref} aria-label={title} onClose={onClose}>
       <header>
@@ -66,18 +80,15 @@ export function Dialog({ title, onClose, children }: { title: string; onClose: (
   );
 }
 
-/** A labelled input of a form. The server's message about the field is below the input, instead of the hint. */
-export function Field({
-  label,
-  hint,
-  problem,
-  children,
-}: {
+interface FieldProps {
   label: string;
   hint?: ComponentChildren;
   problem?: string;
   children: JSX.Element;
-}) {
+}
+
+/** A labeled form input. If the server reported a problem with the field, that replaces the hint below the input. */
+export function Field({ label, hint, problem, children }: FieldProps) {
   const id = useId();
   return (
     <div class="field">
@@ -101,7 +112,7 @@ interface SegmentsProps<T> {
   onChange: (value: T) => void;
 }
 
-/** A choice of one of a few values. */
+/** A segmented control for choosing one of a few values. */
 export function Segments<T extends string | number>({ label, options, value, onChange }: SegmentsProps<T>) {
   return (
     <div class="segments" role="group" aria-label={label}>

@@ -1,5 +1,8 @@
-// Texts that the user can copy to the clipboard.
+// Components that copy text to the clipboard.
 import { useSignal } from "@preact/signals";
+
+/** How long a button confirms that it has copied the text. */
+const confirmationMs = 1500;
 
 /** A command for the terminal, with a copy button. */
 export function Command({ text }: { text: string }) {
@@ -11,32 +14,34 @@ export function Command({ text }: { text: string }) {
   );
 }
 
-/** A command on one line, with a button that copies the command. */
+/** A single-line command with a Copy button. */
 export function CopyLine({ text }: { text: string }) {
-  const isCopied = useSignal(false);
+  const copied = useSignal(false);
   const copy = async () => {
     await copyText(text);
-    isCopied.value = true;
-    setTimeout(() => (isCopied.value = false), 1500);
+    copied.value = true;
+    setTimeout(() => (copied.value = false), confirmationMs);
   };
+
   return (
     <div class="copyline">
       <code title={text}>{text}</code>
       <button type="button" class="small" onClick={copy}>
-        {isCopied.value ? "Copied" : "Copy"}
+        {copied.value ? "Copied" : "Copy"}
       </button>
     </div>
   );
 }
 
-/** A button that copies a text, such as an id or a command. */
+/** A button that copies text, such as an ID or a command. */
 export function Copy({ text, label }: { text: string; label?: string }) {
   const copied = useSignal(false);
   const copy = async () => {
     await copyText(text);
     copied.value = true;
-    setTimeout(() => (copied.value = false), 1500);
+    setTimeout(() => (copied.value = false), confirmationMs);
   };
+
   return (
     <button
       type="button"
@@ -51,20 +56,32 @@ export function Copy({ text, label }: { text: string; label?: string }) {
   );
 }
 
-/** Two sheets of paper. Many fonts lack a character for this icon. */
+/** Two sheets of paper, drawn as SVG because many fonts lack the character. */
 const CopyIcon = () => (
-  <svg viewBox="0 0 16 16" width="14" height="14" fill="none" stroke="currentColor" stroke-width="1.4" aria-hidden="true">
+  <svg
+    viewBox="0 0 16 16"
+    width="14"
+    height="14"
+    fill="none"
+    stroke="currentColor"
+    stroke-width="1.4"
+    aria-hidden="true"
+  >
     <rect x="5.5" y="5.5" width="8" height="8" rx="1.5" />
     <path d="M3.5 10.5h-.5a1 1 0 0 1-1-1V3a1 1 0 0 1 1-1h6.5a1 1 0 0 1 1 1v.5" />
   </svg>
 );
 
-/** Copies a text, also on pages without TLS, where browsers have no clipboard API. */
+/** Copies text to the clipboard. It also works on pages without TLS, where browsers have no clipboard API. */
 export async function copyText(text: string) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
+
+  // Copy from a temporary field instead. If a dialog is open, nothing outside it can get the focus.
   const field = document.createElement("textarea");
   field.value = text;
-  (document.querySelector("dialog:modal") ?? document.body).append(field); // an open dialog takes the focus from the rest of the page
+  const parent = document.querySelector("dialog:modal") ?? document.body;
+  parent.append(field);
+
   field.select();
   document.execCommand("copy");
   field.remove();

@@ -1,5 +1,7 @@
-// Buttons that start, stop, restart and delete an instance, or change its settings and the time of its deletion.
-// An array is a set of similar jobs. The instance that stands for the whole array has job_array; each member has its id in array.
+// Buttons that start, stop, restart and delete an instance, or change its settings and expiration.
+//
+// An array is a set of similar jobs. The instance that represents the whole array has the field job_array, and each
+// task has the array's ID in the field array.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
@@ -18,47 +20,58 @@ import { stopWithUndo } from "./stop";
 
 interface LifecycleProps {
   instance: Instance;
-  /** Called with the answer of the server after each change. */
+  /** Called after the server has accepted a change. */
   onChange?: () => void;
 }
 
 interface MoreActionsProps extends LifecycleProps {
-  /** Whether the menu also has Stop or Start. */
+  /** Whether the menu also offers Stop or Start. */
   hasStop?: boolean;
   /** Returns more items for the top of the menu. */
   extra?: (close: () => void) => ComponentChildren;
 }
 
-/** The buttons that apply to the status of an instance. Users who may not change the instance see none. */
+/** The buttons that apply in an instance's current status. Users who can't change the instance see none. */
 export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   if (!mayChange(instance) || instance.deleted_at) return null;
+
+  const startIsPrimary = instance.kind !== "job" && !instance.remedy && !isSleeping(instance);
   return (
     <>
-      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy && !isSleeping(instance)} />
+      <StartOrStop instance={instance} onChange={onChange} isPrimary={startIsPrimary} />
       <MoreActions instance={instance} onChange={onChange} extra={extra} />
     </>
   );
 }
 
-const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
+const isStarted = ({ desired, status }: Instance) =>
+  desired === "running" && (status === "RUNNING" || status === "PENDING");
 
 /**
- * Stop happens at once, and can be undone. A sleeping service has both buttons: Stop keeps requests from waking it.
- * A job that succeeded has no Start, which would overwrite its results. "Rerun…" submits a copy instead.
+ * The Stop and Start buttons. Stop takes effect immediately and can be undone. A sleeping service gets both,
+ * because Stop keeps requests from waking it. A job that succeeded gets no Start, which would overwrite its
+ * results. "Rerun…" submits a copy instead.
  */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
-  const counts = instance.job_array?.counts;
-  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
-  const startIt = () => start(instance).then(onChange);
+  const arrayCounts = instance.job_array?.counts;
+  const unfinished = arrayCounts ? arrayCounts.failed + arrayCounts.cancelled : 0;
+
+  const canStop = isStarted(instance) || isSleeping(instance);
+  const canStart = !isStarted(instance) && !arrayCounts && statusOf(instance) !== "SUCCEEDED";
+  const startKind = isPrimary && instance.status !== "RUNNING" ? "primary" : "plain";
+
+  const onStop = () => stopWithUndo([instance]).then(onChange);
+  const onStart = () => start(instance).then(onChange);
+
   return (
     <>
-      {(isStarted(instance) || isSleeping(instance)) && <Action run={() => stopWithUndo([instance]).then(onChange)}>Stop</Action>}
-      {!isStarted(instance) && !counts && statusOf(instance) !== "SUCCEEDED" && (
-        <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
+      {canStop && <Action run={onStop}>Stop</Action>}
+      {canStart && (
+        <Action kind={startKind} run={onStart}>
           Start
         </Action>
       )}
-      {notSucceeded > 0 && <Action run={startIt}>Retry {notSucceeded} unfinished</Action>}
+      {unfinished > 0 && <Action run={onStart}>Retry {unfinished} unfinished</Action>}
     </>
   );
 }
@@ -75,24 +88,34 @@ const verbs = {
 
 type Verb = keyof typeof verbs;
 
-/** A button that gives an instance more of what its run had too little of, and starts the instance again. */
+/** A button that gives an instance more of the resource that it ran short of, and starts it again. */
 export function GiveMore({ instance, onChange }: LifecycleProps) {
   const { remedy } = instance;
   if (!remedy || !mayChange(instance)) return null;
-  const isRunning = instance.status === "RUNNING";
+
+  const running = instance.status === "RUNNING";
   const run = async () => {
     // The field "resources.memory_mib" becomes { resources: { memory_mib: value } }.
-    const body = remedy.field.split(".").reduceRight<unknown>((value, name) => ({ [name]: value }), remedy.value) as object;
-    await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id: instance.array ?? gangId(instance) } }, body })); // a member changes with its array
-    await verbs[isRunning ? "restart" : "start"](instance);
+    const fieldPath = remedy.field.split(".");
+    const body = fieldPath.reduceRight<unknown>((value, name) => ({ [name]: value }), remedy.value) as object;
+
+    // A task or rank can only be changed through its array or gang.
+    const id = instance.array ?? gangId(instance);
+    await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id } }, body }));
+
+    const startAgain = running ? verbs.restart : verbs.start;
+    await startAgain(instance);
     onChange?.();
   };
-  if (!isRunning)
+
+  if (!running) {
     return (
       <Action kind="primary" run={run}>
         Start with {remedy.amount}
       </Action>
     );
+  }
+
   return (
     <Confirm
       text={`Restart with ${remedy.amount}`}
@@ -105,25 +128,40 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
   );
 }
 
-/** The menu with the rarer changes. The dialogs are outside of the menu, because a closed menu has no content. */
+type DialogName = "restart" | "remove" | "lifetime" | "settings";
+
+/** The menu of less common actions. Its dialogs are rendered outside it, because a closed menu has no content. */
 export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsProps) {
-  const dialog = useSignal<"" | "restart" | "remove" | "lifetime" | "settings">("");
-  if (!mayChange(instance) || instance.deleted_at || (isPart(instance) && !hasStop)) return null;
+  const dialog = useSignal<DialogName | "">("");
+  if (!mayChange(instance) || instance.deleted_at) return null;
+  if (isPart(instance) && !hasStop) return null; // tasks and ranks can only be started and stopped
+
   const close = () => (dialog.value = "");
   const change = (verb: Verb) => () => verbs[verb](instance).then(onChange).then(close);
+
   const items = (closeMenu: () => void) => {
-    const item = (name: typeof dialog.value, text: string) => (
-      <button type="button" class={name === "remove" ? "danger" : undefined} onClick={() => (closeMenu(), (dialog.value = name))}>
+    const openDialog = (name: DialogName) => {
+      closeMenu();
+      dialog.value = name;
+    };
+    const afterStartOrStop = () => {
+      closeMenu();
+      onChange?.();
+    };
+    const item = (name: DialogName, text: string) => (
+      <button type="button" class={name === "remove" ? "danger" : undefined} onClick={() => openDialog(name)}>
         {text}
       </button>
     );
+
+    const canRestart = isStarted(instance) && instance.status === "RUNNING";
     return (
       <>
         {extra?.(closeMenu)}
-        {hasStop && <StartOrStop instance={instance} onChange={() => (closeMenu(), onChange?.())} />}
+        {hasStop && <StartOrStop instance={instance} onChange={afterStartOrStop} />}
         {!isPart(instance) && (
           <>
-            {isStarted(instance) && instance.status === "RUNNING" && item("restart", "Restart")}
+            {canRestart && item("restart", "Restart")}
             {item("settings", "Edit")}
             {item("lifetime", deletionTime(instance) ? "Extend expiration" : "Set expiration")}
             {item("remove", "Delete")}
@@ -132,6 +170,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
       </>
     );
   };
+
   return (
     <>
       <Menu text="•••" kind={hasStop ? "small icon" : "icon"} label={`More actions for ${instance.name}`}>
@@ -155,10 +194,11 @@ interface QuestionProps {
 
 const titles = { restart: "Restart", remove: "Delete" };
 
-/** Says what an action ends, and asks for a confirmation. */
+/** A dialog that explains what a restart or deletion will do, and asks for confirmation. */
 function Question({ instance, verb, run, onClose }: QuestionProps) {
   const { name, owner, status } = instance;
   const title = `${titles[verb]} ${name}`;
+
   return (
     <Dialog title={`${title}?`} onClose={onClose}>
       <div class="content">

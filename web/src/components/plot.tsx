@@ -1,4 +1,4 @@
-// Plots of measurements over time. uPlot is loaded with the first plot.
+// Plots of measurements over time. The uPlot library is downloaded when the first plot is shown.
 import { useEffect, useRef } from "preact/hooks";
 import type uPlot from "uplot";
 import { clock } from "../format";
@@ -7,50 +7,59 @@ import { isDark, token } from "../theme";
 
 export interface Series {
   label: string;
-  /** One value for each time. A missing value is a gap in the line. */
+  /** One value for each time. A null leaves a gap in the line. */
   values: (number | null)[];
-  /** The user whose colour the line has. By default, a single line is grey, and several lines have the colours of the palette. */
+  /** The user whose color a single line gets. Without a user it's gray. Several lines use the palette instead. */
   user?: string;
 }
 
 interface PlotProps {
-  /** Says what the plot shows, for screen readers. */
+  /** Describes the plot for screen readers. */
   label: string;
   /** Unix times in seconds, ascending. */
   times: number[];
   series: Series[];
   format: (value: number | null | undefined) => string;
-  /** The upper end of the scale; by default, the scale follows the values. */
+  /** The top of the y-axis. By default, the axis adapts to the values. */
   max?: number;
-  /** Puts the marks of the scale at powers of two, for sizes in bytes. */
+  /** Whether to put the y-axis ticks at powers of two, for sizes in bytes. */
   isBinary?: boolean;
 }
 
 const height = 150;
-const shortest = 300; // the plot shows at least these seconds
 
-/** Shows one or several quantities with the same unit during the last hour. */
+/** The x-axis covers at least this many seconds. */
+const minSpanSeconds = 300;
+
+/** Plots the last hour of one or more series that share a unit. */
 export function Plot({ label, times, series, format, max, isBinary }: PlotProps) {
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | undefined>(undefined);
+
   const data = [times, ...series.map(({ values }) => values)] as uPlot.AlignedData;
   const latest = useRef(data);
   latest.current = data;
 
+  // Create the plot, and recreate it when its series, scale or theme change.
   useEffect(() => {
     const element = box.current!;
-    let isGone = false;
+    let canceled = false;
+
     const draw = async () => {
       const { default: UPlot } = await import("uplot");
-      if (isGone) return;
+      if (canceled) return;
+
       plot.current?.destroy();
-      plot.current = new UPlot(optionsOf(element, { series, format, max, isBinary }), latest.current, element);
+      const options = optionsOf(element, { series, format, max, isBinary });
+      plot.current = new UPlot(options, latest.current, element);
     };
     void draw();
+
     const resizes = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height }));
     resizes.observe(element);
+
     return () => {
-      isGone = true;
+      canceled = true;
       resizes.disconnect();
       plot.current?.destroy();
       plot.current = undefined;
@@ -59,17 +68,28 @@ export function Plot({ label, times, series, format, max, isBinary }: PlotProps)
 
   useEffect(() => plot.current?.setData(data), [times]);
 
-  const now = series.map(({ label, values }) => `${label} ${format(values.at(-1))}`);
-  return <div class="plot" ref={box} role="img" aria-label={`${label} over the last hour. Current: ${now.join(", ")}`} />;
+  const currentValues = series.map(({ label, values }) => `${label} ${format(values.at(-1))}`);
+  const description = `${label} over the last hour. Current: ${currentValues.join(", ")}`;
+  return <div class="plot" ref={box} role="img" aria-label={description} />;
 }
 
-function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit<PlotProps, "label" | "times">): uPlot.Options {
-  const axis = { stroke: token("soft"), grid: { stroke: token("line"), width: 1 }, ticks: { show: false }, font: "11px system-ui" };
+function optionsOf(
+  element: HTMLElement,
+  { series, format, max, isBinary }: Omit<PlotProps, "label" | "times">,
+): uPlot.Options {
+  const axis = {
+    stroke: token("soft"),
+    grid: { stroke: token("line"), width: 1 },
+    ticks: { show: false },
+    font: "11px system-ui",
+  };
+
   return {
     width: element.clientWidth,
     height,
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - shortest), last] },
+      x: { range: (_, first, last) => [Math.min(first, last - minSpanSeconds), last] },
+      // Leave 10% of headroom, and keep the range from being empty when all values are zero.
       y: { range: (_, __, highest) => [0, max ?? Math.max(highest * 1.1, 1e-9)] },
     },
     axes: [
@@ -81,18 +101,25 @@ function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit
         space: 70,
         size: 26,
       },
-      { ...axis, values: (_, ticks) => ticks.map(format), size: 58, space: 36, incrs: isBinary ? powersOfTwo : undefined },
+      {
+        ...axis,
+        values: (_, ticks) => ticks.map(format),
+        size: 58,
+        space: 36,
+        incrs: isBinary ? powersOfTwo : undefined,
+      },
     ],
     series: [
       { label: "Time", value: (_, time) => (time ? clock(time * 1000) : "now") },
-      ...series.map(({ label, user }, at) => ({
+      ...series.map(({ label, user }, position) => ({
         label,
-        stroke: series.length > 1 ? colourOf(at, "edge") : colour(user, "edge"),
+        stroke: series.length > 1 ? colourOf(position, "edge") : colour(user, "edge"),
         fill: series.length > 1 ? undefined : colour(user, "held"),
         width: 1.5,
         points: { show: false },
-        value: (plot: uPlot, value: number | null, which: number, index: number | null) =>
-          format(index === null ? plot.data[which].at(-1) : value),
+        // The legend shows the value under the cursor, or the latest value if the cursor is elsewhere.
+        value: (plot: uPlot, value: number | null, seriesIndex: number, cursorIndex: number | null) =>
+          format(cursorIndex === null ? plot.data[seriesIndex].at(-1) : value),
       })),
     ],
     cursor: { drag: { x: false, y: false }, points: { size: 6 } },

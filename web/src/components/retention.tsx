@@ -1,5 +1,6 @@
-// When an instance is deleted automatically: at a time that the user has set (lifetime), or some time after the end of a job (retention).
-// The storage policy says how long the files stay after that, such as "retain:45" for 45 days.
+// An instance is deleted automatically either at a time that the user set (its lifetime), or a while after a job
+// finishes (retention). The storage policy says how long its files are kept after that, such as "retain:45" for
+// 45 days.
 import { berth } from "../commands";
 import { count, when } from "../format";
 import { isPart } from "../gangs";
@@ -14,18 +15,24 @@ interface RetentionProps {
   onChange?: () => void;
 }
 
-const day = 24;
+const hourMs = 3_600_000;
+const hoursPerDay = 24;
 
-/** Returns when an instance is deleted automatically, by its lifetime or by the retention of ended jobs. */
+/** An expiration that is closer than this is shown as a warning. */
+const warningMs = 7 * hoursPerDay * hourMs;
+
+/** Returns when an instance will be deleted automatically, because of either its lifetime or job retention. */
 export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
 
-/** Says until when an ended job is kept, with a button that keeps the job without a limit. */
+/** Says how long a finished job is kept, with a button to keep it forever or let it expire. */
 export function Retention({ instance, onChange }: RetentionProps) {
   const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
-  if (!ended_at || deleted_at || to_be_deleted_at || !(expires_at || keep)) return null;
-  const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
+  if (!ended_at || deleted_at || to_be_deleted_at) return null;
+  if (!expires_at && !keep) return null;
+
+  const expiresSoon = !!expires_at && Date.parse(expires_at) - Date.now() < warningMs;
   return (
-    <p class={isSoon ? "warn" : "soft"}>
+    <p class={expiresSoon ? "warn" : "soft"}>
       Files, logs, and results are kept until {expires_at ? when(expires_at) : "you delete it"}.{" "}
       {mayChange(instance) && !isPart(instance) && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
@@ -35,35 +42,47 @@ export function Retention({ instance, onChange }: RetentionProps) {
     </p>
   );
 }
-const extensions: [string, number][] = [
+
+const extensions: [text: string, hours: number][] = [
   ["4 hours", 4],
-  ["1 day", day],
-  ["7 days", 7 * day],
-  ["30 days", 30 * day],
+  ["1 day", hoursPerDay],
+  ["7 days", 7 * hoursPerDay],
+  ["30 days", 30 * hoursPerDay],
 ];
 
+/** A dialog that sets, extends or removes the time at which an instance is deleted. */
 export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
   const end = deletionTime(instance);
   const isJob = instance.kind === "job";
-  const never = isJob && !instance.keep ? "expires when the workspace's retention period ends" : "never expires";
-  const set = (hours: number | undefined) => async () => {
+  const subjectToRetention = isJob && !instance.keep;
+
+  // Postpones the deletion by some hours, or cancels it if hours is undefined. To be kept forever, a job must also
+  // be exempted from retention.
+  const extend = async (hours: number | undefined) => {
     const from = end ? Date.parse(end) : Date.now();
-    const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
+    const to_be_deleted_at = hours ? new Date(from + hours * hourMs).toISOString() : null;
     await update(instance, { to_be_deleted_at, keep: isJob ? !hours : undefined });
+
     onChange?.();
     onClose();
   };
+
+  const defaultExpiry = subjectToRetention ? "expires when the workspace's retention period ends" : "never expires";
+  const prompt = end
+    ? `${instance.name} will be deleted at ${when(end)}. Extend by:`
+    : `${instance.name} ${defaultExpiry}. Delete it in:`;
+
   return (
     <Dialog title={`Expiration for ${instance.name}`} onClose={onClose}>
       <div class="content">
-        <p>{end ? `${instance.name} will be deleted at ${when(end)}. Extend by:` : `${instance.name} ${never}. Delete it in:`}</p>
+        <p>{prompt}</p>
         <div class="choices">
           {extensions.map(([text, hours]) => (
-            <Action key={text} run={set(hours)}>
+            <Action key={text} run={() => extend(hours)}>
               {text}
             </Action>
           ))}
-          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Keep forever</Action>}
+          {(end || subjectToRetention) && <Action run={() => extend(undefined)}>Keep forever</Action>}
         </div>
         <Command text={berth("keep", instance, "--for 7d")} />
       </div>
@@ -71,20 +90,26 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
   );
 }
 
-/** The storage policy of an instance that names none. */
+/** The storage policy for instances that don't specify one. */
 export const defaultStoragePolicy = "retain:45";
 
-/** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, run, job_array, gang_jobs, kind, expires_at, storage_policy }: Instance): string {
+/** Explains what happens to an instance's files when it's deleted. */
+export function filesAfterDeletion(instance: Instance): string {
+  const { volume, run, job_array, gang_jobs, kind, expires_at, storage_policy } = instance;
   if (job_array) return "This also deletes the results of every job.";
   if (!volume && !run && !gang_jobs) return "This instance has no files.";
+
   const files = gang_jobs ? "Files from all ranks" : "Its files";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return `${files} are deleted too.`;
-  const limit =
-    kind === "job" && !storage_policy
-      ? ` (or until ${expires_at ? when(expires_at) : "the job's retention period ends"}, if sooner)`
-      : "";
+
+  // Unless a job has its own storage policy, its files don't outlast its retention period.
+  let limit = "";
+  if (kind === "job" && !storage_policy) {
+    const expiry = expires_at ? when(expires_at) : "the job's retention period ends";
+    limit = ` (or until ${expiry}, if sooner)`;
+  }
+
   const end = days ? `for ${count(Number(days), "day")}${limit}` : "until you delete them";
   return `${files} are kept ${end} and can be attached to a new instance: in the New run form, choose “Reuse a volume”.`;
 }

@@ -1,23 +1,24 @@
-// The head and the sections of a screen.
+// The heading and sections of a screen.
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { href } from "../router";
 
 interface HeadProps {
   title: ComponentChildren;
-  /** The text and the path of the list to which the screen belongs. */
+  /** The label and path of a breadcrumb link to the list that this screen belongs to. */
   crumb?: readonly [text: string, to: string];
   state?: ComponentChildren;
   sentence?: ComponentChildren;
-  /** Buttons. */
+  /** Buttons to show next to the title. */
   children?: ComponentChildren;
 }
 
-/** The beginning of a screen. The title of an object is also the title of the browser's tab. */
+/** The heading of a screen. On a screen with a breadcrumb, the title also becomes the browser tab's title. */
 export function Head({ title, crumb, state, sentence, children }: HeadProps) {
   useEffect(() => {
     if (crumb && typeof title === "string") document.title = `${title} · berth`;
   }, [title]);
+
   return (
     <>
       {crumb && (
@@ -38,16 +39,16 @@ export function Head({ title, crumb, state, sentence, children }: HeadProps) {
 interface SectionProps {
   title: ComponentChildren;
   note?: ComponentChildren;
-  /** Controls at the right end of the title. */
+  /** Controls to show at the right end of the title row. */
   end?: ComponentChildren;
   class?: string;
   children?: ComponentChildren;
 }
 
-/** A part of a screen with a title. */
-export function Section({ title, note, end, class: name, children }: SectionProps) {
+/** A titled section of a screen. */
+export function Section({ title, note, end, class: className, children }: SectionProps) {
   return (
-    <section class={name}>
+    <section class={className}>
       <header>
         <h2>{title}</h2>
         {note && <small>{note}</small>}

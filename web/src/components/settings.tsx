@@ -1,4 +1,4 @@
-// The dialog that changes the name, the description, the resources, the secrets and the time limits of an instance.
+// The dialog for editing an instance's name, description, resources, secrets and time limits.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
@@ -15,16 +15,24 @@ import { toast } from "./toasts";
  * Changes the given fields of an instance, and returns the server's notice about any that have no immediate effect.
  * With ifIndex, the request fails if the instance has changed in any way, even just its status.
  */
-export async function update({ id, workspace }: Instance, body: components["schemas"]["UpdateInstanceRequest"], ifIndex?: number) {
+export async function update(
+  { id, workspace }: Instance,
+  body: components["schemas"]["UpdateInstanceRequest"],
+  ifIndex?: number,
+) {
   const request = api.PATCH("/berth/v1/instances/{id}", {
     params: { path: { id }, query: { workspace }, header: ifIndex ? { "If-Match": `"${ifIndex}"` } : undefined },
     body,
   });
   await bodyOf(request);
-  return (await request).response.headers.get("X-Berth-Notice") ?? "";
+
+  const { response } = await request;
+  return response.headers.get("X-Berth-Notice") ?? "";
 }
 
-/** The inputs for resources. A typed number times scale is the value of the field; unit follows the number on the command line. */
+const secondsPerHour = 3600;
+
+/** The resource inputs. The API field is the typed number times scale, and unit is its suffix on the command line. */
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
   { flag: "cpus", label: "CPUs (0 for auto)", field: "cpu_milli", scale: 1000, unit: "" },
@@ -32,47 +40,76 @@ const amounts = [
   { flag: "storage", label: "Storage (GiB)", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
-/** The inputs for time limits, in hours. An active run gets these limits at once. */
+/** The time limit inputs, in hours. Changes to these apply to an active run immediately. */
 const limits = [
   { flag: "max-duration", label: "Time limit (hours, 0 for none)", field: "max_duration_seconds" },
   { flag: "idle-timeout", label: "Idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
 ] as const;
 
-/** Returns the variables that secrets filled in the latest run. The API doesn't list an instance's own. */
+/** Returns the environment variables that came from secrets in the latest run. The API has no list for an instance. */
 function useAttachedSecrets({ run }: Instance): string[] {
-  const spec = useResource(async () => (run ? readRun(run) : undefined), [run]).value.value?.spec;
+  const latestRun = useResource(async () => (run ? readRun(run) : undefined), [run]);
+  const spec = latestRun.value.value?.spec;
   return spec?.secrets?.map(({ name, env }) => env || name) ?? [];
 }
 
-export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {
-  const typed = useSignal<Record<string, string>>({}); // by flag; only the inputs that the user has changed
-  const isWaiting = instance.latest_run?.phase === "pending";
-  const bind = (flag: string, present: string | number) => ({
+interface SettingsProps {
+  instance: Instance;
+  onClose: () => void;
+  onChange?: () => void;
+}
+
+export function Settings({ instance, onClose, onChange }: SettingsProps) {
+  // The text of the inputs that the user has changed, keyed by flag.
+  const typed = useSignal<Record<string, string>>({});
+  const queued = instance.latest_run?.phase === "pending";
+
+  // Returns the props that connect an input to typed.
+  const bind = (flag: string, current: string | number) => ({
     name: flag,
-    value: typed.value[flag] ?? String(present),
-    onInput: (event: { currentTarget: { value: string } }) => (typed.value = { ...typed.value, [flag]: event.currentTarget.value }),
+    value: typed.value[flag] ?? String(current),
+    onInput: (event: { currentTarget: { value: string } }) => {
+      typed.value = { ...typed.value, [flag]: event.currentTarget.value };
+    },
   });
+
   const { name, description, secret, "removed-secret": removed } = typed.value;
-  const secrets = new Set(useSecrets(instance.workspace).value.value?.map(({ name }) => name));
+  const changedAmounts = amounts.filter(({ flag }) => typed.value[flag]);
+  const changedLimits = limits.filter(({ flag }) => typed.value[flag]);
+
+  const workspaceSecrets = useSecrets(instance.workspace);
+  const secrets = new Set(workspaceSecrets.value.value?.map(({ name }) => name));
   const attached = useAttachedSecrets(instance);
-  const resized = amounts.filter(({ flag }) => typed.value[flag]);
-  const timed = limits.filter(({ flag }) => typed.value[flag]);
-  const flags = [
-    ...Object.entries({ name, description }).flatMap(([flag, text]) => (text === undefined ? [] : `--${flag} ${quote(text)}`)),
-    ...resized.map(({ flag, unit }) => `--${flag} ${typed.value[flag]}${unit}`),
-    ...timed.map(({ flag }) => `--${flag} ${typed.value[flag]}h`),
-    ...(secret ? [`--secret ${secret}`] : []),
-    ...(removed ? [`--env ${removed}=`] : []),
-  ];
+
+  // Build the flags of the equivalent "berth set" command.
+  const flags: string[] = [];
+  if (name !== undefined) flags.push(`--name ${quote(name)}`);
+  if (description !== undefined) flags.push(`--description ${quote(description)}`);
+  for (const { flag, unit } of changedAmounts) flags.push(`--${flag} ${typed.value[flag]}${unit}`);
+  for (const { flag } of changedLimits) flags.push(`--${flag} ${typed.value[flag]}h`);
+  if (secret) flags.push(`--secret ${secret}`);
+  if (removed) flags.push(`--env ${removed}=`);
+
   const save = async () => {
-    const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
-    const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
-    const env = removed ? [{ name: removed, value: "" }] : undefined; // a variable replaces the secret of the same name
-    const notice = await update(instance, { name, description, resources, ...seconds, env, secrets: secret ? [{ name: secret }] : undefined });
+    const scaled = (flag: string, scale: number) => Math.round(Number(typed.value[flag]) * scale);
+    const resources = Object.fromEntries(changedAmounts.map(({ flag, field, scale }) => [field, scaled(flag, scale)]));
+    const seconds = Object.fromEntries(changedLimits.map(({ flag, field }) => [field, scaled(flag, secondsPerHour)]));
+
+    const notice = await update(instance, {
+      name,
+      description,
+      resources,
+      ...seconds,
+      // Setting a variable removes the secret of the same name.
+      env: removed ? [{ name: removed, value: "" }] : undefined,
+      secrets: secret ? [{ name: secret }] : undefined,
+    });
     if (notice) toast("Changes saved", { detail: notice });
+
     onChange?.();
     onClose();
   };
+
   return (
     <Dialog title={`Edit ${instance.name}`} onClose={onClose}>
       <div class="content">
@@ -84,17 +121,22 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
         </Field>
         {limits.map(({ flag, label, field }) => (
           <Field key={flag} label={label}>
-            <input type="number" min="0" step="any" {...bind(flag, (instance[field] ?? 0) / 3600)} />
+            <input type="number" min="0" step="any" {...bind(flag, (instance[field] ?? 0) / secondsPerHour)} />
           </Field>
         ))}
         <p>
-          {isWaiting
+          {queued
             ? "Changes apply to the queued run, which keeps its place in the queue."
             : "The settings above apply immediately. Those below apply on the next start. Files are kept."}
         </p>
         {amounts.map(({ flag, label, field, scale }) => (
           <Field key={flag} label={label}>
-            <input type="number" min="0" step={scale === 1 ? "1" : "any"} {...bind(flag, (instance.resources[field] ?? 0) / scale)} />
+            <input
+              type="number"
+              min="0"
+              step={scale === 1 ? "1" : "any"}
+              {...bind(flag, (instance.resources[field] ?? 0) / scale)}
+            />
           </Field>
         ))}
         {isMe(instance.owner) && (

@@ -1,12 +1,21 @@
 // Charts that fit into a line of text.
 import type { ComponentChildren } from "preact";
 
-/** A share from 0 to 1 as a bar, with a text that says the same. */
-export function Meter({ fraction, colour, children }: { fraction: number | undefined; colour?: string; children?: ComponentChildren }) {
+const clamp = (value: number, max: number) => Math.min(max, Math.max(0, value));
+
+interface MeterProps {
+  fraction: number | undefined;
+  colour?: string;
+  children?: ComponentChildren;
+}
+
+/** Shows a fraction from 0 to 1 as a bar. The children give the same value as text. */
+export function Meter({ fraction, colour, children }: MeterProps) {
+  const percent = clamp(100 * (fraction ?? 0), 100);
   return (
     <span class="meter">
       <span class="track fades" aria-hidden="true">
-        <i style={{ background: colour, width: `${Math.min(100, Math.max(0, 100 * (fraction ?? 0)))}%` }} />
+        <i style={{ background: colour, width: `${percent}%` }} />
       </span>
       {children && <span>{children}</span>}
     </span>
@@ -14,7 +23,7 @@ export function Meter({ fraction, colour, children }: { fraction: number | undef
 }
 
 interface CurveProps {
-  /** From 0 to 1. */
+  /** The values to draw, each from 0 to 1. */
   values: number[];
   width?: number;
   height?: number;
@@ -23,11 +32,16 @@ interface CurveProps {
   weight?: number;
 }
 
-/** A small curve without axes. */
+/** A sparkline: a small curve without axes. */
 export function Curve({ values, width = 120, height = 24, colour = "currentColor", fill, weight = 1.5 }: CurveProps) {
+  // A line needs two points, so a single value is drawn as a flat line.
   const shown = values.length === 1 ? [values[0], values[0]] : values;
-  const y = (value: number) => height - 1 - Math.min(1, Math.max(0, value || 0)) * (height - 2);
-  const points = shown.map((value, at) => `${((at / (shown.length - 1)) * width).toFixed(1)},${y(value).toFixed(1)}`).join(" ");
+
+  // y leaves a one-pixel margin at the top and bottom.
+  const x = (index: number) => (index / (shown.length - 1)) * width;
+  const y = (value: number) => height - 1 - clamp(value || 0, 1) * (height - 2);
+  const points = shown.map((value, index) => `${x(index).toFixed(1)},${y(value).toFixed(1)}`).join(" ");
+
   return (
     <svg viewBox={`0 0 ${width} ${height}`} width={width} height={height} preserveAspectRatio="none" aria-hidden="true">
       {fill && points && <polygon points={`0,${height} ${points} ${width},${height}`} fill={fill} />}

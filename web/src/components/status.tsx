@@ -1,20 +1,23 @@
-// The status and the end of instances and jobs.
+// The status of instances and jobs, and the reasons why they stop.
 import { about } from "../commands";
 import type { Instance } from "../model";
 import { State, type StateKind } from "./badges";
 import { Command } from "./copy";
 
-/** Whether the instance is a service that the next request starts. */
+/** Whether the instance is a service that the next request will wake. */
 export const isSleeping = (instance: Instance) => statusOf(instance) === "SLEEPING";
 
-/** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled, and a service may be sleeping. */
+/** Returns the status as the CLI shows it: a stopped job succeeded or was canceled, and a service may be sleeping. */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
-  if (status === "STOPPED" && reason === "sleeping") return "SLEEPING";
-  if (kind !== "job" || status !== "STOPPED" || !(run || job_array || array)) return status;
+  if (status !== "STOPPED") return status;
+  if (reason === "sleeping") return "SLEEPING";
+
+  const finishedJob = kind === "job" && (run || job_array || array);
+  if (!finishedJob) return status;
   return reason === "exited" || reason === "launcher_ended" ? "SUCCEEDED" : "CANCELLED";
 }
 
-/** Whether the reason of an end is a budget. */
+/** Whether a reason for stopping refers to a budget or spending limit. */
 export const isBudget = (reason: string) => /BUDGET|SPENDING/.test(reason);
 
 const endReasons: Record<string, string> = {
@@ -26,15 +29,19 @@ const endReasons: Record<string, string> = {
   over_memory_limit: "memory limit",
 };
 
-/** What it means for a run that its GPUs are lent. */
+/** Explains what running on borrowed GPUs means for a run. */
 export const borrowedText =
   "Running on borrowed GPUs. It can be preempted, with a warning, if another workspace or an earlier queued run needs them.";
 
-/** Returns in a few words why an instance ends at the time that is known. */
+/** Returns a few words on why an instance is scheduled to stop, such as "time limit". */
 export function endReason({ ends_reason = "" }: Instance): string {
-  return endReasons[ends_reason] ?? (isBudget(ends_reason) ? "budget" : ends_reason.toLowerCase().replaceAll("_", " "));
+  const known = endReasons[ends_reason];
+  if (known) return known;
+  if (isBudget(ends_reason)) return "budget";
+  return ends_reason.toLowerCase().replaceAll("_", " ");
 }
 
+/** The icon and label of each status. */
 const looks: Record<string, [StateKind, string]> = {
   RUNNING: ["running", "Running"],
   PENDING: ["waiting", "Pending"],
@@ -46,15 +53,18 @@ const looks: Record<string, [StateKind, string]> = {
   DELETED: ["stopped", "Deleted"],
 };
 
-/** Each status with its word. */
+/** Pairs of a status and its label. */
 export const statusWords = Object.entries(looks).map(([status, [, word]]) => [status, word] as const);
 
-/** Returns the shape and the word for the status of an instance. */
+/** Returns the icon and label for an instance's status. */
 export function lookOf(instance: Instance): [StateKind, string] {
   const { status, reason, desired, latest_run: run } = instance;
   if (reason === "dependency_failed") return ["failed", "Can't start"];
-  if (desired !== "running" && (status === "RUNNING" || status === "PENDING")) return ["waiting", "Stopping"];
+
+  const active = status === "RUNNING" || status === "PENDING";
+  if (active && desired !== "running") return ["waiting", "Stopping"];
   if (status === "PENDING" && run?.node && !run.ended_at) return ["waiting", "Starting"];
+
   return looks[statusOf(instance)] ?? ["stopped", "Unknown"];
 }
 
@@ -64,11 +74,13 @@ export function Status({ instance }: { instance: Instance }) {
 }
 
 /** Returns the resources of the active run, or else those of the next run. */
-export const resourcesInUse = ({ latest_run: run, resources }: Instance) => (run?.node && !run.ended_at ? run.resources : resources);
+export const resourcesInUse = ({ latest_run: run, resources }: Instance) =>
+  run?.node && !run.ended_at ? run.resources : resources;
 
-/** The command that prevents the end of a run, after the words that say whom to ask. */
+/** Shows the command that keeps a run from being stopped and, if someone else has to run it, who to ask. */
 export function Fix({ instance, fix }: { instance?: Instance; fix: { command: string; ask?: string } | undefined }) {
   if (!fix) return null;
+
   return (
     <>
       To keep it running{fix.ask && `, ask ${fix.ask} to run`}:{" "}

@@ -1,4 +1,4 @@
-// A table that stays fast with thousands of rows: only the visible rows are elements of the page.
+// A table that stays fast with thousands of rows, because it only renders the visible ones.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
@@ -7,14 +7,14 @@ import { query, setQuery } from "../router";
 export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
-  /** A text or number to sort by. Without this function, the column can't be sorted by. */
+  /** Returns the value to sort a row by. If it's omitted, the column isn't sortable. */
   sort?: (row: T) => string | number;
-  /** Narrow screens leave out columns with a low priority: 1 stays, 2 needs a tablet, 3 needs a wide window. */
+  /** Decides which columns narrow screens hide: 1 is always shown, 2 needs a tablet, and 3 needs a wide window. */
   priority?: 1 | 2 | 3;
   align?: "right";
-  /** Only screen readers get the title. */
+  /** Whether the title is only for screen readers. */
   isTitleHidden?: boolean;
-  /** Such as "20%". Columns without a width share the rest of the table. */
+  /** A CSS width, such as "20%". Columns without one share the remaining space. */
   width?: string;
 }
 
@@ -26,10 +26,15 @@ interface TableProps<T> {
 }
 
 const rowHeight = 48;
-const spareRows = 10; // rows above and below the visible part
+const spareRows = 10; // rendered above and below the visible ones
+
+type BodyRef = { current: HTMLTableSectionElement | null };
+
+/** Returns how many pixels of the table's body are scrolled out of view. It's negative if the body starts in view. */
+const scrolledPast = (body: BodyRef) => -(body.current?.getBoundingClientRect().top ?? 0);
 
 /**
- * A sortable table. The order is in the address (?sort=name or ?sort=-name). New data never moves the rows
+ * A sortable table. The sort order is kept in the URL (?sort=name or ?sort=-name). New data never moves the rows
  * that the user is looking at.
  */
 export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
@@ -37,15 +42,19 @@ export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
   const first = useSignal(0);
   const count = useSignal(50);
   const sorted = useMemo(() => sortRows(rows, columns), [rows, columns, query("sort")]);
-  const start = Math.max(0, Math.min(first.value, sorted.length - count.value)); // a filter may have removed the visible rows
+
+  // A filter may have shortened the list, so keep the rendered range within it.
+  const start = Math.max(0, Math.min(first.value, sorted.length - count.value));
   const shown = sorted.slice(start, start + count.value);
 
+  // Track which rows are in view.
   useEffect(() => {
     const measure = () => {
-      const top = -(body.current?.getBoundingClientRect().top ?? 0);
-      first.value = Math.max(0, Math.floor(top / rowHeight) - spareRows);
+      const firstVisible = Math.floor(scrolledPast(body) / rowHeight);
+      first.value = Math.max(0, firstVisible - spareRows);
       count.value = Math.ceil(innerHeight / rowHeight) + 2 * spareRows;
     };
+
     measure();
     addEventListener("scroll", measure, { passive: true });
     addEventListener("resize", measure);
@@ -57,8 +66,13 @@ export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
 
   useStableScroll(body, sorted, idOf);
 
+  // ARIA counts rows from 1, and includes the header row.
+  const rowCount = sorted.length + 1;
+  const firstRowIndex = start + 2;
+  const hasWidths = columns.some(({ width }) => width);
+
   return (
-    <table class={columns.some(({ width }) => width) ? "rows fixed" : "rows"} aria-label={label} aria-rowcount={sorted.length + 1}>
+    <table class={hasWidths ? "rows fixed" : "rows"} aria-label={label} aria-rowcount={rowCount}>
       <thead>
         <tr>
           {columns.map((column) => (
@@ -68,8 +82,8 @@ export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
       </thead>
       <tbody ref={body}>
         <Spacer rows={start} />
-        {shown.map((row, at) => (
-          <tr key={idOf(row)} aria-rowindex={start + at + 2}>
+        {shown.map((row, index) => (
+          <tr key={idOf(row)} aria-rowindex={firstRowIndex + index}>
             {columns.map((column) => (
               <td key={column.title} class={classOf(column)}>
                 {column.cell(row)}
@@ -85,12 +99,18 @@ export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
 
 const classOf = <T,>(column: Column<T>) => `p${column.priority ?? 1} ${column.align ?? ""}`;
 
-const Spacer = ({ rows }: { rows: number }) => (rows > 0 ? <tr aria-hidden="true" style={{ height: `${rows * rowHeight}px` }} /> : null);
+/** Takes up the height of rows that aren't rendered. */
+function Spacer({ rows }: { rows: number }) {
+  if (rows <= 0) return null;
+  return <tr aria-hidden="true" style={{ height: `${rows * rowHeight}px` }} />;
+}
+
+const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 
 function Title<T>({ column }: { column: Column<T> }) {
-  const { name, isDescending } = order();
-  const isSorted = name === column.title;
+  const order = sortOrder();
   const style = { width: column.width };
+
   if (!column.sort) {
     return (
       <th class={classOf(column)} style={style}>
@@ -98,54 +118,77 @@ function Title<T>({ column }: { column: Column<T> }) {
       </th>
     );
   }
+
+  const direction = order.title === column.title ? order.direction : "none";
+  const nextSort = direction === "ascending" ? `-${column.title}` : column.title;
   return (
-    <th class={classOf(column)} style={style} aria-sort={isSorted ? (isDescending ? "descending" : "ascending") : "none"}>
-      <button type="button" onClick={() => setQuery({ sort: isSorted && !isDescending ? `-${column.title}` : column.title })}>
+    <th class={classOf(column)} style={style} aria-sort={direction}>
+      <button type="button" onClick={() => setQuery({ sort: nextSort })}>
         {column.title}
-        <span aria-hidden="true">{isSorted ? (isDescending ? " ↓" : " ↑") : ""}</span>
+        <span aria-hidden="true">{arrows[direction]}</span>
       </button>
     </th>
   );
 }
 
-const order = () => ({ name: query("sort").replace(/^-/, ""), isDescending: query("sort").startsWith("-") });
-
-const texts = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
-
-function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
-  const { name, isDescending } = order();
-  const key = columns.find((column) => column.title === name)?.sort;
-  if (!key) return rows;
-  const sorted = rows
-    .map((row) => ({ row, key: key(row) }))
-    .sort((a, b) => (typeof a.key === "string" ? texts.compare(a.key, String(b.key)) : a.key - Number(b.key)));
-  if (isDescending) sorted.reverse();
-  return sorted.map(({ row }) => row);
+/** Reads the sort column's title and the direction from the URL. */
+function sortOrder(): { title: string; direction: "ascending" | "descending" } {
+  const sort = query("sort");
+  if (sort.startsWith("-")) return { title: sort.slice(1), direction: "descending" };
+  return { title: sort, direction: "ascending" };
 }
 
+const collator = new Intl.Collator("en", { numeric: true }); // sorts run-2 before run-10
+
+function compareKeys(a: string | number, b: string | number): number {
+  return typeof a === "string" ? collator.compare(a, String(b)) : a - Number(b);
+}
+
+function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
+  const { title, direction } = sortOrder();
+  const keyOf = columns.find((column) => column.title === title)?.sort;
+  if (!keyOf) return rows;
+
+  const keyed = rows.map((row) => ({ row, key: keyOf(row) }));
+  keyed.sort((a, b) => compareKeys(a.key, b.key));
+  if (direction === "descending") keyed.reverse();
+
+  return keyed.map(({ row }) => row);
+}
+
+const anchorRows = 3;
+
 /**
- * Keeps the visible rows where they are when rows above are added or removed. Of the first three visible rows, the
- * middle shift counts, so that the page doesn't follow a single row to another place, as when its job ends.
+ * Keeps the visible rows in place when rows above them are added or removed. It scrolls by the median shift of the
+ * first three visible rows, so that the page doesn't follow a single row that moves, such as a job that finished.
  */
-function useStableScroll<T>(body: { current: HTMLTableSectionElement | null }, rows: T[], idOf: (row: T) => string) {
-  const last = useRef<{ ids: string[]; index: number; order: string } | undefined>(undefined);
+function useStableScroll<T>(body: BodyRef, rows: T[], idOf: (row: T) => string) {
+  // The first visible rows, the index of the first of them, and the sort order at the time.
+  const anchor = useRef<{ ids: string[]; index: number; order: string } | undefined>(undefined);
+
   useLayoutEffect(() => {
-    const top = -(body.current?.getBoundingClientRect().top ?? 0);
-    const before = last.current;
-    if (before && top > 0 && before.order === query("sort")) {
-      const shifts = before.ids.flatMap((id, at) => {
-        const index = rows.findIndex((row) => idOf(row) === id);
-        return index < 0 ? [] : index - before.index - at;
-      });
-      const shift = shifts.sort((a, b) => a - b)[Math.floor(shifts.length / 2)];
-      if (shift) scrollBy({ top: shift * rowHeight, behavior: "instant" });
-    }
+    const scrolled = scrolledPast(body);
+    const before = anchor.current;
+    if (!before || scrolled <= 0 || before.order !== query("sort")) return;
+
+    const shifts = before.ids.flatMap((id, offset) => {
+      const oldIndex = before.index + offset;
+      const newIndex = rows.findIndex((row) => idOf(row) === id);
+      return newIndex < 0 ? [] : newIndex - oldIndex;
+    });
+    shifts.sort((a, b) => a - b);
+
+    const median = shifts[Math.floor(shifts.length / 2)];
+    if (median) scrollBy({ top: median * rowHeight, behavior: "instant" });
   }, [rows]);
+
   useEffect(() => {
     const remember = () => {
-      const index = Math.max(0, Math.floor(-(body.current?.getBoundingClientRect().top ?? 0) / rowHeight));
-      last.current = { ids: rows.slice(index, index + 3).map(idOf), index, order: query("sort") };
+      const index = Math.max(0, Math.floor(scrolledPast(body) / rowHeight));
+      const ids = rows.slice(index, index + anchorRows).map(idOf);
+      anchor.current = { ids, index, order: query("sort") };
     };
+
     remember();
     addEventListener("scroll", remember, { passive: true });
     return () => removeEventListener("scroll", remember);

@@ -1,4 +1,4 @@
-// Short messages: at the bottom of the window, and for screen readers.
+// Short messages at the bottom of the window, and announcements for screen readers.
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { Action } from "./controls";
@@ -6,25 +6,35 @@ import { Action } from "./controls";
 interface Toast {
   key: number;
   text: string;
-  /** What Undo brings back, and what stays lost. */
+  /** A second line, such as what Undo does and doesn't restore. */
   detail?: string;
   undo?: () => Promise<void>;
 }
 
 const toasts = signal<Toast[]>([]);
-const mostToasts = 3;
+const maxToasts = 3;
 let lastKey = 0;
 
-/** Shows a message for 10 s. */
+/** Shows a message for 10 seconds. */
 export function toast(text: string, more: Pick<Toast, "detail" | "undo"> = {}) {
-  toasts.value = [...toasts.value, { key: ++lastKey, text, ...more }].slice(-mostToasts);
+  lastKey++;
+  const added = { key: lastKey, text, ...more };
+  toasts.value = [...toasts.value, added].slice(-maxToasts);
 }
 
-const dismiss = (key: number) => void (toasts.value = toasts.value.filter((other) => other.key !== key));
+function dismiss(key: number) {
+  toasts.value = toasts.value.filter((other) => other.key !== key);
+}
 
-/** The messages. The frame shows this component once. */
+/** Shows the current toasts, each until its CSS animation ends. It's rendered once, in the app's frame. */
 export function Toasts() {
-  useEffect(() => () => void (toasts.value = []), []); // the next user has other runs
+  // Drop the toasts on sign-out, so that the next user doesn't see them.
+  useEffect(() => {
+    return () => {
+      toasts.value = [];
+    };
+  }, []);
+
   return (
     <div class="toasts" role="status">
       {toasts.value.map(({ key, text, detail, undo }) => (

@@ -1,4 +1,4 @@
-// The bar at the top, and the tab bar of phones.
+// The top bar, and the tab bar that phones show.
 import { Avatar } from "../components/badges";
 import { Segments } from "../components/controls";
 import { Menu } from "../components/menu";
@@ -8,7 +8,7 @@ import { type Screen, screens } from "../screens";
 import { session, signOut } from "../session";
 import { chooseTheme, theme } from "../theme";
 
-/** The mark is a quay with a ship, and also the letter b. */
+/** The logo: a ship at a dock, which also forms the letter b. */
 const Mark = () => (
   <svg width="19" height="20" viewBox="0 0 19 20" aria-hidden="true">
     <rect width="4.6" height="20" rx="1.6" fill="currentColor" />
@@ -32,7 +32,7 @@ const Icon = ({ path, size = 20, weight = 1.7 }: { path: string; size?: number; 
   </svg>
 );
 
-const listed = () => screens.filter((screen) => !screen.isHidden);
+const navScreens = () => screens.filter((screen) => !screen.isHidden);
 
 function Link({ screen, current, icon }: { screen: Screen; current?: Screen; icon?: string }) {
   return (
@@ -43,7 +43,7 @@ function Link({ screen, current, icon }: { screen: Screen; current?: Screen; ico
   );
 }
 
-/** The bar before the user is known. index.html has the same bar, which browsers show before any script arrives. */
+/** The bar shown until the user is known. index.html contains a copy, which appears before any script loads. */
 export const EmptyBar = () => (
   <div class="top" role="banner">
     <span class="brand">
@@ -54,6 +54,9 @@ export const EmptyBar = () => (
 );
 
 export function Bar({ current, onFind }: { current?: Screen; onFind: () => void }) {
+  const searchKeys = /Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K";
+  const onTimeline = current?.path === "";
+
   return (
     <header class="top">
       <a class="brand" href={href("")}>
@@ -61,13 +64,16 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
         berth
       </a>
       <nav aria-label="Main">
-        {listed().map((screen) => (
+        {navScreens().map((screen) => (
           <Link key={screen.path} screen={screen} current={current} />
         ))}
       </nav>
       <div class="end">
         {session.value?.is_demo && (
-          <span class="demo" title="Users, runs, and costs are sample data. Nodes are simulated, so nothing actually runs.">
+          <span
+            class="demo"
+            title="Users, runs, and costs are sample data. Nodes are simulated, so nothing actually runs."
+          >
             <b>Demo</b>
             <span> with sample data</span>
           </span>
@@ -75,14 +81,14 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
         <button type="button" class="find" title="Search" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
           <Icon path="M14 9A5 5 0 1 1 4 9a5 5 0 0 1 10 0zM13 13l4 4" size={16} />
           <span>Search</span>
-          <kbd data-keys={/Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K"} />
+          <kbd data-keys={searchKeys} />
         </button>
         {!session.value?.read_only && (
-          <a class={current?.path === "" ? "button primary" : "button"} href={href("create")} aria-keyshortcuts="n">
+          <a class={onTimeline ? "button primary" : "button"} href={href("create")} aria-keyshortcuts="n">
             New run
           </a>
         )}
-        <OwnMenu />
+        <AccountMenu />
       </div>
     </header>
   );
@@ -94,7 +100,15 @@ const themes = [
   ["dark", "Dark"],
 ] as const;
 
-function OwnMenu() {
+/** Describes the user's access, such as "Cluster admin · Read-only key". */
+function accessSummary(): string {
+  const parts: string[] = [];
+  if (me.value?.cluster_admin) parts.push("Cluster admin");
+  if (me.value?.read_only) parts.push("Read-only key");
+  return parts.join(" · ");
+}
+
+function AccountMenu() {
   const user = session.value?.user ?? "";
   return (
     <Menu text={<Avatar user={user} large />} kind="self" label={`Account menu for ${user}`}>
@@ -102,9 +116,7 @@ function OwnMenu() {
         <>
           <p class="two-lines">
             <b>{user}</b>
-            <small>
-              {[me.value?.cluster_admin && "Cluster admin", me.value?.read_only && "Read-only key"].filter(Boolean).join(" · ")}
-            </small>
+            <small>{accessSummary()}</small>
           </p>
           <Segments label="Theme" options={themes} value={theme.value} onChange={chooseTheme} />
           <hr />
@@ -121,17 +133,22 @@ function OwnMenu() {
   );
 }
 
+/** The navigation on phones. Screens with an icon get a tab, and the rest are in the "More" menu. */
 export function TabBar({ current }: { current?: Screen }) {
-  const rest = listed().filter(({ icon }) => !icon);
+  const tabs = navScreens().filter(({ icon }) => icon);
+  const rest = navScreens().filter(({ icon }) => !icon);
   const more = (
     <>
       <Icon path="M4 10h.01M10 10h.01M16 10h.01" weight={2.6} />
       More
     </>
   );
+
   return (
     <nav class="tabbar" aria-label="Main">
-      {listed().map((screen) => screen.icon && <Link key={screen.path} screen={screen} current={current} icon={screen.icon} />)}
+      {tabs.map((screen) => (
+        <Link key={screen.path} screen={screen} current={current} icon={screen.icon} />
+      ))}
       <Menu text={more} kind={current && rest.includes(current) ? "current" : undefined}>
         {() => rest.map((screen) => <Link key={screen.path} screen={screen} current={current} />)}
       </Menu>

@@ -1,4 +1,4 @@
-// Find: one search over screens, instances, jobs, hosts, people and workspaces.
+// The global search dialog, which finds screens, instances, jobs, nodes, people and workspaces.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
@@ -17,77 +17,104 @@ import { screens } from "../screens";
 import { type Findable, rank } from "./rank";
 
 interface Entry extends Findable {
-  /** The path of the screen that shows the thing. */
+  /** The path that the entry opens. */
   to: string;
-  /** What the thing is, such as "Job of anna". */
+  /** A short description, such as "anna's job". */
   what: string;
   user?: string;
   end?: ComponentChildren;
 }
 
-const mostShown = 9;
+const maxShown = 9;
 
 export function Find({ onClose }: { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const text = useSignal("");
-  const chosen = useSignal(""); // not a position, so that late answers don't change the choice
+
+  // The selected entry is tracked by its path rather than its position, so late results don't move the selection.
+  const selectedPath = useSignal("");
+
+  // Only the newest jobs are loaded up front. If there may be more, the server is searched too.
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
   const recent = instances.value.value ?? [];
   const search = recent.length < recentJobs ? "" : searchedName(text.value);
-  const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
-  const hosts = nodeEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
+  const readOlder = async () => (search ? readRecentInstances({ workspace: "*", search }, maxShown) : []);
+  const older = useResource(readOlder, [search]);
+
+  const nodes = useNodes().value.value ?? [];
+  const devices = useDevices().value.value ?? [];
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const entries = withOlder(recent, older.value.value).map(instanceEntry);
-  const found = rank([...screenEntries(), ...entries, ...hosts, ...peopleEntries()], text.value);
-  const shown = found.slice(0, mostShown);
-  const at = Math.max(
-    0,
-    shown.findIndex(({ to }) => to === chosen.value),
-  );
+
+  const entries = [
+    ...screenEntries(),
+    ...withOlder(recent, older.value.value).map(instanceEntry),
+    ...nodeEntries(nodes, devices),
+    ...peopleEntries(),
+  ];
+  const found = rank(entries, text.value);
+  const shown = found.slice(0, maxShown);
+  const loading = [instances, older].some(({ value, error }) => !value.value && !error.value);
+
+  let selected = shown.findIndex(({ to }) => to === selectedPath.value);
+  if (selected < 0) selected = 0;
+
   const open = ({ to }: Entry) => {
     dialog.current?.close();
     navigate(to);
   };
-  const onKeyDown = (event: KeyboardEvent) => {
-    const step = { ArrowDown: 1, ArrowUp: -1, Enter: 0 }[event.key];
-    if (step === undefined || shown.length === 0 || event.isComposing) return;
-    event.preventDefault();
-    if (step === 0) return open(shown[at]);
-    chosen.value = shown[(at + step + shown.length) % shown.length].to;
+
+  const moveSelection = (step: number) => {
+    const next = (selected + step + shown.length) % shown.length;
+    selectedPath.value = shown[next].to;
   };
-  const isLoading = [instances, older].some(({ value, error }) => !value.value && !error.value);
+
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (shown.length === 0 || event.isComposing) return;
+
+    if (event.key === "Enter") {
+      event.preventDefault();
+      open(shown[selected]);
+    } else if (event.key === "ArrowDown" || event.key === "ArrowUp") {
+      event.preventDefault();
+      moveSelection(event.key === "ArrowDown" ? 1 : -1);
+    }
+  };
+
+  const setText = (typed: string) => {
+    text.value = typed;
+    selectedPath.value = "";
+  };
+
+  const closeOnBackdropClick = ({ target }: MouseEvent) => {
+    if (target === dialog.current) dialog.current?.close();
+  };
+
   return (
-    <dialog
-      ref={dialog}
-      class="finder"
-      aria-label="Search"
-      onClose={onClose}
-      onClick={({ target }) => target === dialog.current && dialog.current?.close()}
-    >
+    <dialog ref={dialog} class="finder" aria-label="Search" onClose={onClose} onClick={closeOnBackdropClick}>
       <input
         type="text"
         role="combobox"
         aria-label="Search"
         aria-expanded="true"
         aria-controls="found"
-        aria-activedescendant={shown.length ? `found-${at}` : undefined}
+        aria-activedescendant={shown.length ? `found-${selected}` : undefined}
         placeholder="Search instances, jobs, nodes, and users…"
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
         value={text.value}
-        onInput={(event) => ([text.value, chosen.value] = [event.currentTarget.value, ""])}
+        onInput={(event) => setText(event.currentTarget.value)}
         onKeyDown={onKeyDown}
       />
-      <ul id="found" role="listbox" aria-label="Results" aria-busy={isLoading}>
+      <ul id="found" role="listbox" aria-label="Results" aria-busy={loading}>
         {shown.map((entry, index) => (
           <li
             key={entry.to}
             id={`found-${index}`}
             role="option"
-            aria-selected={index === at}
+            aria-selected={index === selected}
             onClick={() => open(entry)}
-            onPointerMove={() => (chosen.value = entry.to)}
+            onPointerMove={() => (selectedPath.value = entry.to)}
           >
             {entry.user ? <Avatar user={entry.user} /> : <span aria-hidden="true">→</span>}
             <span>
@@ -99,41 +126,58 @@ export function Find({ onClose }: { onClose: () => void }) {
       </ul>
       <Problem of={instances} />
       <p class="small soft" role="status">
-        {advice(text.value.trim(), found.length, isLoading)}
+        {statusLine(text.value.trim(), found.length, loading)}
       </p>
     </dialog>
   );
 }
 
-function advice(text: string, found: number, isLoading: boolean): string {
-  if (found === 0) return isLoading ? "Searching…" : `No results for “${text}”`;
-  return text && found > mostShown
-    ? `${count(found - mostShown, "more result")}. Keep typing to narrow the list.`
-    : "↑↓ to navigate, Enter to open, Esc to close";
+function statusLine(text: string, found: number, loading: boolean): string {
+  if (found === 0) return loading ? "Searching…" : `No results for “${text}”`;
+  if (text && found > maxShown) return `${count(found - maxShown, "more result")}. Keep typing to narrow the list.`;
+  return "↑↓ to navigate, Enter to open, Esc to close";
 }
 
+/** Returns the screens that the user can use, followed by shortcuts to parts of them. */
 function screenEntries(): Entry[] {
-  const isWriter = !me.value?.read_only;
-  const own = screens.filter(({ path }) => isWriter || path !== "create");
-  const parts = [
-    ["New job", "create?kind=job", "submit", isWriter],
-    ["API keys", "people?tab=keys", "token", true],
-    ["SSH keys", "people?tab=ssh", "", true],
-    ["Audit log", "people?tab=audit", "", openWorkspaces().some(({ role }) => role !== "member")],
-  ] as const;
-  return [
-    ...own.map(({ title, path, key }) => ({ name: title, to: path, what: "", isSuggested: true, end: key && <kbd>{key}</kbd> })),
-    ...parts.flatMap(([name, to, words, isShown]) => (isShown ? { name, to, words, what: "" } : [])),
-  ];
+  const canWrite = !me.value?.read_only;
+  const canAudit = openWorkspaces().some(({ role }) => role !== "member");
+
+  const usable = screens.filter(({ path }) => canWrite || path !== "create");
+  const entries: Entry[] = usable.map(({ title, path, key }) => ({
+    name: title,
+    to: path,
+    what: "",
+    isSuggested: true,
+    end: key && <kbd>{key}</kbd>,
+  }));
+
+  if (canWrite) entries.push({ name: "New job", to: "create?kind=job", words: "submit", what: "" });
+  entries.push({ name: "API keys", to: "people?tab=keys", words: "token", what: "" });
+  entries.push({ name: "SSH keys", to: "people?tab=ssh", words: "", what: "" });
+  if (canAudit) entries.push({ name: "Audit log", to: "people?tab=audit", words: "", what: "" });
+
+  return entries;
+}
+
+function nounOf({ job_array, gang_jobs, kind }: Instance): string {
+  if (job_array) return "sweep";
+  if (gang_jobs) return "gang";
+  return kind === "job" ? "job" : "instance";
 }
 
 function instanceEntry(instance: Instance): Entry {
-  const { id, name, kind, owner, job_array, status, description, template } = instance;
-  const noun = job_array ? "Sweep" : instance.gang_jobs ? "Gang" : kind === "job" ? "Job" : "Instance";
-  const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
-  const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${owner}'s ${noun.toLowerCase()}`}${workspace ? ` in ${workspace}` : ""}`;
-  const words = [what, owner, description, template?.name, ...nodesOf(instance), ...ranksOf(instance).map(({ name }) => name)].join(" ");
+  const { id, name, kind, owner, status, description, template } = instance;
+
+  const whose = isMe(owner) ? "Your" : `${owner}'s`;
+  const workspace = openWorkspaces().length > 1 ? findWorkspace(instance.workspace)?.slug : undefined;
+  const where = workspace ? ` in ${workspace}` : "";
+  const what = `${whose} ${nounOf(instance)}${where}`;
+
+  const rankNames = ranksOf(instance).map(({ name }) => name);
+  const words = [what, owner, description, template?.name, ...nodesOf(instance), ...rankNames].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
+
   return {
     name,
     id,
@@ -148,12 +192,16 @@ function instanceEntry(instance: Instance): Entry {
 
 function nodeEntries(nodes: Node[], devices: Device[]): Entry[] {
   return nodes.map(({ id, name }) => {
-    const types = [...new Set(devices.filter(({ node }) => node === id).map(({ type }) => gpuName(type)))].join(", ");
+    const gpus = devices.filter(({ node }) => node === id);
+    const uniqueTypes = new Set(gpus.map(({ type }) => gpuName(type)));
+    const types = [...uniqueTypes].join(", ");
+
     const what = types ? `Node with ${types}` : "Node";
     return { name, id, to: `nodes/${id}`, what, words: what };
   });
 }
 
+/** Returns links to each person's instances and jobs, and to each workspace. */
 function peopleEntries(): Entry[] {
   const people = [...colourNumbers.value.keys()].flatMap((user) =>
     ["instances", "jobs"].map((list) => ({
@@ -164,11 +212,13 @@ function peopleEntries(): Entry[] {
       words: list,
     })),
   );
+
   const workspaces = openWorkspaces().map(({ slug }) => ({
     name: slug,
     to: `people?workspace=${slug}`,
     what: "Workspace",
     words: "workspace",
   }));
+
   return [...people, ...workspaces];
 }

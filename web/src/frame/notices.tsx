@@ -1,4 +1,4 @@
-// What the frame says about the connection and the session.
+// Page-wide notices about the connection and the session.
 import { Dialog } from "../components/controls";
 import { when } from "../format";
 import { isStale, staleSince } from "../live";
@@ -6,18 +6,24 @@ import { session, signOut } from "../session";
 
 export function StaleNotice() {
   if (!isStale.value) return null;
+
   return (
     <p class="notice" role="status">
-      <b>Disconnected from berth since {when(staleSince.value)}.</b> Runs aren't affected, but this page may be out of date. Reconnecting…
+      <b>Disconnected from berth since {when(staleSince.value)}.</b> Runs aren't affected, but this page may be out of
+      date. Reconnecting…
     </p>
   );
 }
 
-/** Says that the address from "berth ui" has signed nobody in, so that nobody works as another user unawares. */
+/** Warns that a sign-in link from "berth ui" was refused, so that nobody unknowingly works as another user. */
 export function RefusedCode() {
   const { user, problem } = session.value!;
   if (!problem) return null;
-  const stay = () => (session.value = { ...session.value!, problem: undefined });
+
+  const stay = () => {
+    session.value = { ...session.value!, problem: undefined };
+  };
+
   return (
     <Dialog title={`Already signed in as ${user}`} onClose={stay}>
       <div class="content">

@@ -1,26 +1,38 @@
-// The order of the results of Find.
+// Ranks the results of the global search.
 
 export interface Findable {
   name: string;
-  /** Further words that find the thing. */
+  /** Additional keywords to match. */
   words?: string;
-  /** Only the whole id finds the thing, because short words occur in ids by chance. */
+  /** The ID only matches in full, because short words turn up in IDs by chance. */
   id?: string;
-  /** The thing is shown before anything is typed, and comes first among equal matches. */
+  /** Whether the item is listed before anything is typed. It also wins ties. */
   isSuggested?: boolean;
 }
 
-/** Returns the things that contain all words of a text: first exact names, then beginnings of names, then the rest. */
-export function rank<T extends Findable>(all: T[], text: string): T[] {
+/** Returns the items that match every word of text. Exact names come first, then name prefixes, then the rest. */
+export function rank<T extends Findable>(items: T[], text: string): T[] {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  if (words.length === 0) return all.filter(({ isSuggested }) => isSuggested);
-  const scored = all.flatMap((thing) => {
-    const name = thing.name.toLowerCase();
-    const more = thing.words?.toLowerCase() ?? "";
-    const points = words.map((word) =>
-      name === word || thing.id === word ? 8 : name.startsWith(word) ? 6 : name.includes(word) ? 4 : more.includes(word) ? 2 : 0,
-    );
-    return points.includes(0) ? [] : { thing, score: points.reduce((sum: number, point) => sum + point, thing.isSuggested ? 1 : 0) };
+  if (words.length === 0) return items.filter(({ isSuggested }) => isSuggested);
+
+  const scored = items.flatMap((item) => {
+    const points = words.map((word) => matchPoints(item, word));
+    if (points.includes(0)) return [];
+
+    const bonus = item.isSuggested ? 1 : 0;
+    return { item, score: points.reduce((sum, point) => sum + point, bonus) };
   });
-  return scored.sort((a, b) => b.score - a.score).map(({ thing }) => thing);
+
+  scored.sort((a, b) => b.score - a.score);
+  return scored.map(({ item }) => item);
+}
+
+/** Scores how well an item matches a lowercase word. Zero means that it doesn't match. */
+function matchPoints(item: Findable, word: string): number {
+  const name = item.name.toLowerCase();
+  if (name === word || item.id === word) return 8;
+  if (name.startsWith(word)) return 6;
+  if (name.includes(word)) return 4;
+  if (item.words?.toLowerCase().includes(word)) return 2;
+  return 0;
 }

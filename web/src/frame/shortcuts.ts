@@ -1,27 +1,43 @@
-// The keys that work on all screens.
+// The keyboard shortcuts that work on every screen.
 import { useLayoutEffect } from "preact/hooks";
 import { useKey } from "../keyboard";
 import { navigate } from "../router";
 import { screens } from "../screens";
 
-export function useShortcuts(find: () => void) {
-  for (const { key, path } of screens) if (key) useKey(key, () => navigate(path)); // the list never changes
-  useKey("?", find);
+export function useShortcuts(openSearch: () => void) {
+  // Calling a hook in a loop is safe here, because the list of screens never changes.
+  for (const { key, path } of screens) {
+    if (key) useKey(key, () => navigate(path));
+  }
+
+  useKey("?", openSearch);
+
+  // "/" focuses the screen's own search field if one is visible, and otherwise opens the global search.
   useKey("/", () => {
-    const search = [...document.querySelectorAll<HTMLInputElement>('main input[type="search"]')].find((input) => input.checkVisibility());
-    if (!search) return find();
-    search.focus();
-    search.select();
+    const fields = document.querySelectorAll<HTMLInputElement>('main input[type="search"]');
+    const field = [...fields].find((input) => input.checkVisibility());
+    if (!field) return openSearch();
+
+    field.focus();
+    field.select();
   });
+
   useLayoutEffect(() => {
     const listener = (event: KeyboardEvent) => {
-      // In a terminal, Ctrl K belongs to the shell.
-      if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.shiftKey || event.altKey || event.defaultPrevented)
-        return;
+      // In a terminal, Ctrl+K belongs to the shell, so leave events alone that were already handled.
+      if (!isSearchShortcut(event) || event.defaultPrevented) return;
+
       event.preventDefault();
-      if (!document.querySelector("dialog:modal")) find();
+      if (!document.querySelector("dialog:modal")) openSearch();
     };
+
     addEventListener("keydown", listener);
     return () => removeEventListener("keydown", listener);
   }, []);
+}
+
+/** Reports whether a key press is Ctrl+K or Cmd+K. */
+function isSearchShortcut(event: KeyboardEvent): boolean {
+  if (event.key?.toLowerCase() !== "k" || event.shiftKey || event.altKey) return false;
+  return event.ctrlKey || event.metaKey;
 }

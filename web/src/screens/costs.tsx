@@ -1,4 +1,4 @@
-// Costs: what a day, a month or a year costs, who spends it, and the limits and prices.
+// The Costs screen: what was spent in a day, month or year and by whom, along with the limits and prices.
 import { useSignal } from "@preact/signals";
 import { Action, Segments } from "../components/controls";
 import { Problem } from "../components/placeholders";
@@ -28,16 +28,24 @@ const units: Unit[] = ["day", "month", "year"];
 function Content() {
   const scope = chosenWorkspace()?.slug ?? "*";
   const spending = useSpending(scope);
-  const present = Date.parse(spending.value.value?.at ?? "") || now.value; // the server's clock decides which day it is
+
+  // The server's clock decides which day it is. The URL can select an earlier period, but not a future one.
+  const present = Date.parse(spending.value.value?.at ?? "") || now.value;
   const unit = units.find((name) => name === query("period")) ?? "month";
-  const period = periodAt(unit, Math.min(Date.parse(query("at")) || present, present));
-  const isPresent = present < period.until;
-  const outlook = isPresent && unit !== "year" ? spending.value.value?.[unit] : undefined;
+  const requestedTime = Date.parse(query("at")) || present;
+  const period = periodAt(unit, Math.min(requestedTime, present));
+
+  // Only the current period has a spending rate, and only the current day and month have a forecast.
+  const ongoing = present < period.until;
+  const rate = ongoing ? (spending.value.value?.rate_micro_usd_per_hour ?? 0) : 0;
+  const outlook = ongoing && unit !== "year" ? spending.value.value?.[unit] : undefined;
+  const chartOutlook = outlook && { ...outlook, used_up_at: outlook.used_up_at ?? endOfSpending(spending.value.value) };
+
   const by = chosenDimension(scope);
   const costs = useCosts(scope, period, by, present);
-  const pointed = useSignal<string | undefined>(undefined);
-  const rate = isPresent ? (spending.value.value?.rate_micro_usd_per_hour ?? 0) : 0;
+  const pointed = useSignal<string | undefined>(undefined); // the ID of the table row under the pointer
   const failed = [...costs.sources, spending].find(({ error }) => error.value);
+
   return (
     <div class="costs">
       <Head {...headline({ period, present, outlook, groups: costs.groups, hasFailed: !!failed })}>
@@ -55,7 +63,7 @@ function Content() {
         period={period}
         present={present}
         groups={costs.groups}
-        outlook={outlook && { ...outlook, used_up_at: outlook.used_up_at ?? endOfSpending(spending.value.value) }}
+        outlook={chartOutlook}
         rate={rate}
         pointed={pointed.value}
       />
@@ -79,18 +87,21 @@ function Content() {
   );
 }
 
-/** Chooses the length of the period, and goes to earlier periods. */
+/** Controls for choosing the length of the period, and for stepping to the previous or next one. */
 function PeriodChoice({ period, present }: { period: Period; present: number }) {
-  const goTo = (at: number) => setQuery({ at: periodAt(period.unit, at).until > present ? "" : dayOf(at) });
-  const options = units.map(
-    (unit) =>
-      [
-        unit,
-        unit === period.unit
-          ? nameOf(period, present)
-          : { day: "Today", month: nameOf(periodAt("month", present), present), year: "Year" }[unit],
-      ] as const,
-  );
+  const goTo = (time: number) => {
+    const ongoing = periodAt(period.unit, time).until > present;
+    setQuery({ at: ongoing ? "" : dayOf(time) });
+  };
+
+  const labelOf = (unit: Unit) => {
+    if (unit === period.unit) return nameOf(period, present);
+    if (unit === "day") return "Today";
+    if (unit === "month") return nameOf(periodAt("month", present), present);
+    return "Year";
+  };
+  const options = units.map((unit) => [unit, labelOf(unit)] as const);
+
   return (
     <span class="costs-periods">
       <button

@@ -3,7 +3,13 @@ import { path } from "../router";
 import { InstanceScreen } from "./instance";
 import { List } from "./instances/list";
 
-const screenOf = (kind: "interactive" | "job") => () => (path.value[1] ? <InstanceScreen id={path.value[1]} /> : <List kind={kind} />);
+/** Returns a screen that shows one instance if the path includes an ID, and otherwise lists that kind of instance. */
+function screenOf(kind: "interactive" | "job") {
+  return () => {
+    const id = path.value[1];
+    return id ? <InstanceScreen id={id} /> : <List kind={kind} />;
+  };
+}
 
 export const Instances = screenOf("interactive");
 export const Jobs = screenOf("job");

@@ -7,14 +7,21 @@ import { Failure, Skeleton } from "../components/placeholders";
 export function lazy(load: () => Promise<ComponentType>): ComponentType {
   const view = signal<ComponentType | undefined>(undefined);
   const error = signal<Error | undefined>(undefined);
+
   return () => {
     useEffect(() => {
       load().then(
-        (loaded) => (view.value = loaded),
-        () => (error.value = new Error("Couldn't load this screen. Check your connection, and reload the page.")),
+        (loaded) => {
+          view.value = loaded;
+        },
+        () => {
+          error.value = new Error("Couldn't load this screen. Check your connection, and reload the page.");
+        },
       );
     }, []);
+
     const View = view.value;
-    return View ? <View /> : <div class="block">{error.value ? <Failure error={error.value} /> : <Skeleton width={280} />}</div>;
+    if (View) return <View />;
+    return <div class="block">{error.value ? <Failure error={error.value} /> : <Skeleton width={280} />}</div>;
   };
 }

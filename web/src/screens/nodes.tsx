@@ -1,4 +1,4 @@
-// The hosts of the cluster, or one of them: /ui/nodes and /ui/nodes/ID.
+// The Nodes screen. /ui/nodes lists the cluster's nodes, and /ui/nodes/ID shows one of them.
 import { useSignal } from "@preact/signals";
 import { Badge } from "../components/badges";
 import { Empty, Skeleton, Problem } from "../components/placeholders";
@@ -22,79 +22,95 @@ import { FreeGpus, gpuSummary } from "./nodes/summary";
 
 export const Nodes = () => (path.value[1] ? <NodeScreen id={path.value[1]} /> : <NodeList />);
 
+/** Shorter lists don't get a search field. */
+const minNodesForSearch = 6;
+
+const byName = (a: Node, b: Node) => a.name.localeCompare(b.name, "en", { numeric: true });
+
 function NodeList() {
   const nodes = useNodes();
   const devices = useDevices();
   const samples = useDeviceMetrics();
-  const isAdding = useSignal(false);
+  const adding = useSignal(false);
   const matches = searchFilter();
+
+  // Hold back the nodes until their GPUs have loaded too, or have failed to load.
   const gpus = devices.value.value;
-  const all = (gpus || devices.error.value) && nodes.value.value?.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-  const byNode = groupBy(gpus ?? [], (device) => device.node);
-  const list = all?.filter((node) => matches(searchText(node, byNode.get(node.id) ?? [])));
-  const isLoading = !all && !nodes.error.value;
+  const gpusSettled = gpus || devices.error.value;
+  const all = gpusSettled ? nodes.value.value?.toSorted(byName) : undefined;
+  const loading = !all && !nodes.error.value;
+
+  const gpusByNode = groupBy(gpus ?? [], (device) => device.node);
+  const gpusOf = (node: Node) => gpusByNode.get(node.id) ?? [];
+  const list = all?.filter((node) => matches(searchText(node, gpusOf(node))));
+
+  const placeholder = loading && <Skeleton width={280} />;
+  const sentence = all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : placeholder;
+
   return (
     <>
-      <Head
-        title={all ? titleOf(all) : "Nodes"}
-        sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Skeleton width={280} />}
-      >
+      <Head title={all ? titleOf(all) : "Nodes"} sentence={sentence}>
         {mayManageCluster() && (
-          <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
+          <button type="button" class="primary" onClick={() => (adding.value = true)}>
             Add node
           </button>
         )}
       </Head>
       <Problem of={nodes.error.value ? nodes : devices} />
-      {!!all && all.length > 5 && (
+      {!!all && all.length >= minNodesForSearch && (
         <div class="tools plain">
           <Search label="Search nodes" />
         </div>
       )}
       {!!all?.length && list?.length === 0 && <Empty>No matching nodes</Empty>}
       <ul class="node-rows">
-        {isLoading && (
+        {loading && (
           <li class="node-row">
             <Skeleton width={160} />
             <Skeleton width={380} height={44} />
           </li>
         )}
         {list?.map((node) => (
-          <Host key={node.id} node={node} devices={byNode.get(node.id) ?? []} samples={samples.value.value} />
+          <NodeRow key={node.id} node={node} devices={gpusOf(node)} samples={samples.value.value} />
         ))}
       </ul>
       {all && <Servers />}
-      {isAdding.value && <AddNode onClose={() => (isAdding.value = false)} />}
+      {adding.value && <AddNode onClose={() => (adding.value = false)} />}
     </>
   );
 }
 
 function titleOf(all: Node[]): string {
-  const nodes = all.every((node) => node.no_runs) ? all : all.filter((node) => !node.no_runs); // a server without runs is no fault
+  // A server that is configured not to take runs isn't a problem, so leave those out unless there's nothing else.
+  const runNodes = all.filter((node) => !node.no_runs);
+  const nodes = runNodes.length > 0 ? runNodes : all;
   const ready = nodes.filter((node) => nodeState(node).isReady).length;
+
   if (nodes.length === 0) return "No nodes yet";
   if (nodes.length === 1) return ready ? "1 node ready" : "Node isn't accepting new runs";
-  return ready === nodes.length
-    ? `All ${ready} nodes ready`
-    : `${ready} of ${count(nodes.length, "node")} ready`;
+  if (ready === nodes.length) return `All ${ready} nodes ready`;
+  return `${ready} of ${count(nodes.length, "node")} ready`;
 }
 
 /**
- * Returns what the search finds: the name and the state of a host, and its GPUs with their problems and the
- * instances and users that hold them.
+ * Returns the text that the search matches a node against: its name and state, the type and state of its GPUs, and
+ * the instances and users on them.
  */
-const searchText = (node: Node, devices: Device[]) =>
-  [
-    node.name,
-    nodeState(node).text,
-    ...devices.flatMap((device) => [
-      device.type,
-      gpuState(device).text,
-      ...holdersOf(device, node).flatMap(({ name, user }) => [name, user]),
-    ]),
-  ].join(" ");
+function searchText(node: Node, devices: Device[]): string {
+  const gpuWords = devices.flatMap((device) => {
+    const holders = holdersOf(device, node).flatMap(({ name, user }) => [name, user]);
+    return [device.type, gpuState(device).text, ...holders];
+  });
+  return [node.name, nodeState(node).text, ...gpuWords].join(" ");
+}
 
-function Host({ node, devices, samples }: { node: Node; devices: Device[]; samples: Map<string, Sample> | undefined }) {
+interface NodeRowProps {
+  node: Node;
+  devices: Device[];
+  samples: Map<string, Sample> | undefined;
+}
+
+function NodeRow({ node, devices, samples }: NodeRowProps) {
   const state = nodeState(node);
   return (
     <li class="node-row">
@@ -123,17 +139,22 @@ function Host({ node, devices, samples }: { node: Node; devices: Device[]; sampl
   );
 }
 
-/** The repairs, drains and notices of a host's GPUs. GPUs with the same text share a line. */
+/** Lists the repairs, drains and notices of a node's GPUs. GPUs with the same remark share a line. */
 function Remarks({ devices }: { devices: Device[] }) {
-  const indexes = new Map<string, number[]>();
-  for (const device of sortGpus(devices.filter(({ parent }) => !parent))) {
-    for (const text of gpuRemarks(device, true)) indexes.set(text, [...(indexes.get(text) ?? []), device.index]);
+  const wholeGpus = devices.filter(({ parent }) => !parent); // no MIG slices
+  const indexesByRemark = new Map<string, number[]>();
+  for (const device of sortGpus(wholeGpus)) {
+    for (const text of gpuRemarks(device, true)) {
+      const indexes = indexesByRemark.get(text) ?? [];
+      indexesByRemark.set(text, [...indexes, device.index]);
+    }
   }
+
   return (
     <>
-      {[...indexes].map(([text, all]) => (
+      {[...indexesByRemark].map(([text, indexes]) => (
         <p key={text} class="warn">
-          GPU {all.join(", ")}: {text}
+          GPU {indexes.join(", ")}: {text}
         </p>
       ))}
     </>

@@ -1,4 +1,4 @@
-// People: the members of a workspace, API keys, SSH keys, and who changed what.
+// The Team screen: a workspace's members, secrets, API keys, SSH keys and audit log.
 import { useSignal } from "@preact/signals";
 import type { ComponentType } from "preact";
 import { workspaceOption } from "../commands";
@@ -22,12 +22,15 @@ interface Tab {
   name: string;
   title: string;
   view: ComponentType<{ workspace: OwnWorkspace; team: Team }>;
-  /** The command that does the same. */
+  /** Returns the CLI command that lists the same thing. */
   command: (workspace: OwnWorkspace) => string;
   isHidden?: () => boolean;
 }
 
-const inWorkspace = (verb: string) => (workspace: OwnWorkspace) => `berth ${verb} ${workspaceOption(workspace.id)}`.trim();
+/** Returns a Tab.command that adds the workspace flag to a command, if it's needed. */
+function inWorkspace(verb: string) {
+  return (workspace: OwnWorkspace) => `berth ${verb} ${workspaceOption(workspace.id)}`.trim();
+}
 
 const tabs: Tab[] = [
   { name: "members", title: "Members", view: Members, command: inWorkspace("member ls") },
@@ -46,6 +49,7 @@ const tabs: Tab[] = [
 export function People() {
   const workspaces = openWorkspaces();
   if (!me.value) return <Head title="Team" sentence={<Skeleton width={280} />} />;
+
   const workspace = chosenWorkspace() ?? workspaces.find((candidate) => candidate.default) ?? workspaces[0];
   return workspace ? <Workspace workspace={workspace} /> : <NoWorkspace title="Team" />;
 }
@@ -54,8 +58,10 @@ function Workspace({ workspace }: { workspace: OwnWorkspace }) {
   const dialog = useSignal<"" | "person" | "workspace">("");
   const team = useTeam(workspace.id);
   const close = () => (dialog.value = "");
+
   const shown = tabs.filter((tab) => !tab.isHidden?.());
   const current = shown.find(({ name }) => name === query("tab")) ?? shown[0];
+
   return (
     <>
       <Head title={teamTitle(team, workspace)} sentence={<TeamSentence team={team} />}>

@@ -1,4 +1,4 @@
-// The sign-in. The address stays as it is, so that the user continues on the same screen afterwards.
+// The sign-in screen. It leaves the URL unchanged, so that the user ends up on the screen they were on.
 import { useSignal } from "@preact/signals";
 import { Field } from "../components/controls";
 import { Command } from "../components/copy";
@@ -9,13 +9,17 @@ export function SignIn() {
   const { provider, problem } = session.value!;
   const key = useSignal("");
   const refusal = useSignal("");
-  const isBusy = useSignal(false);
+  const busy = useSignal(false);
+
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
-    isBusy.value = true;
-    refusal.value = (await signIn({ key: key.value.trim() })) ?? "";
-    isBusy.value = false;
+
+    busy.value = true;
+    const error = await signIn({ key: key.value.trim() });
+    refusal.value = error ?? "";
+    busy.value = false;
   };
+
   const loginPath = `/ui/oidc/login?to=${encodeURIComponent(location.pathname + location.search)}`;
   return (
     <>
@@ -44,7 +48,7 @@ export function SignIn() {
               onInput={(event) => (key.value = event.currentTarget.value)}
             />
           </Field>
-          <button class={provider ? "" : "primary"} disabled={isBusy.value}>
+          <button class={provider ? "" : "primary"} disabled={busy.value}>
             Sign in
           </button>
         </form>

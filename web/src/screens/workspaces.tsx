@@ -1,28 +1,35 @@
-// The choice of a workspace on the screens about instances, money and people.
+// The workspace selector on the screens for instances, costs and people.
 import { Head } from "../components/sections";
 import { findWorkspace, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
 import { query, setQuery } from "../router";
 
-/** Returns the workspace in the address, or undefined for all workspaces. */
+/** Returns the user's only workspace, or the one selected in the URL. Undefined means all workspaces. */
 export function chosenWorkspace() {
   const all = openWorkspaces();
-  return all.length === 1 ? all[0] : all.find(({ slug, id }) => slug === query("workspace") || id === query("workspace"));
+  if (all.length === 1) return all[0];
+
+  return all.find(({ slug, id }) => slug === query("workspace") || id === query("workspace"));
 }
 
 interface WorkspaceChoiceProps {
-  /** The chosen workspace; undefined: all workspaces. */
+  /** The selected workspace, or undefined if all are selected. */
   workspace: OwnWorkspace | undefined;
-  /** Whether the user can choose all workspaces together. */
+  /** Whether to offer "All workspaces". */
   hasAll?: boolean;
 }
 
-/** A choice that changes the address. Users with one workspace have no choice. */
+/** A dropdown that stores the selected workspace in the URL. Users with only one workspace don't see it. */
 export function WorkspaceChoice({ workspace, hasAll }: WorkspaceChoiceProps) {
   const workspaces = openWorkspaces();
   if (workspaces.length < 2) return null;
+
   return (
-    <select aria-label="Workspace" value={workspace?.slug ?? ""} onChange={(event) => setQuery({ workspace: event.currentTarget.value })}>
+    <select
+      aria-label="Workspace"
+      value={workspace?.slug ?? ""}
+      onChange={(event) => setQuery({ workspace: event.currentTarget.value })}
+    >
       {hasAll && <option value="">All workspaces</option>}
       {workspaces.map(({ id, slug }) => (
         <option key={id} value={slug}>
@@ -33,10 +40,10 @@ export function WorkspaceChoice({ workspace, hasAll }: WorkspaceChoiceProps) {
   );
 }
 
-/** Returns the slug of a workspace for its id. The user may not see the workspace any longer. */
+/** Returns the slug for a workspace ID, or a placeholder if the user can no longer see that workspace. */
 export const workspaceName = (id: string | undefined) => findWorkspace(id)?.slug ?? "unknown workspace";
 
-/** What a screen shows to a user without workspaces. */
+/** What a screen shows to a user who isn't in any workspace. */
 export const NoWorkspace = ({ title }: { title: string }) => (
   <Head
     title={title}

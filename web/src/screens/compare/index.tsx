@@ -31,14 +31,22 @@ interface Row {
 const chosenIds = () => query("jobs").split(",").filter(Boolean);
 const choose = (ids: string[]) => setQuery({ jobs: ids.join(","), q: "" });
 
-/** One unreadable job doesn't hide the others. */
+/** Fetches the rows for one ID in the URL. A job that can't be read gets a row saying why, so the others still show. */
 async function readRows(chosen: string): Promise<Row[]> {
   const job = await readInstance(chosen);
   if (!job) return [{ chosen, report: { problem: "deleted, or not in your workspaces" } }];
+
   try {
-    const curves = job.job_array ? chosenMetric(await readMetrics(job.id, "")) : "*";
+    // For a sweep, fetch only the curves of the selected metric. For a single job, fetch all of them.
+    let curves = "*";
+    if (job.job_array) {
+      const withoutCurves = await readMetrics(job.id, "");
+      curves = chosenMetric(withoutCurves);
+    }
+
     const reports = await readMetrics(job.id, curves);
-    return reports.length ? reports.map((report) => ({ chosen, job, report })) : [{ chosen, job, report: { problem: "not started yet" } }];
+    if (reports.length === 0) return [{ chosen, job, report: { problem: "not started yet" } }];
+    return reports.map((report) => ({ chosen, job, report }));
   } catch (error) {
     if (!(error instanceof ApiError) || error.code === "unreachable") throw error;
     return [{ chosen, job, report: { problem: error.message } }];
@@ -50,18 +58,30 @@ const metricOf = ({ report }: Row, name: string) => report.metrics?.find((metric
 
 function nameOf({ job, report }: Row): string {
   if (!job) return "Unknown job";
+
   const name = job.job_array ? (report.name ?? job.name) : job.name;
   return isMe(job.owner) ? name : `${job.owner}/${name}`;
 }
 
+const maxMetricColumns = 4;
+
 export function Compare() {
   const ids = chosenIds();
-  const resource = useResource(async () => (await Promise.all(ids.map(readRows))).flat(), [query("jobs"), query("metric")], { polls: true });
+  const load = async () => {
+    const rowsPerId = await Promise.all(ids.map(readRows));
+    return rowsPerId.flat();
+  };
+  const resource = useResource(load, [query("jobs"), query("metric")], { polls: true });
+
   const rows = resource.value.value;
   const reports = rows?.map(({ report }) => report as Report) ?? [];
   const names = namesOf(reports, true).filter((name) => !isProgress(name));
   const metric = chosenMetric(reports);
+
+  // The table's first column is the metric in the chart.
+  const columns = [...new Set([metric, ...names])].filter(Boolean).slice(0, maxMetricColumns);
   const pointed = useSignal<string | undefined>(undefined);
+
   return (
     <>
       <Head crumb={["Jobs", "jobs"]} title="Compare jobs" sentence="Copy this page's URL to share the comparison." />
@@ -71,7 +91,7 @@ export function Compare() {
           {!rows && !resource.error.value && <Skeleton width="100%" height={320} />}
           {rows?.length === 0 && <Empty>Add jobs to compare their metrics</Empty>}
           {rows && metric && <Curves rows={rows} metric={metric} names={names} pointed={pointed} />}
-          {!!rows?.length && <Values rows={rows} names={[...new Set([metric, ...names])].filter(Boolean).slice(0, 4)} pointed={pointed.value} />}
+          {!!rows?.length && <Values rows={rows} names={columns} pointed={pointed.value} />}
         </div>
         <Candidates ids={ids} />
       </div>
@@ -79,16 +99,43 @@ export function Compare() {
   );
 }
 
-function Curves({ rows, metric, names, pointed }: { rows: Row[]; metric: string; names: string[]; pointed: { value: string | undefined } }) {
-  const lines = rows.flatMap((row, at) => {
-    const curve = metricOf(row, metric)?.curve;
-    const isPointed = idOf(row) === pointed.value;
-    const label = hasDiverged(metricOf(row, metric)) ? `${nameOf(row)} diverged` : isPointed ? nameOf(row) : undefined;
-    return curve ? { id: idOf(row), curve, colour: colourOf(at, "edge"), weight: isPointed ? 2.6 : 1.5, label } : [];
+interface CurvesProps {
+  rows: Row[];
+  metric: string;
+  names: string[];
+  /** The ID of the row whose curve is under the pointer. */
+  pointed: { value: string | undefined };
+}
+
+/** Charts one metric of all rows, with a dropdown for choosing the metric. */
+function Curves({ rows, metric, names, pointed }: CurvesProps) {
+  const lines = rows.flatMap((row, index) => {
+    const rowMetric = metricOf(row, metric);
+    const highlighted = idOf(row) === pointed.value;
+
+    let label: string | undefined;
+    if (hasDiverged(rowMetric)) {
+      label = `${nameOf(row)} diverged`;
+    } else if (highlighted) {
+      label = nameOf(row);
+    }
+
+    const curve = rowMetric?.curve;
+    if (!curve) return [];
+    return { id: idOf(row), curve, colour: colourOf(index, "edge"), weight: highlighted ? 2.6 : 1.5, label };
   });
-  const axes = [...new Set(lines.map(({ curve }) => titleOf(curve.axis ?? "entry").trim()))];
+
+  const axisTitles = lines.map(({ curve }) => titleOf(curve.axis ?? "entry").trim());
+  const axes = [...new Set(axisTitles)];
+  const title = axes.length ? `${titleOf(metric)} by ${axes.join(" or ")}` : titleOf(metric);
+
   const choice = (
-    <select name="metric" aria-label="Metric" value={metric} onChange={({ currentTarget }) => setQuery({ metric: currentTarget.value })}>
+    <select
+      name="metric"
+      aria-label="Metric"
+      value={metric}
+      onChange={({ currentTarget }) => setQuery({ metric: currentTarget.value })}
+    >
       {[...new Set([...names, metric])].map((name) => (
         <option key={name} value={name}>
           {titleOf(name)}
@@ -96,8 +143,9 @@ function Curves({ rows, metric, names, pointed }: { rows: Row[]; metric: string;
       ))}
     </select>
   );
+
   return (
-    <Section title={`${titleOf(metric)}${axes.length ? ` by ${axes.join(" or ")}` : ""}`} note={axes.length > 1 && "These jobs count progress differently"} end={choice}>
+    <Section title={title} note={axes.length > 1 && "These jobs count progress differently"} end={choice}>
       {lines.length ? (
         <Chart
           key={metric}
@@ -114,14 +162,23 @@ function Curves({ rows, metric, names, pointed }: { rows: Row[]; metric: string;
   );
 }
 
+/** Narrow screens show only the first metric column. */
+const metricClass = (column: number) => (column === 0 ? "right" : "right p3");
+
+/** Whether a row is the first for its ID in the URL. A sweep has many rows, but only one Remove button. */
+const startsGroup = (rows: Row[], index: number) => rows[index - 1]?.chosen !== rows[index].chosen;
+
+const remove = (row: Row) => choose(chosenIds().filter((id) => id !== row.chosen));
+
+/** A table of each row's latest metric values. */
 const Values = ({ rows, names, pointed }: { rows: Row[]; names: string[]; pointed: string | undefined }) => (
   <table aria-label="Latest values">
     <thead>
       <tr>
         <th>Job</th>
         <th class="p2">Status</th>
-        {names.map((name, at) => (
-          <th key={name} class={at ? "right p3" : "right"}>
+        {names.map((name, column) => (
+          <th key={name} class={metricClass(column)}>
             {titleOf(name)}
           </th>
         ))}
@@ -131,22 +188,22 @@ const Values = ({ rows, names, pointed }: { rows: Row[]; names: string[]; pointe
       </tr>
     </thead>
     <tbody>
-      {rows.map((row, number) => (
+      {rows.map((row, index) => (
         <tr key={idOf(row)} class={idOf(row) === pointed ? "on" : undefined}>
           <td class="text">
-            <i class="swatch" style={{ background: colourOf(number, "edge") }} />
+            <i class="swatch" style={{ background: colourOf(index, "edge") }} />
             {row.job ? <a href={instanceHref({ id: idOf(row), kind: "job" })}>{nameOf(row)}</a> : nameOf(row)}{" "}
             {row.report.problem && <small class="warn">{row.report.problem}</small>}
           </td>
           <td class="p2">{row.job && !row.job.job_array && <Status instance={row.job} />}</td>
-          {names.map((name, at) => (
-            <td key={name} class={at ? "right p3" : "right"}>
+          {names.map((name, column) => (
+            <td key={name} class={metricClass(column)}>
               {formatMetric(metricOf(row, name))}
             </td>
           ))}
           <td class="right">
-            {rows[number - 1]?.chosen !== row.chosen && (
-              <button type="button" class="small" onClick={() => choose(chosenIds().filter((id) => id !== row.chosen))}>
+            {startsGroup(rows, index) && (
+              <button type="button" class="small" onClick={() => remove(row)}>
                 {row.job?.job_array ? "Remove sweep" : "Remove"}
               </button>
             )}
@@ -159,11 +216,14 @@ const Values = ({ rows, names, pointed }: { rows: Row[]; names: string[]; pointe
 
 const maxCandidates = 10;
 
-/** The newest jobs whose results the user may read, or those that match the search. */
+/** Offers jobs to add: the newest ones whose results the user may read, narrowed by the search. */
 function Candidates({ ids }: { ids: string[] }) {
   const search = searchedName(query("q").toLowerCase()) || undefined;
-  const jobs = useResource(() => readRecentInstances({ workspace: "*", kind: "job", search }), [search], { changedBy: eventsOf("instance.") });
+  const jobs = useResource(() => readRecentInstances({ workspace: "*", kind: "job", search }), [search], {
+    changedBy: eventsOf("instance."),
+  });
   const offered = jobs.value.value?.filter((job) => mayReadResults(job) && !ids.includes(job.id)).toReversed();
+
   return (
     <aside aria-label="Add a job">
       <Section title="Add a job">
@@ -180,7 +240,12 @@ function Candidates({ ids }: { ids: string[] }) {
                   {job.job_array && `, ${count(job.job_array.counts.total, "task")}`}
                 </small>
               </span>
-              <button type="button" class="small" aria-label={`Add ${job.name}`} onClick={() => choose([...ids, job.id])}>
+              <button
+                type="button"
+                class="small"
+                aria-label={`Add ${job.name}`}
+                onClick={() => choose([...ids, job.id])}
+              >
                 Add
               </button>
             </li>

@@ -1,18 +1,30 @@
-// Amounts that people choose.
+// Parses and formats the amounts of money that people enter, such as limits and prices.
 import { money, withDecimalPoint } from "../../format";
 
-/** Returns an amount such as "12.50" in millionths of a US dollar, or undefined if the text is no amount. */
+const dollar = 1e6; // in micro-USD
+
+/** Parses an amount such as "12.50" into micro-USD. Returns undefined if the text isn't a valid amount. */
 export function parseAmount(text: string): number | undefined {
   const match = /^\$?(\d{1,9})(?:\.(\d{0,6}))?$/.exec(withDecimalPoint(text));
-  return match ? Number(match[1]) * 1e6 + Number((match[2] ?? "").padEnd(6, "0")) : undefined;
+  if (!match) return undefined;
+
+  const [, whole, fraction = ""] = match;
+  return Number(whole) * dollar + Number(fraction.padEnd(6, "0"));
 }
 
-/** Returns an amount as people type it: 12500000 is "12.5". */
-export const amountText = (micro: number | null | undefined) => (typeof micro === "number" ? String(micro / 1e6) : "");
+/** Formats an amount for an input field. For example, 12500000 becomes "12.5". */
+export const amountText = (micro: number | null | undefined) =>
+  typeof micro === "number" ? String(micro / dollar) : "";
 
-/** Formats a limit, which is mostly a round amount: "$80", "$12.50". */
+/** Formats a limit, which is usually a round amount, such as "$80" or "$12.50". */
 export const limitText = (micro: number) => money(micro).replace(/\.00$/, "");
 
-/** Formats one of several amounts. Beside an amount of $1,000 or more, which has no cents, amounts from $10 on have none either. */
-export const costText = (micro: number, largest: number) =>
-  largest >= 1e9 && micro >= 10e6 ? limitText(Math.round(micro / 1e6) * 1e6) : money(micro);
+/**
+ * Formats one amount in a list. Amounts of $1,000 or more have no cents, so if the largest is that high, amounts
+ * of $10 or more drop their cents too.
+ */
+export function costText(micro: number, largest: number): string {
+  const dropCents = largest >= 1000 * dollar && micro >= 10 * dollar;
+  if (!dropCents) return money(micro);
+  return limitText(Math.round(micro / dollar) * dollar);
+}

@@ -1,9 +1,24 @@
-// A budget as a bar.
+// A progress bar for a budget.
 
-/** Shows the spent money in ink and the expected money in grey. Without a limit, the whole bar is the forecast. */
-export function BudgetBar({ spent, forecast, limit }: { spent: number; forecast: number; limit: number | null | undefined }) {
+interface BudgetBarProps {
+  spent: number;
+  forecast: number;
+  limit: number | null | undefined;
+}
+
+/** Shows spending in the text color and the forecast in gray. Without a limit, the forecast fills the whole bar. */
+export function BudgetBar({ spent, forecast, limit }: BudgetBarProps) {
   const whole = limit ?? forecast;
-  const width = (amount: number) => ({ width: `${amount >= whole ? (amount > 0 || limit === 0 ? 100 : 0) : (100 * amount) / whole}%` });
+
+  const percentOf = (amount: number) => {
+    if (amount < whole) return (100 * amount) / whole;
+
+    // A limit of zero is always used up, but with no limit and no spending the bar stays empty.
+    const full = amount > 0 || limit === 0;
+    return full ? 100 : 0;
+  };
+  const width = (amount: number) => ({ width: `${percentOf(amount)}%` });
+
   return (
     <span class="costs-track" aria-hidden="true">
       <i style={width(forecast)} />

@@ -18,62 +18,93 @@ import { KillSwitchButton } from "./killswitch";
 import { ClusterLimits, WorkspaceLimits } from "./limits";
 import { utcDate } from "./period";
 
-const mostBudgets = 10;
-const mostWorkspaces = 3;
+const maxBudgets = 10;
+const maxWorkspaces = 3;
 
 export function Budgets({ spending }: { spending: Resource<Spending> }) {
   const chosen = chosenWorkspace();
-  const usages = useWorkspaceUsages(chosen ? [chosen] : openWorkspaces().slice(0, mostWorkspaces));
-  const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
-  const edited = useSignal<string | undefined>(undefined); // id of a workspace; its dialog stays open if its row disappears
+  const usages = useWorkspaceUsages(chosen ? [chosen] : openWorkspaces().slice(0, maxWorkspaces));
+  const refresh = async () => {
+    await Promise.all([usages.refresh(), spending.refresh()]);
+  };
+
+  // The ID of the workspace being edited. It's kept here so that the dialog stays open if its row disappears.
+  const edited = useSignal<string | undefined>(undefined);
+
   const all = spending.value.value?.budgets;
-  const budgets = all && all.length > mostBudgets ? all.toSorted(byUrgency).slice(0, mostBudgets) : all;
+  const tooManyBudgets = !!all && all.length > maxBudgets;
+  const budgets = tooManyBudgets ? all.toSorted(byUrgency).slice(0, maxBudgets) : all;
+  const someHidden = !chosen && (openWorkspaces().length > maxWorkspaces || tooManyBudgets);
+
   return (
     <Section title="Limits" class="costs-limits">
       {!budgets && !spending.error.value && <Skeleton width="100%" />}
       {budgets?.length === 0 && <p class="empty">No budgets set</p>}
       <ul>
         {budgets?.map((budget) => (
-          <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />
+          <Budget key={keyOf(budget)} budget={budget} at={spending.value.value!.at} />
         ))}
         {usages.value.value?.map((usage) => (
-          <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} onEdit={() => (edited.value = usage.workspace)} />
+          <WorkspaceRules
+            key={usage.workspace}
+            usage={usage}
+            refresh={refresh}
+            onEdit={() => (edited.value = usage.workspace)}
+          />
         ))}
         {mayManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
-      {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && (
-        <p class="empty">Select a workspace above to see all of its limits.</p>
+      {someHidden && <p class="empty">Select a workspace above to see all of its limits.</p>}
+      {edited.value && (
+        <WorkspaceLimits key="limits" id={edited.value} onClose={() => (edited.value = undefined)} onSaved={refresh} />
       )}
-      {edited.value && <WorkspaceLimits key="limits" id={edited.value} onClose={() => (edited.value = undefined)} onSaved={refresh} />}
     </Section>
   );
 }
 
-/** Puts the budgets first that will be used up, and then those of the cluster. */
-const byUrgency = (a: BudgetForecast, b: BudgetForecast) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace;
+const keyOf = ({ budget, workspace, user }: BudgetForecast) => `${budget} ${workspace} ${user}`;
 
-/** Returns the name of a budget, such as "Today, you" or "December, everybody". */
-function titleOf({ budget, day, user, workspace }: BudgetForecast): string {
-  const period = budget?.endsWith("daily")
-    ? "Today"
-    : budget?.endsWith("monthly")
-      ? utcDate(Date.parse(day ?? ""), { month: "long" })
-      : "Total";
-  if (!workspace) return `${period}, cluster-wide`;
-  return `${period}, ${user ? youOr(user) : "all members"}${chosenWorkspace() ? "" : ` in ${workspaceName(workspace)}`}`;
+/** Sorts the budgets that are expected to run out first. Within each group, cluster-wide budgets come first. */
+function byUrgency(a: BudgetForecast, b: BudgetForecast): number {
+  if (a.used_up_at && !b.used_up_at) return -1;
+  if (!a.used_up_at && b.used_up_at) return 1;
+  if (!a.workspace && b.workspace) return -1;
+  if (a.workspace && !b.workspace) return 1;
+  return 0;
+}
+
+function periodOf({ budget, day }: BudgetForecast): string {
+  if (budget?.endsWith("daily")) return "Today";
+  if (budget?.endsWith("monthly")) return utcDate(Date.parse(day ?? ""), { month: "long" });
+  return "Total";
+}
+
+/** Returns a budget's title, such as "Today, you" or "December, all members". */
+function titleOf(budget: BudgetForecast): string {
+  const period = periodOf(budget);
+  if (!budget.workspace) return `${period}, cluster-wide`;
+
+  const who = budget.user ? youOr(budget.user) : "all members";
+  const where = chosenWorkspace() ? "" : ` in ${workspaceName(budget.workspace)}`;
+  return `${period}, ${who}${where}`;
 }
 
 function Forecast({ budget }: { budget: BudgetForecast }) {
   const { budget: kind, used_up_at: usedUpAt, resets_at: resetsAt } = budget;
-  const again = resetsAt ? ` (resets ${when(resetsAt)})` : "";
-  if (budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0)) return <small class="bad">exhausted{again}</small>;
-  if (usedUpAt)
+  const resets = resetsAt ? ` (resets ${when(resetsAt)})` : "";
+
+  const exhausted = budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0);
+  if (exhausted) return <small class="bad">exhausted{resets}</small>;
+
+  if (usedUpAt) {
     return (
       <small class="warn">
         runs out around {when(usedUpAt)}
-        {again}
+        {resets}
       </small>
     );
+  }
+
   const end = kind?.endsWith("daily") ? `by ${endOfDay(resetsAt)}` : "by month end";
   return (
     <small>
@@ -100,18 +131,15 @@ function Budget({ budget, at }: { budget: BudgetForecast; at: string }) {
   );
 }
 
-/** A workspace or the cluster, with its buttons and warnings. */
-const Rules = ({
-  name,
-  note,
-  buttons,
-  children,
-}: {
+interface RulesProps {
   name: string;
   note?: string;
   buttons: ComponentChildren;
   children?: ComponentChildren;
-}) => (
+}
+
+/** The row for a workspace or the cluster, with its buttons and warnings. */
+const Rules = ({ name, note, buttons, children }: RulesProps) => (
   <li class="rules">
     <span class="two-lines">
       <span title={name}>{name}</span>
@@ -122,26 +150,36 @@ const Rules = ({
   </li>
 );
 
-const ChangeButton = ({ of, onClick }: { of: string; onClick: () => void }) => (
+const EditButton = ({ of, onClick }: { of: string; onClick: () => void }) => (
   <button type="button" class="small" aria-label={`Edit limits for ${of}`} onClick={onClick}>
     Edit
   </button>
 );
 
-function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; refresh: () => Promise<void>; onEdit: () => void }) {
+interface WorkspaceRulesProps {
+  usage: WorkspaceUsage;
+  refresh: () => Promise<void>;
+  onEdit: () => void;
+}
+
+function WorkspaceRules({ usage, refresh, onEdit }: WorkspaceRulesProps) {
   const { active, limit } = usage.concurrency;
+  const note = limit ? `${active} of ${count(limit, "concurrent run")}` : count(active, "active run");
+
   const buttons = mayManage(usage.workspace) && (
     <>
-      <ChangeButton of={`workspace ${usage.slug}`} onClick={onEdit} />
-      <KillSwitchButton workspace={usage.workspace} name={usage.slug} isOn={usage.kill_switch === "workspace"} refresh={refresh} />
+      <EditButton of={`workspace ${usage.slug}`} onClick={onEdit} />
+      <KillSwitchButton
+        workspace={usage.workspace}
+        name={usage.slug}
+        isOn={usage.kill_switch === "workspace"}
+        refresh={refresh}
+      />
     </>
   );
+
   return (
-    <Rules
-      name={`Workspace ${usage.slug}`}
-      note={limit ? `${active} of ${count(limit, "concurrent run")}` : `${count(active, "active run")}`}
-      buttons={buttons}
-    >
+    <Rules name={`Workspace ${usage.slug}`} note={note} buttons={buttons}>
       {usage.kill_switch && <p class="bad">The {usage.kill_switch} kill switch is on. New runs can't start.</p>}
       {usage.warnings?.map((warning) => (
         <p key={warning} class="warn reason">
@@ -154,19 +192,26 @@ function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; ref
 
 function ClusterRules({ refresh }: { refresh: () => Promise<void> }) {
   const status = useStatus();
-  const isEditing = useSignal(false);
+  const editing = useSignal(false);
   const cluster = status.value.value?.cluster;
   if (!cluster) return null;
-  const refreshAll = async () => void (await Promise.all([status.refresh(), refresh()]));
+
+  const refreshAll = async () => {
+    await Promise.all([status.refresh(), refresh()]);
+  };
+
   const buttons = (
     <>
-      <ChangeButton of="the cluster" onClick={() => (isEditing.value = true)} />
+      <EditButton of="the cluster" onClick={() => (editing.value = true)} />
       <KillSwitchButton name={cluster.name ?? "berth"} isOn={!!cluster.kill_switch} refresh={refreshAll} />
     </>
   );
+
   return (
     <Rules name="Cluster" note="across all workspaces" buttons={buttons}>
-      {isEditing.value && <ClusterLimits cluster={cluster} onClose={() => (isEditing.value = false)} onSaved={refreshAll} />}
+      {editing.value && (
+        <ClusterLimits cluster={cluster} onClose={() => (editing.value = false)} onSaved={refreshAll} />
+      )}
     </Rules>
   );
 }

@@ -1,4 +1,4 @@
-// The costs of a period as stacked areas that add up over time, with the budget and the forecast.
+// A stacked area chart of a period's cumulative costs, with the budget and the forecast.
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { LiveAmount } from "../../components/amount";
@@ -12,83 +12,142 @@ import { gridLines, type Group, stackEdges } from "./sums";
 interface ChartProps {
   period: Period;
   present: number;
-  /** Undefined until the costs are read. */
+  /** The costs by group, or undefined until they have loaded. */
   groups?: Group[];
   outlook?: SpendingPeriod;
-  /** By how much the costs grow now, in micro-USD an hour. */
+  /** The current spending rate, in micro-USD per hour. */
   rate: number;
-  /** The id of the group that stands out. */
+  /** The ID of the group to highlight. */
   pointed?: string;
 }
 
 type Layer = Pick<Group, "id" | "name" | "cost" | "steps"> & { fill: string };
 
+// Sizes and positions are in pixels.
 const height = 250;
-const bottom = height - 20;
-const mostLayers = 8;
-const legend = { width: 176, row: 14 };
+const topMargin = 8;
+const baseline = height - 20; // the y of the time axis
+const narrowWidth = 600; // narrower charts get fewer ticks
+const legend = { width: 176, rowHeight: 14 };
 
-/** Returns the largest groups, and the rest as one layer. */
+const maxLayers = 8;
+
+// Amounts are in micro-USD.
+const cent = 10_000;
+const emptyScale = 10e6; // the top of the scale when there is nothing to show
+
+/** Returns a layer for each of the most expensive groups, and combines the rest into one. */
 function layersOf(groups: Group[]): Layer[] {
   const paid = groups.filter(({ cost }) => cost > 0).map((group) => ({ ...group, fill: group.colour() }));
-  if (paid.length <= mostLayers) return paid;
-  const rest = paid.splice(mostLayers - 1);
-  const steps = rest[0].steps.map((_, at) => sumOf(rest, (group) => group.steps[at]));
-  return [
-    ...paid,
-    { id: " others", name: `${rest.length} others`, cost: sumOf(rest, ({ cost }) => cost), steps, fill: "var(--line-strong)" },
-  ];
+  if (paid.length <= maxLayers) return paid;
+
+  const largest = paid.slice(0, maxLayers - 1);
+  const rest = paid.slice(maxLayers - 1);
+  const others = {
+    id: " others",
+    name: `${rest.length} others`,
+    cost: sumOf(rest, ({ cost }) => cost),
+    steps: rest[0].steps.map((_, step) => sumOf(rest, (group) => group.steps[step])),
+    fill: "var(--line-strong)",
+  };
+  return [...largest, others];
 }
 
-/** Returns the times and the texts of the time axis. */
-function ticksOf({ unit, from, step }: Period, isNarrow: boolean): [number, string][] {
-  if (unit === "day")
-    return (isNarrow ? [0, 6, 12, 18] : [0, 3, 6, 9, 12, 15, 18, 21]).map((hours) => [from + hours * step, clock(from + hours * step)]);
-  if (unit === "month")
-    return [0, 7, 14, 21, ...(isNarrow ? [] : [28])].map((days) => [
-      from + days * step,
-      utcDate(from + days * step, { day: "numeric", month: "short" }),
-    ]);
-  const months = Array.from({ length: 12 }, (_, month) => new Date(from).setUTCMonth(month));
-  return months.filter((_, month) => !isNarrow || month % 2 === 0).map((at) => [at, utcDate(at, { month: "short" })]);
+/** Returns the time and label of each tick on the time axis. */
+function ticksOf({ unit, from, step }: Period, narrow: boolean): [number, string][] {
+  if (unit === "day") {
+    const hours = narrow ? [0, 6, 12, 18] : [0, 3, 6, 9, 12, 15, 18, 21];
+    const times = hours.map((hour) => from + hour * step);
+    return times.map((time) => [time, clock(time)]);
+  }
+
+  if (unit === "month") {
+    const days = narrow ? [0, 7, 14, 21] : [0, 7, 14, 21, 28];
+    const times = days.map((day) => from + day * step);
+    return times.map((time) => [time, utcDate(time, { day: "numeric", month: "short" })]);
+  }
+
+  const months = narrow ? [0, 2, 4, 6, 8, 10] : [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11];
+  const times = months.map((month) => new Date(from).setUTCMonth(month));
+  return times.map((time) => [time, utcDate(time, { month: "short" })]);
 }
 
+/** Returns a ref to attach to an element, and that element's current width. */
 function useWidth() {
   const ref = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
+
   useLayoutEffect(() => {
-    const observer = new ResizeObserver(([{ contentRect }]) => (width.value = contentRect.width));
+    const observer = new ResizeObserver(([{ contentRect }]) => {
+      width.value = contentRect.width;
+    });
     observer.observe(ref.current!);
     return () => observer.disconnect();
   }, []);
+
   return [ref, width.value] as const;
 }
 
 export function Chart({ period, present, groups, outlook, rate, pointed }: ChartProps) {
   const [ref, width] = useWidth();
-  const hovered = useSignal<number | undefined>(undefined);
+  const hoveredStep = useSignal<number | undefined>(undefined);
+
   const layers = layersOf(groups ?? []);
   const total = sumOf(layers, ({ cost }) => cost);
   const forecast = Math.max(total, outlook?.forecast_micro_usd ?? 0);
   const limit = outlook?.limit_micro_usd ?? undefined;
-  const isLimitNear = limit !== undefined && (limit <= 4 * forecast || forecast === 0); // a far budget would flatten the areas
-  const highest = Math.max(forecast * 1.18, isLimitNear ? limit * 1.07 : 0) || 10e6;
+  const ongoing = present < period.until;
+
+  // The scale leaves some headroom. A budget far above the forecast stays off it, because it would flatten the areas.
+  const limitInScale = limit !== undefined && (limit <= 4 * forecast || forecast === 0);
+  const highest = Math.max(forecast * 1.18, limitInScale ? limit * 1.07 : 0) || emptyScale;
+
+  const duration = period.until - period.from;
+  const x = (time: number) => ((Math.min(time, period.until) - period.from) / duration) * width;
+  const y = (amount: number) => baseline - (amount / highest) * (baseline - topMargin);
+
+  // The areas stop at the current time, or at the end of a past period.
   const end = Math.min(present, period.until);
-  const x = (at: number) => ((Math.min(at, period.until) - period.from) / (period.until - period.from)) * width;
-  const y = (amount: number) => bottom - (amount / highest) * (bottom - 8);
+  const endX = x(end);
+  const totalY = y(total);
+  const limitY = limitInScale ? y(limit) : undefined;
+  const crowdsLimit = (amount: number) => limitY !== undefined && Math.abs(y(amount) - limitY) < 32;
+
+  // A layer's outline runs along its own edge, and back along the edge of the layer below it.
   const edges = stackEdges(layers);
-  const line = (edge: number[]) =>
-    edge.map((amount, at) => `${x(Math.min(end, period.from + at * period.step)).toFixed(1)},${y(amount).toFixed(1)}`);
-  const isLegendInside = width - x(end) >= legend.width + 12 && bottom - y(total) >= layers.length * legend.row - 4;
-  const hover = (event: PointerEvent) => {
-    const at = Math.floor(
-      (((event.clientX - ref.current!.getBoundingClientRect().left) / width) * (period.until - period.from)) / period.step,
-    );
-    hovered.value = at >= 0 && at < (layers[0]?.steps.length ?? 0) ? at : undefined;
+  const pointsOf = (edge: number[]) =>
+    edge.map((amount, step) => {
+      const time = Math.min(end, period.from + step * period.step);
+      return `${x(time).toFixed(1)},${y(amount).toFixed(1)}`;
+    });
+  const outlineOf = (index: number) => {
+    const upper = edges[index];
+    const lower = index > 0 ? edges[index - 1] : upper.map(() => 0);
+    return [...pointsOf(upper), ...pointsOf(lower).reverse()].join(" ");
   };
+
+  // The total goes to the left of the current time, or above it if that's too close to the left edge.
+  const totalPosition =
+    endX < 180 ? { top: `${totalY - 46}px`, left: 0 } : { top: `${totalY - 28}px`, right: `${width - endX + 8}px` };
+
+  // The legend goes to the right of the areas if it fits there, and otherwise below the chart.
+  const legendFits = width - endX >= legend.width + 12 && baseline - totalY >= layers.length * legend.rowHeight - 4;
+  const legendPosition = { left: `${endX + 10}px`, bottom: `${height - baseline + 2}px`, width: `${legend.width}px` };
+
+  const hover = (event: PointerEvent) => {
+    const fraction = (event.clientX - ref.current!.getBoundingClientRect().left) / width;
+    const step = Math.floor((fraction * duration) / period.step);
+    const stepCount = layers[0]?.steps.length ?? 0;
+    hoveredStep.value = step >= 0 && step < stepCount ? step : undefined;
+  };
+
+  const ticks = ticksOf(period, width < narrowWidth).filter(([time]) => time < period.until);
+
   const ofLimit = limit === undefined ? "" : ` of ${limitText(limit)}`;
   const atEnd = outlook ? `, forecast ${roughMoney(forecast)}` : "";
-  const label = `Costs for ${nameOf(period, present)}: ${money(total)}${ofLimit}${atEnd}. See the table below for a breakdown.`;
+  const summary = `${money(total)}${ofLimit}${atEnd}`;
+  const label = `Costs for ${nameOf(period, present)}: ${summary}. See the table below for a breakdown.`;
+
   return (
     <div class="costs-chart fades" ref={ref}>
       <svg
@@ -97,135 +156,170 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
         role="img"
         aria-label={groups ? label : "Loading"}
         onPointerMove={hover}
-        onPointerLeave={() => (hovered.value = undefined)}
+        onPointerLeave={() => (hoveredStep.value = undefined)}
       >
         {groups &&
           gridLines(highest).map((amount) => (
-            <GridLine key={amount} y={y(amount)} amount={amount} isHidden={isLimitNear && Math.abs(y(amount) - y(limit)) < 32} />
+            <GridLine key={amount} y={y(amount)} amount={amount} hidden={crowdsLimit(amount)} />
           ))}
-        {layers.map(({ id, fill }, at) => (
+        {layers.map(({ id, fill }, index) => (
           <polygon
             key={id}
             class={pointed !== undefined && pointed !== id ? "faded" : undefined}
             fill={fill}
-            points={[...line(edges[at]), ...line(edges[at - 1] ?? edges[0].map(() => 0)).reverse()].join(" ")}
+            points={outlineOf(index)}
           />
         ))}
-        <line x2="100%" y1={bottom} y2={bottom} stroke="var(--line-strong)" />
-        {limit !== undefined && groups && <BudgetLine y={isLimitNear ? y(limit) : undefined} limit={limit} />}
+        <line x2="100%" y1={baseline} y2={baseline} stroke="var(--line-strong)" />
+        {limit !== undefined && groups && <BudgetLine y={limitY} limit={limit} />}
         {groups && outlook && forecast > total && (
           <ForecastLine
-            from={[x(end), y(total)]}
+            from={[endX, totalY]}
             bend={outlook.used_up_at ? x(Date.parse(outlook.used_up_at)) : width}
             to={[width, y(forecast)]}
             amount={forecast}
-            limitY={isLimitNear ? y(limit) : undefined}
+            limitY={limitY}
           />
         )}
-        {groups && present < period.until && (
-          <rect x={x(end) - 0.75} y={y(total) - 26} width="1.5" height={bottom - y(total) + 26} fill="var(--accent)" />
+        {groups && ongoing && (
+          <rect x={endX - 0.75} y={totalY - 26} width="1.5" height={baseline - totalY + 26} fill="var(--accent)" />
         )}
-        {ticksOf(period, width < 600).map(
-          ([at, text]) =>
-            at < period.until && (
-              <text key={at} x={x(at)} y={height - 4}>
-                {text}
-              </text>
-            ),
-        )}
+        {ticks.map(([time, text]) => (
+          <text key={time} x={x(time)} y={height - 4}>
+            {text}
+          </text>
+        ))}
       </svg>
-      {groups && (total > 0 || present < period.until) && (
-        <b
-          class="costs-now"
-          style={x(end) < 180 ? { top: `${y(total) - 46}px`, left: 0 } : { top: `${y(total) - 28}px`, right: `${width - x(end) + 8}px` }}
-        >
-          {present < period.until ? <LiveAmount micro={total} perHour={rate} /> : money(total)}{" "}
-          {present < period.until ? "so far" : "total"}
+      {groups && (total > 0 || ongoing) && (
+        <b class="costs-now" style={totalPosition}>
+          {ongoing ? <LiveAmount micro={total} perHour={rate} /> : money(total)} {ongoing ? "so far" : "total"}
         </b>
       )}
-      <Legend
-        layers={layers}
-        place={isLegendInside ? { left: `${x(end) + 10}px`, bottom: `${height - bottom + 2}px`, width: `${legend.width}px` } : undefined}
-      />
-      {hovered.value !== undefined && (
-        <Tip period={period} layers={layers} at={hovered.value} x={x(period.from + (hovered.value + 0.5) * period.step)} width={width} />
+      <Legend layers={layers} position={legendFits ? legendPosition : undefined} />
+      {hoveredStep.value !== undefined && (
+        <Tip
+          period={period}
+          layers={layers}
+          step={hoveredStep.value}
+          x={x(period.from + (hoveredStep.value + 0.5) * period.step)}
+          width={width}
+        />
       )}
     </div>
   );
 }
 
-const GridLine = ({ y, amount, isHidden }: { y: number; amount: number; isHidden: boolean }) =>
-  isHidden || amount < 10_000 ? null : (
+function GridLine({ y, amount, hidden }: { y: number; amount: number; hidden: boolean }) {
+  if (hidden || amount < cent) return null;
+
+  return (
     <>
       <line x2="100%" y1={y} y2={y} stroke="var(--line)" />
       <text y={y - 4}>{limitText(amount)}</text>
     </>
   );
+}
 
-/** The budget. Without y, the budget is above the picture. */
-const BudgetLine = ({ y, limit }: { y?: number; limit: number }) => (
-  <>
-    {y !== undefined && <line x2="100%" y1={y} y2={y} stroke="var(--ink)" stroke-width="1.2" />}
-    <text class="strong" y={y === undefined ? 12 : y > bottom - 20 ? y - 6 : y + 14}>
-      Budget {limitText(limit)}
-      {y === undefined && " (off the chart)"}
-    </text>
-  </>
-);
+/** Draws the budget and its label. If y is undefined, the budget is above the chart and only gets a label. */
+function BudgetLine({ y, limit }: { y?: number; limit: number }) {
+  let labelY = 12;
+  if (y !== undefined) {
+    // The label goes below the line, unless it would run into the time axis.
+    labelY = y > baseline - 20 ? y - 6 : y + 14;
+  }
+
+  return (
+    <>
+      {y !== undefined && <line x2="100%" y1={y} y2={y} stroke="var(--ink)" stroke-width="1.2" />}
+      <text class="strong" y={labelY}>
+        Budget {limitText(limit)}
+        {y === undefined && " (off the chart)"}
+      </text>
+    </>
+  );
+}
 
 type Point = [x: number, y: number];
 
-/** The way from the present costs to the forecast. The line is flat after bend, where the budget is used up. */
-function ForecastLine({ from, bend, to, amount, limitY }: { from: Point; bend: number; to: Point; amount: number; limitY?: number }) {
-  const aboveLine = to[0] - from[0] < 100 ? Math.min(to[1] - 8, from[1] - 34) : to[1] - 8; // near the end, also above the present sum
-  const textY = limitY !== undefined && aboveLine > limitY - 4 && aboveLine < limitY + 12 ? limitY - 6 : aboveLine;
+interface ForecastLineProps {
+  from: Point;
+  /** The x at which the budget runs out. The line is flat from there on. */
+  bend: number;
+  to: Point;
+  amount: number;
+  limitY?: number;
+}
+
+/** Draws a dashed line from the current total to the forecast. */
+function ForecastLine({ from, bend, to, amount, limitY }: ForecastLineProps) {
+  const [fromX, fromY] = from;
+  const [toX, toY] = to;
+
+  // The label goes above the line. Near the end of the period, it must clear the label of the total too.
+  let labelY = toY - 8;
+  if (toX - fromX < 100) labelY = Math.min(labelY, fromY - 34);
+
+  // If the budget line would cross the label, move the label above it.
+  if (limitY !== undefined && labelY > limitY - 4 && labelY < limitY + 12) labelY = limitY - 6;
+
   return (
     <>
       <polyline
-        points={`${from} ${Math.max(from[0], bend)},${to[1]} ${to}`}
+        points={`${from} ${Math.max(fromX, bend)},${toY} ${to}`}
         fill="none"
         stroke="var(--ink)"
         stroke-width="1.6"
         stroke-dasharray="4 4"
       />
-      <text class="strong" x={to[0]} y={Math.max(10, textY)} text-anchor="end">
+      <text class="strong" x={toX} y={Math.max(10, labelY)} text-anchor="end">
         about {roughMoney(amount)}
       </text>
     </>
   );
 }
 
-/** The names of the layers: at a place in the picture, or else below the picture. */
-const Legend = ({ layers, place }: { layers: Layer[]; place?: Record<string, string> }) => (
-  <ul class={place ? "costs-legend inside" : "costs-legend"} style={place} aria-hidden="true">
-    {layers.map(({ id, name, cost, fill }) => (
-      <li key={id}>
-        <i style={{ background: fill }} />
-        <span>{name}</span>
-        <span class="soft">
-          {costText(
-            cost,
-            sumOf(layers, (layer) => layer.cost),
-          )}
-        </span>
-      </li>
-    ))}
-  </ul>
-);
-
-/** What one step has cost. */
-function Tip({ period, layers, at, x, width }: { period: Period; layers: Layer[]; at: number; x: number; width: number }) {
-  const from = period.from + at * period.step;
-  const paid = layers.map((layer) => ({ ...layer, cost: layer.steps[at] ?? 0 })).filter(({ cost }) => cost > 0);
+/** Lists the layers and their costs, at the given position within the chart or else below it. */
+function Legend({ layers, position }: { layers: Layer[]; position?: Record<string, string> }) {
+  const total = sumOf(layers, ({ cost }) => cost);
   return (
-    <div class="tip" style={{ top: "24px", ...(x < width / 2 ? { left: `${x + 14}px` } : { right: `${width - x + 14}px` }) }}>
+    <ul class={position ? "costs-legend inside" : "costs-legend"} style={position} aria-hidden="true">
+      {layers.map(({ id, name, cost, fill }) => (
+        <li key={id}>
+          <i style={{ background: fill }} />
+          <span>{name}</span>
+          <span class="soft">{costText(cost, total)}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+interface TipProps {
+  period: Period;
+  layers: Layer[];
+  step: number;
+  x: number;
+  width: number;
+}
+
+/** A tooltip with the costs of one hour or day. It opens toward the middle of the chart. */
+function Tip({ period, layers, step, x, width }: TipProps) {
+  const from = period.from + step * period.step;
+  const title =
+    period.unit === "day"
+      ? `${clock(from)} to ${clock(from + period.step)}`
+      : utcDate(from, { weekday: "short", day: "numeric", month: "short" });
+
+  const paid = layers.map((layer) => ({ ...layer, cost: layer.steps[step] ?? 0 })).filter(({ cost }) => cost > 0);
+  const total = sumOf(paid, ({ cost }) => cost);
+  const side = x < width / 2 ? { left: `${x + 14}px` } : { right: `${width - x + 14}px` };
+
+  return (
+    <div class="tip" style={{ top: "24px", ...side }}>
       <b>
-        {period.unit === "day"
-          ? `${clock(from)} to ${clock(from + period.step)}`
-          : utcDate(from, { weekday: "short", day: "numeric", month: "short" })}
-        : {money(sumOf(paid, ({ cost }) => cost))}
+        {title}: {money(total)}
       </b>
-      <Legend layers={paid} place={{ position: "static" }} />
+      <Legend layers={paid} position={{ position: "static" }} />
     </div>
   );
 }

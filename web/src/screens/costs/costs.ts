@@ -9,65 +9,93 @@ import type { Resource } from "../../resource";
 import { query } from "../../router";
 import { workspaceName } from "../workspaces";
 import { dayOf, type Period, periodAt, stepsUntil } from "./period";
-import { type Group, sumRows } from "./sums";
+import { type Group, sumRows, type Sums } from "./sums";
 
 export type Dimension = "user" | "project" | "workspace" | "gpu_type";
 
-/** Returns the dimensions for a workspace, or for all workspaces ("*"). */
+/** Returns the dimensions that costs can be grouped by in one workspace, or in all of them ("*"). */
 export const dimensionsOf = (scope: string): Dimension[] =>
   scope === "*" ? ["user", "project", "workspace", "gpu_type"] : ["user", "project", "gpu_type"];
 
 export const chosenDimension = (scope: string) => dimensionsOf(scope).find((name) => name === query("by")) ?? "user";
 
-/** Reads the rows from one time until another. The rows of the present still grow. */
-function useRows(workspace: string, from: number, until: number, by: ("day" | "hour" | Dimension)[], isGrowing: boolean) {
-  const read = async () =>
-    (await bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace, since: dayOf(from), until: dayOf(until - 1), by } } }))).items;
-  return useResource(async () => (from < until ? ((await read()) as UsageRow[]) : []), [workspace, from, until, by.join(), isGrowing], {
-    polls: isGrowing,
-    changedBy: isGrowing ? eventsOf("run.succeeded", "run.failed", "run.stopped") : undefined,
+type Column = "day" | "hour" | Dimension;
+
+/** Loads the usage rows for a time range. If growing is set, the range includes now, so they're kept up to date. */
+function useRows(workspace: string, from: number, until: number, by: Column[], growing: boolean) {
+  const load = async (): Promise<UsageRow[]> => {
+    if (from >= until) return [];
+
+    const filter = { workspace, since: dayOf(from), until: dayOf(until - 1), by };
+    const usage = await bodyOf(api.GET("/berth/v1/usage", { params: { query: filter } }));
+    return usage.items as UsageRow[];
+  };
+
+  return useResource(load, [workspace, from, until, by.join(), growing], {
+    polls: growing,
+    changedBy: growing ? eventsOf("run.succeeded", "run.failed", "run.stopped") : undefined,
   });
 }
 
-/** Reads the titles of the projects of some workspaces, by id. */
-const useProjectTitles = (workspaces: string[]) =>
-  useResource(
-    async () => {
-      const lists = workspaces.map((id) =>
-        listAll<{ id: string; title: string }>((page) =>
-          api.GET("/berth/v1/workspaces/{id}/projects", { params: { path: { id }, query: page } }),
-        ),
-      );
-      return new Map((await Promise.all(lists)).flat().map(({ id, title }) => [id, title]));
-    },
-    [workspaces.join()],
-    { changedBy: eventsOf("project.") },
+const listProjects = (id: string) =>
+  listAll<{ id: string; title: string }>((page) =>
+    api.GET("/berth/v1/workspaces/{id}/projects", { params: { path: { id }, query: page } }),
   );
 
-/** Keeps the costs of a period up to date. groups is undefined until all sources are read. */
+/** Loads the titles of all projects in the given workspaces, keyed by project ID. */
+function useProjectTitles(workspaces: string[]) {
+  const load = async () => {
+    const lists = await Promise.all(workspaces.map(listProjects));
+    return new Map(lists.flat().map(({ id, title }) => [id, title]));
+  };
+  return useResource(load, [workspaces.join()], { changedBy: eventsOf("project.") });
+}
+
+/** Keeps the costs of a period up to date. groups is undefined until all sources have loaded. */
 export function useCosts(
   scope: string,
   period: Period,
   by: Dimension,
   present: number,
 ): { groups?: Group[]; sources: Resource<unknown>[] } {
-  const columns = [period.unit === "day" ? "hour" : "day", by, ...(by === "project" ? (["workspace"] as const) : [])] as const;
-  // Only the rows of the present month are read again and again.
-  const growsFrom = Math.min(period.until, Math.max(period.from, periodAt("month", present).from));
-  const earlier = useRows(scope, period.from, growsFrom, [...columns], false);
-  const recent = useRows(scope, growsFrom, period.until, [...columns], present < period.until);
+  const columns: Column[] = [period.unit === "day" ? "hour" : "day", by];
+  if (by === "project") columns.push("workspace"); // needed to look up the project's title
+
+  // Split the period at the start of the current month, so that only this month's rows are polled.
+  const monthStart = periodAt("month", present).from;
+  const split = Math.min(period.until, Math.max(period.from, monthStart));
+  const earlier = useRows(scope, period.from, split, columns, false);
+  const recent = useRows(scope, split, period.until, columns, present < period.until);
   const rows = earlier.value.value && recent.value.value && [...earlier.value.value, ...recent.value.value];
-  const withProjects = new Set(rows?.flatMap(({ project, workspace }) => (project && findWorkspace(workspace) ? [workspace!] : [])));
-  const titles = useProjectTitles([...withProjects].sort());
+
+  const projectRows = rows?.filter(({ project, workspace }) => project && findWorkspace(workspace)) ?? [];
+  const workspaces = new Set(projectRows.map(({ workspace }) => workspace!));
+  const titles = useProjectTitles([...workspaces].sort());
+
   const sources = [earlier, recent, titles];
   if (!rows || !titles.value.value) return { sources };
-  const groups = sumRows(rows, (row) => row[by] ?? "", period, stepsUntil(period, present)).map((sums, rank): Group => {
-    const { id } = sums;
-    if (by === "user") return { ...sums, name: id, colour: (use?: Use) => colour(id, use) };
-    if (!id) return { ...sums, name: by === "project" ? "No project" : "No GPU", colour: (use?: Use) => colour("", use) };
-    const name =
-      by === "project" ? (titles.value.value!.get(id) ?? "Deleted project") : by === "workspace" ? workspaceName(id) : gpuName(id);
-    return { ...sums, name, colour: (use?: Use) => (by === "project" ? projectColour(name, use) : colourOf(rank, use)) };
-  });
+
+  const projectTitles = titles.value.value;
+  const totals = sumRows(rows, (row) => row[by] ?? "", period, stepsUntil(period, present));
+  const groups = totals.map((sums, rank) => groupOf(sums, by, rank, projectTitles));
   return { groups, sources };
+}
+
+/** Adds a name and a color to a group's sums. Workspaces and GPU types are colored by their rank in cost. */
+function groupOf(sums: Sums, by: Dimension, rank: number, projectTitles: Map<string, string>): Group {
+  const { id } = sums;
+  if (by === "user") return { ...sums, name: id, colour: (use?: Use) => colour(id, use) };
+
+  if (!id) {
+    const name = by === "project" ? "No project" : "No GPU";
+    return { ...sums, name, colour: (use?: Use) => colour("", use) };
+  }
+
+  if (by === "project") {
+    const name = projectTitles.get(id) ?? "Deleted project";
+    return { ...sums, name, colour: (use?: Use) => projectColour(name, use) };
+  }
+
+  const name = by === "workspace" ? workspaceName(id) : gpuName(id);
+  return { ...sums, name, colour: (use?: Use) => colourOf(rank, use) };
 }

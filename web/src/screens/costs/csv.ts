@@ -1,7 +1,7 @@
-// Entries of the ledger as lines of a CSV file.
+// Converts ledger entries to CSV.
 import type { LedgerEntry } from "../../model";
 
-/** An entry with the times of the member "unused" beside the others. */
+/** A ledger entry with the durations from its "unused" field copied to the top level. */
 type Row = LedgerEntry & { idle_ms?: number; broken_ms?: number };
 
 /** The columns of "berth admin ledger export -o csv". */
@@ -29,21 +29,25 @@ export const columns = [
 ] as const satisfies (keyof Row)[];
 
 /**
- * Returns a value as a cell of a CSV file. A spreadsheet would run a text such as =HYPERLINK(…) as a
- * formula, so an apostrophe makes the cell a text.
+ * Formats a value as a CSV cell. A spreadsheet would run a string such as =HYPERLINK(…) as a formula, so those get
+ * a leading apostrophe, which marks the cell as text.
  */
 export function csvCell(value: unknown): string {
   if (typeof value !== "string") return String(value ?? "");
-  const text = /^[=+\-@\t\r]/.test(value) ? `'${value}` : value;
-  return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+
+  const looksLikeFormula = /^[=+\-@\t\r]/.test(value);
+  const text = looksLikeFormula ? `'${value}` : value;
+
+  const needsQuotes = /[",\r\n]/.test(text);
+  return needsQuotes ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** Returns entries of the ledger, given as JSON, as lines of a CSV file. */
-export const csvLines = (entries: string[]) =>
-  entries
-    .map((json) => {
-      const entry: LedgerEntry = JSON.parse(json);
-      const row: Row = { ...entry, idle_ms: entry.unused?.idle_ms ?? 0, broken_ms: entry.unused?.broken_ms ?? 0 };
-      return `${columns.map((name) => csvCell(row[name])).join(",")}\n`;
-    })
-    .join("");
+function csvLine(json: string): string {
+  const entry: LedgerEntry = JSON.parse(json);
+  const row: Row = { ...entry, idle_ms: entry.unused?.idle_ms ?? 0, broken_ms: entry.unused?.broken_ms ?? 0 };
+  const cells = columns.map((name) => csvCell(row[name]));
+  return `${cells.join(",")}\n`;
+}
+
+/** Converts JSON-encoded ledger entries to CSV lines. */
+export const csvLines = (entries: string[]) => entries.map(csvLine).join("");

@@ -1,4 +1,4 @@
-// The sentences with which the screen about money begins.
+// The title and opening sentence of the Costs screen.
 import { Skeleton } from "../../components/placeholders";
 import { money, roughMoney, when } from "../../format";
 import { sumOf } from "../../lists";
@@ -11,27 +11,32 @@ import type { Group } from "./sums";
 interface Facts {
   period: Period;
   present: number;
-  /** The forecast; only the present day and the present month have one. */
+  /** The forecast. Only the current day and the current month have one. */
   outlook?: SpendingPeriod;
-  /** Undefined until the costs are read. */
+  /** The costs by group, or undefined until they have loaded. */
   groups?: Group[];
   hasFailed: boolean;
 }
 
 export function headline({ period, present, outlook, groups, hasFailed }: Facts) {
   const name = nameOf(period, present);
-  const isPresent = present < period.until;
-  if (!groups || (isPresent && period.unit !== "year" && !outlook && !hasFailed)) {
-    return hasFailed ? { title: "Costs" } : { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
+  const ongoing = present < period.until;
+
+  const awaitingForecast = ongoing && period.unit !== "year" && !outlook && !hasFailed;
+  if (!groups || awaitingForecast) {
+    if (hasFailed) return { title: "Costs" };
+    return { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
   }
+
   const cost = sumOf(groups, (group) => group.cost);
   const idleCost = sumOf(groups, (group) => group.idleCost);
   const idle = idleCost > 0 && (
     <>
-      Idle GPUs {isPresent ? "have cost" : "cost"} <b>{money(idleCost)}</b>
-      {isPresent && " so far"}.
+      Idle GPUs {ongoing ? "have cost" : "cost"} <b>{money(idleCost)}</b>
+      {ongoing && " so far"}.
     </>
   );
+
   if (outlook?.forecast_micro_usd) {
     const sentence = (
       <>
@@ -40,30 +45,43 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
     );
     return { title: `${name}: on track for about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
   }
+
   const amount = cost ? money(cost) : "no spend";
-  const rest = cost ? "No spend on idle GPUs." : groups.length ? "All runs were free." : "No billable runs.";
-  return { title: isPresent ? `${name}: ${amount} so far` : `${name}: ${amount}`, sentence: idle || rest };
+  const title = ongoing ? `${name}: ${amount} so far` : `${name}: ${amount}`;
+
+  if (idle) return { title, sentence: idle };
+  if (cost) return { title, sentence: "No spend on idle GPUs." };
+  return { title, sentence: groups.length ? "All runs were free." : "No billable runs." };
 }
 
 /** Compares the forecast with the budget. */
 function Comparison({ outlook, isDay }: { outlook: SpendingPeriod; isDay: boolean }) {
-  const { limit_micro_usd: limit, used_up_at: usedUpAt, spent_micro_usd: spent, forecast_micro_usd: forecast } = outlook;
-  if (typeof limit !== "number")
-    return <>{isDay ? `No daily budget set. The billing day ends at ${endOfDay(outlook.until)}.` : "No monthly budget set."}</>;
+  const { limit_micro_usd: limit, used_up_at: usedUpAt, forecast_micro_usd: forecast } = outlook;
+  if (typeof limit !== "number") {
+    if (!isDay) return <>No monthly budget set.</>;
+    return <>No daily budget set. The billing day ends at {endOfDay(outlook.until)}.</>;
+  }
+
   const budget = `${limitText(limit)} budget`;
-  if (spent >= limit) return <b class="warn">The {budget} is exhausted. Billable runs can't start.</b>;
-  const rest = limit - (forecast < 10e6 ? forecast : Number(forecast.toPrecision(3))); // fits the rounded amount of the title
-  if (!usedUpAt && rest <= 0) return <>That's the entire {budget}.</>;
-  if (!usedUpAt) {
+  const exhausted = outlook.spent_micro_usd >= limit;
+  if (exhausted) return <b class="warn">The {budget} is exhausted. Billable runs can't start.</b>;
+
+  if (usedUpAt) {
     return (
       <>
-        That's <b>{limitText(rest)} under</b> the {budget}.
+        The {budget} runs out around <b class="warn">{when(usedUpAt)}</b>, and runs will be stopped.
       </>
     );
   }
+
+  // Round the forecast as roughMoney does in the title, so that the two amounts add up to the budget.
+  const roundedForecast = forecast < 10e6 ? forecast : Number(forecast.toPrecision(3));
+  const remaining = limit - roundedForecast;
+  if (remaining <= 0) return <>That's the entire {budget}.</>;
+
   return (
     <>
-      The {budget} runs out around <b class="warn">{when(usedUpAt)}</b>, and runs will be stopped.
+      That's <b>{limitText(remaining)} under</b> the {budget}.
     </>
   );
 }

@@ -1,4 +1,4 @@
-// The search for GPUs that somebody holds and doesn't use.
+// Finds GPUs that are allocated but not being used.
 import { countRunGpus, latestRuns } from "../../gangs";
 import type { Device, Instance, Sample } from "../../model";
 
@@ -6,34 +6,55 @@ export interface IdleRun {
   instance: Instance;
   /** The number of idle GPUs. */
   gpus: number;
-  /** Since when the first of the GPUs is idle, in ms. */
+  /** When the first of these GPUs became idle, in milliseconds since the epoch. */
   since: number;
-  /** What the idle GPUs have cost, in micro-USD, and what they cost an hour. */
+  /** What the idle GPUs have cost so far, in micro-USD. */
   cost: number;
+  /** What the idle GPUs cost per hour, in micro-USD. */
   rate: number;
 }
 
-/** Shorter pauses are normal. The server counts idle time from the end of this time on. */
-const shortestTime = 60_000;
+const hourMs = 3_600_000;
 
-/** Returns the instances with GPUs that are idle for a minute or more, the longest first. now is in ms. */
-export function findIdleRuns(instances: Instance[], devices: Device[], samples: Map<string, Sample>, now: number): IdleRun[] {
-  const byRun = new Map<string | undefined, Instance>(instances.flatMap((instance) => latestRuns(instance).map(({ id }) => [id, instance])));
+/** Shorter pauses are normal. The server only counts idle time after this grace period. */
+const gracePeriodMs = 60_000;
+
+/** Returns the instances with GPUs that have been idle for at least a minute, longest first. now is in milliseconds. */
+export function findIdleRuns(
+  instances: Instance[],
+  devices: Device[],
+  samples: Map<string, Sample>,
+  now: number,
+): IdleRun[] {
+  const instanceByRun = new Map<string | undefined, Instance>();
+  for (const instance of instances) {
+    for (const run of latestRuns(instance)) instanceByRun.set(run.id, instance);
+  }
+
   const found = new Map<Instance, IdleRun>();
   for (const { uuid, holders } of devices) {
     const since = Date.parse(samples.get(uuid)?.idle_since ?? "");
-    if (!(now - since >= shortestTime)) continue;
-    for (const instance of (holders ?? []).flatMap(({ run }) => byRun.get(run) ?? [])) {
+    if (Number.isNaN(since)) continue;
+
+    const idleMs = now - since - gracePeriodMs;
+    if (idleMs < 0) continue;
+
+    for (const { run } of holders ?? []) {
+      const instance = instanceByRun.get(run);
+      if (!instance) continue;
+
+      // Each GPU accounts for an equal share of the instance's cost.
       const rate = (instance.cost_rate_micro_usd_per_hour ?? 0) / (countRunGpus(instance) || 1);
-      const known = found.get(instance) ?? { gpus: 0, since, cost: 0, rate: 0 };
+      const soFar = found.get(instance) ?? { gpus: 0, since, cost: 0, rate: 0 };
       found.set(instance, {
         instance,
-        gpus: known.gpus + 1,
-        since: Math.min(since, known.since),
-        cost: known.cost + (rate * (now - since - shortestTime)) / 3_600_000,
-        rate: known.rate + rate,
+        gpus: soFar.gpus + 1,
+        since: Math.min(since, soFar.since),
+        cost: soFar.cost + (rate * idleMs) / hourMs,
+        rate: soFar.rate + rate,
       });
     }
   }
+
   return [...found.values()].sort((a, b) => a.since - b.since);
 }

@@ -1,4 +1,4 @@
-// The kill switch of a workspace or of the cluster, with the runs that the switch stops.
+// The kill switch of a workspace or the cluster, with a preview of the runs that it would stop.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -10,73 +10,87 @@ import type { KillSwitch } from "../../model";
 import { workspaceName } from "../workspaces";
 
 interface SwitchProps {
-  /** Id of the workspace; undefined: the kill switch of the cluster. */
+  /** The workspace's ID, or undefined for the cluster's kill switch. */
   workspace?: string;
-  /** Slug of the workspace, or name of the cluster. */
+  /** The workspace's slug, or the cluster's name. */
   name: string;
   isOn: boolean;
   refresh: () => Promise<void>;
 }
 
-const read = (id: string | undefined): Promise<KillSwitch> =>
-  bodyOf(id ? api.GET("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } } }) : api.GET("/berth/v1/cluster/kill-switch"));
+/** Fetches the kill switch of the workspace with the given ID, or of the cluster if there is no ID. */
+function readSwitch(id: string | undefined): Promise<KillSwitch> {
+  if (!id) return bodyOf(api.GET("/berth/v1/cluster/kill-switch"));
+  return bodyOf(api.GET("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } } }));
+}
 
-function turn(id: string | undefined, active: boolean): Promise<KillSwitch> {
+/** Turns a kill switch on or off. The ID is as in readSwitch. */
+function setSwitch(id: string | undefined, active: boolean): Promise<KillSwitch> {
   const body = { active };
-  return bodyOf(
-    id
-      ? api.POST("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } }, body })
-      : api.POST("/berth/v1/cluster/kill-switch", { body }),
-  );
+  if (!id) return bodyOf(api.POST("/berth/v1/cluster/kill-switch", { body }));
+  return bodyOf(api.POST("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } }, body }));
 }
 
 export function KillSwitchButton(props: SwitchProps) {
-  const isOpen = useSignal(false);
-  if (props.isOn)
+  const open = useSignal(false);
+
+  if (props.isOn) {
     return (
-      <Action small run={() => turn(props.workspace, false).then(props.refresh)}>
+      <Action small run={() => setSwitch(props.workspace, false).then(props.refresh)}>
         Turn off kill switch
       </Action>
     );
+  }
+
+  const scope = props.workspace ? `workspace ${props.name}` : "the cluster";
   return (
     <>
       <button
         type="button"
         class="small danger"
-        aria-label={`Kill switch for ${props.workspace ? `workspace ${props.name}` : "the cluster"}`}
-        onClick={() => (isOpen.value = true)}
+        aria-label={`Kill switch for ${scope}`}
+        onClick={() => (open.value = true)}
       >
         Kill switch…
       </button>
-      {isOpen.value && <KillSwitchDialog {...props} onClose={() => (isOpen.value = false)} />}
+      {open.value && <KillSwitchDialog {...props} onClose={() => (open.value = false)} />}
     </>
   );
 }
 
-/** Names the runs that the switch stops, and asks for the name of the workspace or the cluster. */
+/** Lists the runs that the switch would stop. To confirm, the user must type the workspace's or cluster's name. */
 function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & { onClose: () => void }) {
   const typed = useSignal("");
-  const preview = useResource(() => read(workspace), [workspace], { changedBy: eventsOf("run.") });
+  const preview = useResource(() => readSwitch(workspace), [workspace], { changedBy: eventsOf("run.") });
+
   const stop = async () => {
-    await turn(workspace, true);
+    await setSwitch(workspace, true);
     await refresh();
     onClose();
   };
+
   const scope = workspace ? `workspace ${name}` : "all workspaces";
+  const command = workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth admin cluster kill-switch on";
+
   return (
     <Dialog title={`Stop everything in ${scope}`} onClose={onClose}>
       <div class="content">
         <p>
-          This stops every run in {scope} and blocks new ones until you turn the kill switch off. Files are kept. Stopped runs won't
-          restart automatically.
+          This stops every run in {scope} and blocks new ones until you turn the kill switch off. Files are kept.
+          Stopped runs won't restart automatically.
         </p>
         <Failure error={preview.error.value} />
-        {preview.value.value && <Stopped preview={preview.value.value} />}
+        {preview.value.value && <AffectedRuns preview={preview.value.value} />}
         <Field label={`Type ${name} to confirm`}>
-          <input value={typed} autocomplete="off" spellcheck={false} onInput={(event) => (typed.value = event.currentTarget.value)} />
+          <input
+            value={typed}
+            autocomplete="off"
+            spellcheck={false}
+            onInput={(event) => (typed.value = event.currentTarget.value)}
+          />
         </Field>
         <footer>
-          <CopyLine text={workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth admin cluster kill-switch on"} />
+          <CopyLine text={command} />
           <Action kind="danger" disabled={typed.value.trim() !== name} run={stop}>
             Stop everything
           </Action>
@@ -86,10 +100,11 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
   );
 }
 
-function Stopped({ preview }: { preview: KillSwitch }) {
-  const later = preview.unreachable ?? [];
-  const runs = [...(preview.runs ?? []), ...later];
+function AffectedRuns({ preview }: { preview: KillSwitch }) {
+  const unreachable = preview.unreachable ?? [];
+  const runs = [...(preview.runs ?? []), ...unreachable];
   if (!runs.length) return <p class="empty">No active runs</p>;
+
   return (
     <div class="costs-stopped" tabIndex={0}>
       <table aria-label="Runs that will be stopped">
@@ -109,7 +124,7 @@ function Stopped({ preview }: { preview: KillSwitch }) {
               <td>{workspaceName(run.workspace)}</td>
               <td>
                 {run.node_name || "–"}
-                {later.includes(run) && " (stops when the node reconnects)"}
+                {unreachable.includes(run) && " (stops when the node reconnects)"}
               </td>
             </tr>
           ))}

@@ -1,17 +1,27 @@
-// The ledger as a file for spreadsheets: one row for each run and day.
+// Exports the ledger as a CSV file, with one row per run and day.
 import { api, bodyOf, linesOf } from "../../api";
 import { columns, csvLines } from "./csv";
 import { dayOf, type Period } from "./period";
 
+/** How long the browser gets to save the file before its memory is released. */
+const saveTimeoutMs = 60_000;
+
 /** Downloads the ledger of a workspace, or of all workspaces ("*"). */
 export async function downloadLedger(workspace: string, period: Period) {
-  const [since, until] = [dayOf(period.from), dayOf(period.until - 1)];
-  const body = await bodyOf(api.GET("/berth/v1/ledger", { params: { query: { workspace, since, until } }, parseAs: "stream" }));
+  const since = dayOf(period.from);
+  const until = dayOf(period.until - 1);
+  const query = { workspace, since, until };
+  const body = await bodyOf(api.GET("/berth/v1/ledger", { params: { query }, parseAs: "stream" }));
+
   const parts = [`${columns.join(",")}\n`];
-  for await (const lines of linesOf(body)) parts.push(csvLines(lines));
+  for await (const lines of linesOf(body)) {
+    parts.push(csvLines(lines));
+  }
+
+  // Save the file by clicking a temporary link to it.
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob(parts, { type: "text/csv" }));
   link.download = `berth-costs-${since}-${until}.csv`;
   link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+  setTimeout(() => URL.revokeObjectURL(link.href), saveTimeoutMs);
 }

@@ -1,4 +1,4 @@
-// Windows that change the limits of a workspace and of the cluster.
+// Dialogs for editing the limits of a workspace or the cluster.
 import { useSignal } from "@preact/signals";
 import { ApiError, api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -11,45 +11,88 @@ import { me } from "../../me";
 import type { Cluster } from "../../model";
 import { amountText, parseAmount } from "./amount";
 
-/** A limit, as the API document describes it. The build writes the lists of limits. */
+/** Describes one limit. The build generates these from the OpenAPI document. */
 interface Limit {
-  /** Name of the field in requests and answers. */
+  /** The field's name in requests and responses. */
   name: string;
   title: string;
   hint: string;
-  /** Option of the command that sets the limit. */
+  /** The CLI flag that sets the limit. */
   flag: string;
   isForAdmins: boolean;
   isMoney: boolean;
-  /** The value is in seconds, and is typed in hours, or as "20 min". */
+  /** Whether the value is a duration. It's stored in seconds, and typed in hours or as minutes, such as "20m". */
   isTime: boolean;
-  /** The value gives something to the workspace, so no value means nothing. */
+  /** Whether the value grants something to the workspace, so that leaving it empty means none rather than unlimited. */
   isGrant: boolean;
 }
 
-/** Limits by name. Null and undefined: there is no limit. */
+/** The values of limits, keyed by name. Null and undefined mean that the limit isn't set. */
 type Values = Record<string, unknown>;
 
+// Durations, in seconds.
+const minute = 60;
+const quarterHour = 15 * minute;
+const hour = 60 * minute;
+
+/** Formats a limit's current value for its input. */
 function textOf({ name, isMoney, isTime }: Limit, values: Values) {
   const value = values[name] as number | undefined;
-  if (isTime && value) return value % 900 ? `${+(value / 60).toFixed(2)}m` : String(value / 3600);
+  if (isTime && value) {
+    if (value % quarterHour === 0) return String(value / hour);
+
+    const minutes = Number((value / minute).toFixed(2));
+    return `${minutes}m`;
+  }
+
   return isMoney ? amountText(value) : String(value ?? "");
 }
 
-const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? " (USD)" : isTime ? " (hours)" : "");
+function labelOf({ title, isMoney, isTime }: Limit): string {
+  if (isMoney) return `${title} (USD)`;
+  if (isTime) return `${title} (hours)`;
+  return title;
+}
 
-/** Returns what somebody has typed as the value of a limit; null removes the limit. */
+/** Parses what the user typed for a limit. Empty text becomes null, which removes the limit. */
 function parseLimit({ title, isMoney, isTime }: Limit, text: string): number | null {
-  if (!text.trim()) return null;
+  const trimmed = text.trim();
+  if (!trimmed) return null;
+
+  const invalid = (expected: string) => new ApiError(`${title}: enter ${expected} (got "${text}")`, "invalid");
+
   if (isTime) {
-    const [, number, minutes] = /^(\d{1,6}(?:\.\d+)?) ?(m|min)?$/.exec(text.trim()) ?? [];
-    if (!number) throw new ApiError(`${title}: enter hours or minutes, e.g. 2 or 20m (got "${text}")`, "invalid");
-    return Math.round(Number(number) * (minutes ? 60 : 3600));
+    const match = /^(\d{1,6}(?:\.\d+)?) ?(m|min)?$/.exec(trimmed);
+    if (!match) throw invalid("hours or minutes, e.g. 2 or 20m");
+
+    const [, number, minutesSuffix] = match;
+    return Math.round(Number(number) * (minutesSuffix ? minute : hour));
   }
-  const value = isMoney ? parseAmount(text) : /^\d{1,9}$/.test(text.trim()) ? Number(text) : undefined;
-  if (value === undefined)
-    throw new ApiError(`${title}: enter ${isMoney ? "an amount, e.g. 12.50" : "a whole number"} (got "${text}")`, "invalid");
-  return value;
+
+  if (isMoney) {
+    const amount = parseAmount(text);
+    if (amount === undefined) throw invalid("an amount, e.g. 12.50");
+    return amount;
+  }
+
+  if (!/^\d{1,9}$/.test(trimmed)) throw invalid("a whole number");
+  return Number(trimmed);
+}
+
+/** Returns the CLI flag that sets a limit to what the user typed. */
+function flagOf({ flag, isTime }: Limit, text: string): string {
+  let value = text.trim();
+  if (isTime) {
+    // The CLI needs a unit: "2" becomes "2h", and "20 min" becomes "20m".
+    value = value.replace(/\d$/, "$&h").replace(/ ?m(in)?$/, "m");
+  }
+  return `--${flag} ${quote(value || "none")}`;
+}
+
+/** Sorts budgets before other limits, and then by title. */
+function moneyFirst(a: Limit, b: Limit): number {
+  if (a.isMoney !== b.isMoney) return a.isMoney ? -1 : 1;
+  return a.title.localeCompare(b.title);
 }
 
 interface LimitsProps {
@@ -57,15 +100,17 @@ interface LimitsProps {
   onSaved: () => Promise<void>;
 }
 
-/** The limits of a workspace, given by its id. */
+/** The dialog for the limits of the workspace with the given ID. */
 export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: string }) {
   const params = { params: { path: { id } } };
   const workspace = useResource(() => bodyOf(api.GET("/berth/v1/workspaces/{id}", params)), [id]);
   const current = workspace.value.value;
+
   const save = async (limits: object) => {
     await bodyOf(api.PATCH("/berth/v1/workspaces/{id}", { ...params, body: { limits } }));
     await onSaved();
   };
+
   return (
     <Dialog title={`Limits for ${current?.slug ?? "this workspace"}`} onClose={onClose}>
       <Failure error={workspace.error.value} />
@@ -82,15 +127,22 @@ export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: st
   );
 }
 
-/** The limits of all workspaces together. */
+/** The dialog for the limits that apply to all workspaces combined. */
 export function ClusterLimits({ cluster, onClose, onSaved }: LimitsProps & { cluster: Cluster }) {
   const save = async (limits: object) => {
     await bodyOf(api.PATCH("/berth/v1/cluster", { body: { limits } }));
     await onSaved();
   };
+
   return (
     <Dialog title="Cluster limits" onClose={onClose}>
-      <Form limits={clusterLimits} values={cluster.limits} command="berth admin cluster set" save={save} onClose={onClose} />
+      <Form
+        limits={clusterLimits}
+        values={cluster.limits}
+        command="berth admin cluster set"
+        save={save}
+        onClose={onClose}
+      />
     </Dialog>
   );
 }
@@ -98,44 +150,47 @@ export function ClusterLimits({ cluster, onClose, onSaved }: LimitsProps & { clu
 interface FormProps {
   limits: Limit[];
   values: Values;
-  /** The command that does the same, without its options. */
+  /** The equivalent CLI command, without its flags. */
   command: string;
   save: (changes: object) => Promise<void>;
   onClose: () => void;
 }
 
 function Form({ limits, values, command, save, onClose }: FormProps) {
+  // The text of the inputs that the user has changed, keyed by the limit's name.
   const typed = useSignal<Record<string, string>>({});
+  const setText = (limit: Limit, text: string) => {
+    typed.value = { ...typed.value, [limit.name]: text };
+  };
+
+  const editable = limits.filter((limit) => !limit.isForAdmins || me.value?.cluster_admin).sort(moneyFirst);
   const changed = limits.filter(({ name }) => name in typed.value);
-  const options = changed.map(({ name, flag, isTime }) => {
-    const text = typed.value[name].trim();
-    return `--${flag} ${quote((isTime ? text.replace(/\d$/, "$&h").replace(/ ?m(in)?$/, "m") : text) || "none")}`;
-  });
+  const flags = changed.map((limit) => flagOf(limit, typed.value[limit.name]));
+
   const submit = async () => {
-    await save(Object.fromEntries(changed.map((limit) => [limit.name, parseLimit(limit, typed.value[limit.name])])));
+    const changes = changed.map((limit) => [limit.name, parseLimit(limit, typed.value[limit.name])]);
+    await save(Object.fromEntries(changes));
     onClose();
   };
+
   return (
     <div class="content costs-form">
       <p>
-        When a budget runs out, the runs it covers are stopped (files are kept). Time limits stop a run after a warning. Other limits
-        only affect new runs, which wait in the queue.
+        When a budget runs out, the runs it covers are stopped (files are kept). Time limits stop a run after a warning.
+        Other limits only affect new runs, which wait in the queue.
       </p>
-      {limits
-        .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)
-        .sort((a, b) => +b.isMoney - +a.isMoney || a.title.localeCompare(b.title))
-        .map((limit) => (
-          <Field key={limit.name} label={labelOf(limit)} hint={limit.hint}>
-            <input
-              inputMode="decimal"
-              placeholder={limit.isGrant ? "none" : "unlimited"}
-              value={typed.value[limit.name] ?? textOf(limit, values)}
-              onInput={(event) => (typed.value = { ...typed.value, [limit.name]: event.currentTarget.value })}
-            />
-          </Field>
-        ))}
+      {editable.map((limit) => (
+        <Field key={limit.name} label={labelOf(limit)} hint={limit.hint}>
+          <input
+            inputMode="decimal"
+            placeholder={limit.isGrant ? "none" : "unlimited"}
+            value={typed.value[limit.name] ?? textOf(limit, values)}
+            onInput={(event) => setText(limit, event.currentTarget.value)}
+          />
+        </Field>
+      ))}
       <footer>
-        {changed.length > 0 && <CopyLine text={`${command} ${options.join(" ")}`} />}
+        {changed.length > 0 && <CopyLine text={`${command} ${flags.join(" ")}`} />}
         <Action kind="primary" disabled={!changed.length} run={submit}>
           Save
         </Action>

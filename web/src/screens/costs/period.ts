@@ -1,43 +1,55 @@
-// Days, months and years of UTC, in which berth counts money. Times are in ms.
+// Billing periods, which are days, months and years in UTC. Times are in milliseconds since the epoch.
 
 export type Unit = "day" | "month" | "year";
 
 export interface Period {
   unit: Unit;
   from: number;
-  /** The beginning of the next period. */
+  /** The start of the next period. */
   until: number;
-  /** The length of the parts for which the server gives sums: an hour or a day. */
+  /** The length of the intervals for which the server reports totals: an hour or a day. */
   step: number;
 }
 
-const hour = 3_600_000;
-const dayLength = 24 * hour;
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
 
-/** Returns a day as the API writes it, such as 2026-12-01. */
+/** Returns the UTC day of a time in the API's format, such as 2026-12-01. */
 export const dayOf = (ms: number) => new Date(ms).toISOString().slice(0, 10);
 
 /** Returns the period that contains a time. */
 export function periodAt(unit: Unit, at: number): Period {
   const date = new Date(at);
-  const [year, month, day] = [date.getUTCFullYear(), date.getUTCMonth(), date.getUTCDate()];
-  const start = (later: number) =>
-    ({ day: Date.UTC(year, month, day + later), month: Date.UTC(year, month + later), year: Date.UTC(year + later, 0) })[unit];
-  return { unit, from: start(0), until: start(1), step: unit === "day" ? hour : dayLength };
+  const year = date.getUTCFullYear();
+  const month = date.getUTCMonth();
+  const day = date.getUTCDate();
+
+  switch (unit) {
+    case "day":
+      return { unit, from: Date.UTC(year, month, day), until: Date.UTC(year, month, day + 1), step: hourMs };
+    case "month":
+      return { unit, from: Date.UTC(year, month), until: Date.UTC(year, month + 1), step: dayMs };
+    case "year":
+      return { unit, from: Date.UTC(year, 0), until: Date.UTC(year + 1, 0), step: dayMs };
+  }
 }
 
-/** Returns the number of the steps of a period that have begun at a time. */
-export const stepsUntil = ({ from, until, step }: Period, at: number) =>
-  Math.max(1, Math.floor((Math.min(at, until - 1) - from) / step) + 1);
+/** Returns how many of a period's steps have started by the given time. The result is at least 1. */
+export function stepsUntil({ from, until, step }: Period, at: number): number {
+  const elapsed = Math.min(at, until - 1) - from;
+  return Math.max(1, Math.floor(elapsed / step) + 1);
+}
 
-/** Formats a date of UTC. */
+/** Formats a date in UTC. */
 export const utcDate = (at: number, options: Intl.DateTimeFormatOptions) =>
   new Date(at).toLocaleDateString("en-US", { ...options, timeZone: "UTC" });
 
-/** Returns the name of a period, such as "Today", "21 December", "December", "December 2025" or "2026". */
+/** Returns the name of a period, such as "Today", "December 21", "December", "December 2025" or "2026". */
 export function nameOf({ unit, from, until }: Period, present: number): string {
-  const year = from < periodAt("year", present).from ? "numeric" : undefined;
   if (unit === "year") return utcDate(from, { year: "numeric" });
+
+  const inEarlierYear = from < periodAt("year", present).from;
+  const year = inEarlierYear ? "numeric" : undefined;
   if (unit === "month") return utcDate(from, { month: "long", year });
   return present < until ? "Today" : utcDate(from, { day: "numeric", month: "long", year });
 }

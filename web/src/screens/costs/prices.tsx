@@ -1,4 +1,4 @@
-// The prices of GPUs, cores and memory.
+// Shows and edits the prices of GPUs, CPUs and memory.
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -14,38 +14,48 @@ import type { Price } from "../../model";
 import { amountText, parseAmount } from "./amount";
 
 export function Prices() {
-  const book = useResource(() => bodyOf(api.GET("/berth/v1/prices")), [], { changedBy: eventsOf("price.") });
+  const prices = useResource(() => bodyOf(api.GET("/berth/v1/prices")), [], { changedBy: eventsOf("price.") });
   const edited = useSignal<Partial<Price> | undefined>(undefined);
+  const edit = (price: Partial<Price> | undefined) => {
+    edited.value = price;
+  };
+
   const mayEdit = mayManageCluster();
-  const { items, unpriced_gpu_types: unpriced } = book.value.value ?? {};
+  const { items, unpriced_gpu_types: unpriced } = prices.value.value ?? {};
+  const hasPrices = !!items?.length;
+
   const add = mayEdit && (
-    <button type="button" class="small" onClick={() => (edited.value = { resource: "gpu" })}>
+    <button type="button" class="small" onClick={() => edit({ resource: "gpu" })}>
       Add price
     </button>
   );
+
   return (
     <Section title="Prices" end={add} class="costs-prices">
-      <Problem of={book} />
+      <Problem of={prices} />
       {items?.length === 0 && <p class="empty">No prices set. Runs are free and budgets have no effect.</p>}
-      {!!items?.length && !!unpriced?.length && (
-        <p class="warn">
-          No price set for {listOf(unpriced)}. Runs subject to a budget can't use these GPUs.
-        </p>
+      {hasPrices && !!unpriced?.length && (
+        <p class="warn">No price set for {listOf(unpriced)}. Runs subject to a budget can't use these GPUs.</p>
       )}
-      {!!items?.length && <PriceTable prices={items as Price[]} onEdit={mayEdit ? (price) => (edited.value = price) : undefined} />}
-      {edited.value && <PriceDialog price={edited.value} onClose={() => (edited.value = undefined)} refresh={book.refresh} />}
+      {hasPrices && <PriceTable prices={items as Price[]} onEdit={mayEdit ? edit : undefined} />}
+      {edited.value && <PriceDialog price={edited.value} onClose={() => edit(undefined)} refresh={prices.refresh} />}
     </Section>
   );
 }
 
 const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU", memory: "Memory (per GiB)" };
 
+function titleOf({ resource, gpu_type }: Price): string {
+  const type = gpu_type === "*" ? "(all other types)" : gpu_type;
+  return [titles[resource], type].filter(Boolean).join(" ");
+}
+
 function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Price) => void }) {
   return (
     <table aria-label="Prices">
       <tbody>
         {prices.map((price) => {
-          const title = [titles[price.resource], price.gpu_type === "*" ? "(all other types)" : price.gpu_type].filter(Boolean).join(" ");
+          const title = titleOf(price);
           return (
             <tr key={`${title} ${price.node}`}>
               <td class="text">
@@ -55,7 +65,12 @@ function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Pric
               <td class="right">{exactMoney(price.amount_micro_usd_per_hour)}/h</td>
               {onEdit && (
                 <td class="right">
-                  <button type="button" class="small" aria-label={`Edit price for ${title}`} onClick={() => onEdit(price)}>
+                  <button
+                    type="button"
+                    class="small"
+                    aria-label={`Edit price for ${title}`}
+                    onClick={() => onEdit(price)}
+                  >
                     Edit
                   </button>
                 </td>
@@ -68,14 +83,15 @@ function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Pric
   );
 }
 
-/** The host to which a price applies. */
+/** Names the node that a price applies to. */
 function OnNode({ id }: { id: string }) {
   const nodes = useNodes();
-  return <> on {nodes.value.value?.find((node) => node.id === id)?.name ?? id}</>;
+  const node = nodes.value.value?.find((candidate) => candidate.id === id);
+  return <> on {node?.name ?? id}</>;
 }
 
 interface PriceDialogProps {
-  /** An existing price, or the beginning of a new one. */
+  /** An existing price, or the initial values for a new one. */
   price: Partial<Price>;
   onClose: () => void;
   refresh: () => Promise<void>;
@@ -86,13 +102,16 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
   const resource = useSignal(price.resource ?? "gpu");
   const type = useSignal(price.gpu_type ?? "");
   const amount = useSignal(amountText(price.amount_micro_usd_per_hour));
+
   const done = async () => {
     await refresh();
     onClose();
   };
+
   const save = async () => {
     const micro = parseAmount(amount.value);
     if (micro === undefined) throw new ApiError("Enter a price in USD, e.g. 2.50", "invalid");
+
     const body = {
       resource: resource.value,
       gpu_type: resource.value === "gpu" ? type.value.trim() : undefined,
@@ -102,19 +121,28 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
     await bodyOf(api.PUT("/berth/v1/prices", { body }));
     await done();
   };
+
   const remove = async () => {
-    await bodyOf(
-      api.DELETE("/berth/v1/prices", { params: { query: { resource: resource.value, gpu_type: price.gpu_type, node: price.node } } }),
-    );
+    const query = { resource: resource.value, gpu_type: price.gpu_type, node: price.node };
+    await bodyOf(api.DELETE("/berth/v1/prices", { params: { query } }));
     await done();
   };
-  const what = resource.value === "gpu" ? `gpu ${quote(type.value.trim() || "a100")}` : resource.value;
+
+  // Build the equivalent command, with example values for the inputs that are still empty.
+  const resourceArgs = resource.value === "gpu" ? `gpu ${quote(type.value.trim() || "a100")}` : resource.value;
+  const amountArg = quote(amount.value.trim() || "2.50");
+  const nodeFlag = price.node ? ` --node ${quote(price.node)}` : "";
+  const command = `berth admin price set ${resourceArgs} ${amountArg}${nodeFlag}`;
+
   return (
     <Dialog title={isNew ? "Add price" : "Edit price"} onClose={onClose}>
       <div class="content">
         {isNew && (
           <Field label="Resource">
-            <select value={resource} onChange={(event) => (resource.value = event.currentTarget.value as Price["resource"])}>
+            <select
+              value={resource}
+              onChange={(event) => (resource.value = event.currentTarget.value as Price["resource"])}
+            >
               {Object.entries(titles).map(([name, title]) => (
                 <option key={name} value={name}>
                   {title}
@@ -132,9 +160,7 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
           <input inputMode="decimal" value={amount} onInput={(event) => (amount.value = event.currentTarget.value)} />
         </Field>
         <footer>
-          <CopyLine
-            text={`berth admin price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`}
-          />
+          <CopyLine text={command} />
           {!isNew && (
             <Action kind="danger" run={remove}>
               Remove

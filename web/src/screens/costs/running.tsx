@@ -1,4 +1,4 @@
-// What runs now, what each run costs, and which GPUs are held but idle.
+// Lists what is running now, what each run costs, and which GPUs are allocated but idle.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
@@ -19,7 +19,17 @@ import { instanceHref } from "../../router";
 import { rateOf } from "../instances/cells";
 import { findIdleRuns, type IdleRun } from "./idle";
 
-/** The idle runs and all runs of a workspace, or of all workspaces ("*"). */
+/** Sorts the user's own instances before everyone else's. */
+function mineFirst(a: Instance, b: Instance): number {
+  if (isMe(a.owner) === isMe(b.owner)) return 0;
+  return isMe(a.owner) ? -1 : 1;
+}
+
+/** Sorts the user's own instances first, then the most expensive, then by name. */
+const byRelevance = (a: Instance, b: Instance) =>
+  mineFirst(a, b) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name);
+
+/** Shows the idle runs, and then all active runs, of a workspace or of all workspaces ("*"). */
 export function ActiveRuns({ scope }: { scope: string }) {
   const instances = useResource(() => readInstances({ workspace: scope, status: "RUNNING", array: "*" }), [scope], {
     polls: true,
@@ -27,26 +37,32 @@ export function ActiveRuns({ scope }: { scope: string }) {
   });
   const devices = useDevices().value.value;
   const samples = useDeviceMetrics().value.value;
-  const all = instances.value.value?.filter(({ group }) => !group); // a gang includes its ranks
+
+  // A gang's instance includes its ranks, so leave those out. The tasks of an array only appear in the idle list.
+  const all = instances.value.value?.filter(({ group }) => !group);
+  const running = all?.filter(({ array }) => !array).sort(byRelevance);
+  const hasRunning = !!running?.length;
+
   const idle = all && devices && samples ? findIdleRuns(all, devices, samples, Date.now()) : [];
-  const running = all
-    ?.filter(({ array }) => !array)
-    .sort((a, b) => +isMe(b.owner) - +isMe(a.owner) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
+  idle.sort((a, b) => mineFirst(a.instance, b.instance));
+
+  const idleRate = sumOf(idle, ({ rate }) => rate);
+  const runningRate = sumOf(running ?? [], rateOf);
+
   return (
     <>
       {idle.length > 0 && (
-        <Section title="Idle GPUs" end={<small>{hourly(sumOf(idle, ({ rate }) => rate))}</small>} class="costs-idle">
-          <ShortList
-            items={idle.toSorted((a, b) => +isMe(b.instance.owner) - +isMe(a.instance.owner))}
-            row={(run) => <IdleRow key={run.instance.id} {...run} />}
-          />
+        <Section title="Idle GPUs" end={<small>{hourly(idleRate)}</small>} class="costs-idle">
+          <ShortList items={idle} row={(run) => <IdleRow key={run.instance.id} {...run} />} />
         </Section>
       )}
-      <Section title="Running now" end={!!running?.length && <small>{hourly(sumOf(running, rateOf))}</small>} class="costs-running">
+      <Section title="Running now" end={hasRunning && <small>{hourly(runningRate)}</small>} class="costs-running">
         <Problem of={instances} />
         {!running && !instances.error.value && <Skeleton width="100%" />}
         {running?.length === 0 && <p class="empty">No active runs</p>}
-        {!!running?.length && <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} />} />}
+        {hasRunning && (
+          <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} />} />
+        )}
       </Section>
     </>
   );
@@ -54,15 +70,17 @@ export function ActiveRuns({ scope }: { scope: string }) {
 
 const firstRows = 6;
 
-/** The first rows of a list, and a button for the rest. */
+/** Shows the first rows of a list, and a button that reveals the rest. */
 function ShortList<T>({ items, row }: { items: T[]; row: (item: T) => ComponentChildren }) {
-  const showsAll = useSignal(false);
+  const expanded = useSignal(false);
+  const shown = expanded.value ? items : items.slice(0, firstRows);
+
   return (
     <>
-      <ul>{items.slice(0, showsAll.value ? undefined : firstRows).map(row)}</ul>
+      <ul>{shown.map(row)}</ul>
       {items.length > firstRows && (
-        <button type="button" class="small costs-more" onClick={() => (showsAll.value = !showsAll.value)}>
-          {showsAll.value ? `Show less` : `Show all ${items.length}`}
+        <button type="button" class="small costs-more" onClick={() => (expanded.value = !expanded.value)}>
+          {expanded.value ? "Show less" : `Show all ${items.length}`}
         </button>
       )}
     </>
@@ -99,20 +117,26 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
   );
 }
 
-function RunningRow({ instance }: { instance: Instance }) {
+/** Describes how large an instance is, such as "8 tasks" or "2 GPUs". */
+function sizeOf(instance: Instance): string {
+  if (instance.job_array) return count(instance.job_array.counts.running, "task");
+
   const gpus = countRunGpus(instance);
+  return gpus ? count(gpus, "GPU") : "no GPU";
+}
+
+function RunningRow({ instance }: { instance: Instance }) {
+  const rate = rateOf(instance);
   return (
     <li>
       <Avatar user={instance.owner} />
       <span class="name">
         <Name instance={instance} />
       </span>
-      <span class="soft hide">
-        {instance.job_array ? count(instance.job_array.counts.running, "task") : gpus ? count(gpus, "GPU") : "no GPU"}
-      </span>
-      <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "free"}</span>
+      <span class="soft hide">{sizeOf(instance)}</span>
+      <span class="soft right">{rate ? hourly(rate) : "free"}</span>
       <b class="right fades">
-        <LiveAmount micro={instance.cost_micro_usd} perHour={rateOf(instance)} />
+        <LiveAmount micro={instance.cost_micro_usd} perHour={rate} />
       </b>
     </li>
   );

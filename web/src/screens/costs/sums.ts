@@ -1,4 +1,4 @@
-// Sums of the server, as one row for each person or project.
+// Adds up the server's usage rows by person, project, workspace or GPU type.
 import type { UsageRow } from "../../model";
 import type { Period } from "./period";
 
@@ -9,7 +9,7 @@ export interface Sums {
   idleCost: number;
   gpuMs: number;
   idleMs: number;
-  /** The cost of each step of the period that has begun. */
+  /** The cost in each step (hour or day) of the period so far. */
   steps: number[];
 }
 
@@ -18,38 +18,63 @@ export interface Group extends Sums {
   colour: (use?: "load" | "held" | "edge") => string;
 }
 
-/** Sums rows by an id. The most expensive comes first. */
-export function sumRows(rows: UsageRow[], idOf: (row: UsageRow) => string, { from, step }: Period, steps: number): Sums[] {
+/** Adds up the rows that have the same ID, and returns the results with the most expensive first. */
+export function sumRows(
+  rows: UsageRow[],
+  idOf: (row: UsageRow) => string,
+  { from, step }: Period,
+  steps: number,
+): Sums[] {
   const all = new Map<string, Sums>();
   for (const row of rows) {
     const id = idOf(row);
     const sums = all.get(id) ?? { id, cost: 0, idleCost: 0, gpuMs: 0, idleMs: 0, steps: Array<number>(steps).fill(0) };
     all.set(id, sums);
+
     sums.cost += row.spent_micro_usd;
     sums.idleCost += row.idle_micro_usd ?? 0;
     sums.gpuMs += row.gpu_ms;
     sums.idleMs += row.idle_gpu_ms ?? 0;
-    sums.steps[Math.min(steps - 1, Math.floor((Date.parse(row.hour ?? row.day ?? "") - from) / step))] += row.spent_micro_usd;
+
+    // A row that is newer than the last step counts toward that step.
+    const time = Date.parse(row.hour ?? row.day ?? "");
+    const index = Math.min(steps - 1, Math.floor((time - from) / step));
+    sums.steps[index] += row.spent_micro_usd;
   }
+
   return [...all.values()].sort((a, b) => b.cost - a.cost || b.gpuMs - a.gpuMs || a.id.localeCompare(b.id));
 }
 
 /**
- * Returns the upper edges of stacked areas. An edge has the sum of the groups up to its own, from the beginning of the
- * period to the end of each step, after a first 0.
+ * Returns the upper edge of each group's area in a stacked chart. An edge starts at 0, followed by the running total
+ * at the end of each step for that group and all groups before it.
  */
 export function stackEdges(groups: Pick<Sums, "steps">[]): number[][] {
   const edges: number[][] = [];
   for (const { steps } of groups) {
-    let sum = 0;
-    edges.push([0, ...steps.map((cost, at) => (sum += cost) + (edges.at(-1)?.[at + 1] ?? 0))]);
+    const edgeBelow = edges.at(-1) ?? [];
+    const edge = [0];
+
+    let total = 0;
+    for (const [index, cost] of steps.entries()) {
+      total += cost;
+      edge.push(total + (edgeBelow[index + 1] ?? 0));
+    }
+    edges.push(edge);
   }
+
   return edges;
 }
 
-/** Returns one to four round amounts below an amount, for the lines of a chart. */
+/** The height of a chart is at most this many times the spacing of its grid lines, which allows four lines. */
+const maxIntervals = 4.5;
+
+/** Returns one to four round amounts below highest, at which a chart draws its grid lines. */
 export function gridLines(highest: number): number[] {
-  const power = 10 ** Math.floor(Math.log10(highest / 4.5));
-  const distance = [1, 2, 5, 10].map((factor) => factor * power).find((candidate) => candidate * 4.5 >= highest)!;
-  return [1, 2, 3, 4].map((number) => number * distance).filter((amount) => amount < highest);
+  // Use the smallest spacing that is 1, 2 or 5 times a power of ten, and doesn't need too many lines.
+  const power = 10 ** Math.floor(Math.log10(highest / maxIntervals));
+  const candidates = [1, 2, 5, 10].map((factor) => factor * power);
+  const spacing = candidates.find((candidate) => candidate * maxIntervals >= highest)!;
+
+  return [1, 2, 3, 4].map((multiple) => multiple * spacing).filter((amount) => amount < highest);
 }

@@ -1,4 +1,4 @@
-// The costs of each person, project, workspace or GPU type.
+// The table of costs by person, project, workspace or GPU type.
 import { useSignal } from "@preact/signals";
 import { Person } from "../../components/badges";
 import { Segments } from "../../components/controls";
@@ -11,17 +11,20 @@ import { type Dimension, dimensionsOf } from "./costs";
 import { type Period, utcDate } from "./period";
 import type { Group } from "./sums";
 
-const names: Record<Dimension, [one: string, many: string]> = {
-  user: ["User", "Users"],
-  project: ["Project", "Projects"],
-  workspace: ["Workspace", "Workspaces"],
-  gpu_type: ["GPU type", "GPU types"],
+const names: Record<Dimension, { singular: string; plural: string }> = {
+  user: { singular: "User", plural: "Users" },
+  project: { singular: "Project", plural: "Projects" },
+  workspace: { singular: "Workspace", plural: "Workspaces" },
+  gpu_type: { singular: "GPU type", plural: "GPU types" },
 };
+
+/** What one bar in a row's chart stands for, by the length of the period. */
+const barUnits = { day: "hour", month: "day", year: "month" };
 
 const idleRatio = ({ gpuMs, idleMs }: Group) => (gpuMs ? idleMs / gpuMs : undefined);
 
-/** The columns by which the table can be sorted, the highest value first. */
-const orders: Record<string, (group: Group) => number> = {
+/** The sort key of each sortable column. The table always sorts in descending order. */
+const sortKeys: Record<string, (group: Group) => number> = {
   cost: ({ cost }) => cost,
   time: ({ gpuMs }) => gpuMs,
   idle: (group) => idleRatio(group) ?? -1,
@@ -37,42 +40,51 @@ interface CostTableProps {
   period: Period;
   present: number;
   by: Dimension;
-  /** Undefined until the costs are read. */
+  /** The costs by group, or undefined until they have loaded. */
   groups?: Group[];
   hasFailed: boolean;
   onPoint: (id: string | undefined) => void;
 }
 
 export function CostTable({ scope, period, present, by, groups, hasFailed, onPoint }: CostTableProps) {
-  const showsAll = useSignal(false);
-  const order = Object.keys(orders).find((name) => name === query("sort")) ?? "cost";
-  const sorted = groups?.toSorted((a, b) => orders[order](b) - orders[order](a));
+  const expanded = useSignal(false);
+
+  const order = Object.keys(sortKeys).find((name) => name === query("sort")) ?? "cost";
+  const sortKey = sortKeys[order];
+  const sorted = groups?.toSorted((a, b) => sortKey(b) - sortKey(a));
+  const shown = expanded.value ? sorted : sorted?.slice(0, firstRows);
+
+  // While the costs are loading, the table is shown with placeholder rows.
+  const showTable = sorted ? sorted.length > 0 : !hasFailed;
+
   const choice = (
     <Segments
       label="Group by"
-      options={dimensionsOf(scope).map((name) => [name, names[name][1]] as const)}
+      options={dimensionsOf(scope).map((name) => [name, names[name].plural] as const)}
       value={by}
       onChange={(name) => setQuery({ by: name === "user" ? "" : name })}
     />
   );
-  const heading = (name: string, text: string, style = "") => (
-    <th class={`right ${style}`} aria-sort={order === name ? "descending" : undefined}>
+
+  const heading = (name: string, text: string, className = "") => (
+    <th class={`right ${className}`} aria-sort={order === name ? "descending" : undefined}>
       <button type="button" onClick={() => setQuery({ sort: name === "cost" ? "" : name })}>
         {text}
         {order === name && " ↓"}
       </button>
     </th>
   );
+
   return (
-    <Section title={names[by][1]} note={rangeText(period, present)} end={choice} class="costs-table">
+    <Section title={names[by].plural} note={rangeText(period, present)} end={choice} class="costs-table">
       {sorted?.length === 0 && <p class="empty">No usage in this period</p>}
-      {(sorted ? sorted.length > 0 : !hasFailed) && (
-        <table aria-label={`Costs by ${names[by][0]}`} onPointerLeave={() => onPoint(undefined)}>
+      {showTable && (
+        <table aria-label={`Costs by ${names[by].singular}`} onPointerLeave={() => onPoint(undefined)}>
           <thead>
             <tr>
-              <th>{names[by][0]}</th>
+              <th>{names[by].singular}</th>
               <th class="steps-of hide" title="Each row is scaled separately">
-                By {{ day: "hour", month: "day", year: "month" }[period.unit]}
+                By {barUnits[period.unit]}
               </th>
               {heading("time", "GPU time", "time hide")}
               {heading("idle", "Idle", "idle")}
@@ -83,8 +95,15 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
             </tr>
           </thead>
           <tbody>
-            {sorted?.slice(0, showsAll.value ? undefined : firstRows).map((group) => (
-              <Row key={group.id} group={group} isPerson={by === "user"} period={period} highest={groups![0].cost} onPoint={onPoint} />
+            {shown?.map((group) => (
+              <Row
+                key={group.id}
+                group={group}
+                isPerson={by === "user"}
+                period={period}
+                highest={groups![0].cost}
+                onPoint={onPoint}
+              />
             ))}
             {!sorted &&
               [0, 1, 2].map((row) => (
@@ -98,51 +117,51 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
         </table>
       )}
       {sorted && sorted.length > firstRows && (
-        <button type="button" class="small costs-more" onClick={() => (showsAll.value = !showsAll.value)}>
-          {showsAll.value ? `Show less` : `Show all ${sorted.length}`}
+        <button type="button" class="small costs-more" onClick={() => (expanded.value = !expanded.value)}>
+          {expanded.value ? "Show less" : `Show all ${sorted.length}`}
         </button>
       )}
     </Section>
   );
 }
 
-/** Says which part of a period the table covers, such as "1 to 22 December". */
+/** Describes the part of a period that the table covers, such as "December 1 – 22". */
 function rangeText({ unit, from, until }: Period, present: number): string {
   const last = Math.min(present, until - 1);
   const date = (at: number) => utcDate(at, { day: "numeric", month: "long" });
+
   if (unit === "day") return `${date(from)}, from ${clock(from)}`;
   if (date(from) === date(last)) return date(from);
   return `${date(from)} – ${unit === "month" ? new Date(last).getUTCDate() : date(last)}`;
 }
 
-function Row({
-  group,
-  isPerson,
-  period,
-  highest,
-  onPoint,
-}: {
+interface RowProps {
   group: Group;
   isPerson: boolean;
   period: Period;
+  /** The cost of the most expensive group, which gets a full-width bar. */
   highest: number;
   onPoint: (id: string) => void;
-}) {
+}
+
+function Row({ group, isPerson, period, highest, onPoint }: RowProps) {
   const idle = idleRatio(group);
+  const oftenIdle = idle !== undefined && idle > highIdleRatio;
   const width = (amount: number) => `${highest ? (100 * amount) / highest : 0}%`;
+
+  // Early in a month, leave empty slots so that the few bars don't get too wide.
+  const slots = { day: 24, month: Math.max(22, group.steps.length), year: 12 };
+  const bars = period.unit === "year" ? byMonth(group.steps, period) : group.steps;
+
   return (
     <tr onPointerEnter={() => onPoint(group.id)}>
       <td title={group.name}>{isPerson ? <Person user={group.name} /> : group.name}</td>
       <td class="hide">
-        <Bars
-          values={period.unit === "year" ? byMonth(group.steps, period) : group.steps}
-          slots={{ day: 24, month: Math.max(22, group.steps.length), year: 12 }[period.unit]}
-          colour={group.colour()}
-        />
+        <Bars values={bars} slots={slots[period.unit]} colour={group.colour()} />
       </td>
       <td class="right hide">{gpuTime(group.gpuMs)}</td>
       <td
-        class={(idle ?? 0) > highIdleRatio ? "right warn" : "right"}
+        class={oftenIdle ? "right warn" : "right"}
         title={group.idleCost ? `${money(group.idleCost)} spent on idle GPUs` : undefined}
       >
         {percent(idle)}
@@ -163,27 +182,30 @@ function Row({
   );
 }
 
+/** Adds up the daily costs of a year into monthly ones. */
 function byMonth(days: number[], { from, step }: Period): number[] {
   const months: number[] = [];
-  days.forEach((cost, at) => {
-    const month = new Date(from + at * step).getUTCMonth();
+  days.forEach((cost, day) => {
+    const month = new Date(from + day * step).getUTCMonth();
     months[month] = (months[month] ?? 0) + cost;
   });
   return months;
 }
 
-/** Small bars with their own scale. slots is the number of bars that fill the width. */
+/** A small bar chart, scaled to its own highest value. slots is the number of bars that would fill the width. */
 function Bars({ values, slots, colour }: { values: number[]; slots: number; colour: string }) {
-  const [width, height] = [176, 22];
+  const width = 176;
+  const height = 22;
   const highest = Math.max(...values, 1);
+
   return (
     <svg class="fades" width={width} height={height} aria-hidden="true">
-      {values.map((value, at) => {
+      {values.map((value, index) => {
         const size = Math.max(1, (value / highest) * (height - 2));
         return (
           <rect
-            key={at}
-            x={(at * width) / slots}
+            key={index}
+            x={(index * width) / slots}
             y={height - size}
             width={width / slots - 1.5}
             height={size}

@@ -42,29 +42,54 @@ const skippedFiles = ".git, credential files such as .env, and whatever .gitigno
 
 const topName = ({ path }: Entry) => path.split("/")[0];
 
+/** Returns the source for a folder that the user picked on their computer. */
 async function readFolder(picked: Entry[]): Promise<Source> {
+  // The browser's paths start with the folder's own name, so strip that.
   const all = picked.map((entry) => ({ ...entry, path: entry.path.slice(topName(entry).length + 1) }));
   const kept = await withoutIgnored(all);
+
+  const items = new Map<string, Item>();
+  for (const entry of kept) {
+    const name = topName(entry);
+    items.set(name, { name, isDirectory: entry.path.includes("/") });
+  }
+
+  const size = kept.reduce((sum, { file }) => sum + file!.size, 0);
+  const note =
+    `Found ${count(kept.length, "file")} (${bytes(size)}). Skipped: symlinks, empty directories, ${skippedFiles}. ` +
+    "Ignore files outside this folder don't apply. If you change or add files, choose the folder again.";
+
   return {
-    items: [...new Map(kept.map((entry) => [topName(entry), { name: topName(entry), isDirectory: entry.path.includes("/") }])).values()],
-    note: `Found ${count(kept.length, "file")} (${bytes(kept.reduce((sum, { file }) => sum + file!.size, 0))}). Skipped: symlinks, empty directories, ${skippedFiles}. Ignore files outside this folder don't apply. If you change or add files, choose the folder again.`,
+    items: [...items.values()],
+    note,
     read: (names) => withModes(kept.filter((entry) => names.includes(topName(entry)))),
   };
 }
 
+/** Returns the source for a directory in an instance. */
 async function readDirectory(id: string, path: string): Promise<Source> {
   const { entries, truncated } = await listFiles(id, path);
   if (!entries) throw new ApiError(`${path} isn't a directory`, "invalid");
   if (truncated) throw new ApiError(`${path} has too many files to list.\nChoose a subdirectory.`, "invalid");
+
+  // Apply the ignore rules to the listing. Nothing is downloaded yet, so empty blobs stand in for the files.
   const keep = await readIgnoreRules(id, path, entries);
   const listed = entries.filter(({ type }) => type !== "other");
-  const kept = await keep(listed.map(({ name, type }) => ({ path: name, file: type === "directory" ? undefined : new Blob() })));
+  const standIns = listed.map(({ name, type }) => ({
+    path: name,
+    file: type === "directory" ? undefined : new Blob(),
+  }));
+  const kept = await keep(standIns);
   const offered = listed.filter(({ name }) => kept.some(({ path }) => path === name));
+
   return {
     items: offered.map(({ name, type }) => ({ name, isDirectory: type === "directory" })),
     note: `Skipped: ${skippedFiles}. Packages you installed aren't copied, so install them in the command.`,
     read: async (names) => {
-      const files = await keep(await readFromInstance(id, path, offered.filter(({ name }) => names.includes(name))));
+      const chosen = offered.filter(({ name }) => names.includes(name));
+      const downloaded = await readFromInstance(id, path, chosen);
+      const files = await keep(downloaded);
+
       checkLinks(path.replace(/\/$/, ""), files);
       return files;
     },
@@ -74,68 +99,119 @@ async function readDirectory(id: string, path: string): Promise<Source> {
 /** Browsers refuse to read a file that has changed since the user chose it. */
 function explainStaleFolder(error: unknown): never {
   if (error instanceof ApiError) throw error;
-  throw new ApiError("Couldn't read the folder: a file changed after you chose it.\nChoose the folder again.", "invalid");
+  throw new ApiError(
+    "Couldn't read the folder: a file changed after you chose it.\nChoose the folder again.",
+    "invalid",
+  );
 }
 
+/** Tracks the code that the user selected in the form, and uploads it on request. */
 export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
   const { code, "code-path": path } = flags;
   const folder = useSignal<Entry[] | undefined>(undefined);
-  const toggled = flags["code-toggled"]?.split("/") ?? []; // the items that differ from the default; no name contains a slash
-  const read = async () => (code === fromComputer ? folder.value && readFolder(folder.value).catch(explainStaleFolder) : code && path ? readDirectory(code, path) : undefined);
-  const source = useResource(read, [code, path, folder.value]);
-  const isChecked = (name: string) => isSkippedByDefault(name) === toggled.includes(name);
-  return {
-    source,
-    isChecked,
-    toggle: (name) => set({ "code-toggled": (toggled.includes(name) ? toggled.filter((other) => other !== name) : [...toggled, name]).join("/") }),
-    chooseFolder: (entries) => {
-      if (!entries.length) return;
-      folder.value = entries;
-      set({ "code-path": topName(entries[0]) });
-    },
-    upload: async () => {
-      if (!code) return {};
-      const current = await read(); // files may have been added since the list was shown
-      const names = current?.items.map(({ name }) => name).filter(isChecked) ?? [];
-      if (!names.length) throw new ApiError("No code selected.\nChoose a folder and check at least one file.", "invalid");
-      const name = directoryName(path);
-      const upload = current!.read(names).then((entries) => uploadCode(flags.workspace || undefined, name, entries));
-      return { work_dir: name, upload: await (code === fromComputer ? upload.catch(explainStaleFolder) : upload) };
-    },
+
+  const readSource = async () => {
+    if (code === fromComputer) {
+      if (!folder.value) return undefined;
+      return readFolder(folder.value).catch(explainStaleFolder);
+    }
+    return code && path ? readDirectory(code, path) : undefined;
   };
+  const source = useResource(readSource, [code, path, folder.value]);
+
+  // The draft lists the items whose checkbox differs from its default, separated by slashes, which no name contains.
+  const toggled = flags["code-toggled"]?.split("/") ?? [];
+
+  const isChecked = (name: string) => {
+    const checkedByDefault = !isSkippedByDefault(name);
+    return toggled.includes(name) ? !checkedByDefault : checkedByDefault;
+  };
+
+  const toggle = (name: string) => {
+    const next = toggled.includes(name) ? toggled.filter((other) => other !== name) : [...toggled, name];
+    set({ "code-toggled": next.join("/") });
+  };
+
+  const chooseFolder = (entries: Entry[]) => {
+    if (!entries.length) return;
+    folder.value = entries;
+    set({ "code-path": topName(entries[0]) });
+  };
+
+  const upload = async () => {
+    if (!code) return {};
+
+    const current = await readSource(); // files may have been added since the list was shown
+    const names = current?.items.map(({ name }) => name).filter(isChecked) ?? [];
+    if (!current || !names.length) {
+      throw new ApiError("No code selected.\nChoose a folder and check at least one file.", "invalid");
+    }
+
+    const name = directoryName(path);
+    try {
+      const entries = await current.read(names);
+      const uploaded = await uploadCode(flags.workspace || undefined, name, entries);
+      return { work_dir: name, upload: uploaded };
+    } catch (error) {
+      if (code === fromComputer) explainStaleFolder(error);
+      throw error;
+    }
+  };
+
+  return { source, isChecked, toggle, chooseFolder, upload };
 }
 
+/** Fetches an instance along with the image of its latest run. */
 async function readWithImage(id: string) {
   const instance = await readInstance(id);
   const run = instance?.run ? await readRun(instance.run) : undefined;
   return instance && { ...instance, image: run?.spec?.image };
 }
 
-/** defaultImage is for uploaded folders, since the job template's own image has no Python. */
-export function CodeField({ form, code, defaultImage }: { form: FormProps; code: Code; defaultImage: string | undefined }) {
+interface CodeFieldProps {
+  form: FormProps;
+  code: Code;
+  /** The image to suggest for an uploaded folder, since the job template's own image has no Python. */
+  defaultImage: string | undefined;
+}
+
+export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
   const { code: from = "", "code-path": path, image } = form.draft.flags;
-  const instances = useResource(() => readInstances({ workspace: "*", kind: "interactive", mine: true }), []).value.value ?? [];
-  const isInstance = !!from && from !== fromComputer;
-  const instance = useResource(async () => (isInstance ? readWithImage(from) : undefined), [from]).value.value;
-  const suggested = isInstance ? instance?.image : from && defaultImage;
+  const fromInstance = !!from && from !== fromComputer;
+
+  const ownInstances = useResource(() => readInstances({ workspace: "*", kind: "interactive", mine: true }), []);
+  const selected = useResource(async () => (fromInstance ? readWithImage(from) : undefined), [from]);
+  const instance = selected.value.value;
+
+  // Suggest an image that suits the code, but never replace one that the user entered.
+  const suggested = fromInstance ? instance?.image : from && defaultImage;
   useEffect(() => {
     const { "suggested-image": previous = "" } = form.draft.flags;
-    if (suggested && (!image || image === previous)) form.set({ image: suggested, "suggested-image": suggested });
+    const userChoseImage = image && image !== previous;
+    if (suggested && !userChoseImage) form.set({ image: suggested, "suggested-image": suggested });
+
     if (instance) form.set({ "code-path": path || instance.start_dir || "/", "code-instance": instance.name });
   }, [suggested, instance]);
-  const options = instances.filter(({ volume }) => volume).map(({ id, name }): [string, string] => [id, `Files in ${name}`]);
+
+  const withFiles = (ownInstances.value.value ?? []).filter(({ volume }) => volume);
+  const instanceOptions = withFiles.map(({ id, name }): [string, string] => [id, `Files in ${name}`]);
+
+  // Switching to another source resets everything that was selected in the old one.
+  const setSource: FormProps["set"] = (flags) =>
+    form.set({ ...flags, "code-path": "", "code-instance": "", "code-toggled": "" });
+
   const source = code.source.value.value;
   return (
     <>
       <Choice
-        form={{ ...form, set: (flags) => form.set({ ...flags, "code-path": "", "code-instance": "", "code-toggled": "" }) }}
+        form={{ ...form, set: setSource }}
         name="code"
         label="Code"
         path={["upload", "work_dir"]}
         hint={<HelpLink to="users/web-ui#run-your-code-as-a-job" />}
-        options={[["", "Already in the image"], [fromComputer, "Folder on this computer"], ...options]}
+        options={[["", "Already in the image"], [fromComputer, "Folder on this computer"], ...instanceOptions]}
       />
-      {isInstance && <Text form={form} name="code-path" label="Directory" required />}
+      {fromInstance && <Text form={form} name="code-path" label="Directory" required />}
       {from && (
         <div class="wide stack code-files">
           {from === fromComputer && (
@@ -145,7 +221,7 @@ export function CodeField({ form, code, defaultImage }: { form: FormProps; code:
             </div>
           )}
           <Problem of={code.source} />
-          {isInstance && !source && !code.source.error.value && <Skeleton width={240} />}
+          {fromInstance && !source && !code.source.error.value && <Skeleton width={240} />}
           {source && <Items source={source} code={code} />}
         </div>
       )}
@@ -158,10 +234,18 @@ const Items = ({ source: { items, note }, code }: { source: Source; code: Code }
     <legend>Files to include</legend>
     {items.map(({ name, isDirectory }) => (
       <label key={name} class="check">
-        <input type="checkbox" name={`include ${name}`} checked={code.isChecked(name)} onChange={() => code.toggle(name)} />
+        <input
+          type="checkbox"
+          name={`include ${name}`}
+          checked={code.isChecked(name)}
+          onChange={() => code.toggle(name)}
+        />
         <code>{isDirectory ? `${name}/` : name}</code>
       </label>
     ))}
-    <small>{!items.length && "Nothing to include. "}{note}</small>
+    <small>
+      {!items.length && "Nothing to include. "}
+      {note}
+    </small>
   </fieldset>
 );

@@ -8,65 +8,106 @@ import { type Entry, tar, untar } from "../instance/tar";
 const maxBytes = 2 ** 30;
 
 const tooLarge = () =>
-  new ApiError(`Can't upload more than ${bytes(maxBytes)} of code.\nUncheck datasets and checkpoints, or ask an admin for a shared directory.`, "too_large");
+  new ApiError(
+    `Can't upload more than ${bytes(maxBytes)} of code.\nUncheck datasets and checkpoints, or ask an admin for a shared directory.`,
+    "too_large",
+  );
 
-/** Whether to leave out a top-level file or directory unless the user checks it. Hidden files often hold tokens or caches. */
-export const isSkippedByDefault = (name: string) => name.startsWith(".") || ["venv", "node_modules", "__pycache__", "lost+found"].includes(name);
+const generatedDirectories = ["venv", "node_modules", "__pycache__", "lost+found"];
+
+/** Whether to leave out a top-level item unless the user checks it. Hidden files often hold tokens or caches. */
+export const isSkippedByDefault = (name: string) => name.startsWith(".") || generatedDirectories.includes(name);
 
 /** Names that almost always hold credentials. A test in cmd/berth/folder checks that the CLI has the same pattern. */
-const credentialFile = /^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$/i;
+const credentialFile =
+  /^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$/i;
 
 export const ignoreFiles = [".gitignore", ".berthignore"];
 
 /** Returns the entries that ignoreFiles don't exclude. .git and credential files are never uploaded. */
 export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
   const { default: ignore } = await import("ignore");
-  const rules = new Map<string, ReturnType<typeof ignore>>(); // by directory, with a final slash
+
+  // Collect the rules of each directory, keyed by its path with a trailing slash.
+  const rules = new Map<string, ReturnType<typeof ignore>>();
   for (const name of ignoreFiles) {
     for (const { path, file } of entries) {
-      if (!file || (path !== name && !path.endsWith(`/${name}`))) continue;
+      const isIgnoreFile = path === name || path.endsWith(`/${name}`);
+      if (!file || !isIgnoreFile) continue;
+
       const directory = path.slice(0, -name.length);
-      rules.set(directory, (rules.get(directory) ?? ignore({ ignorecase: false, allowRelativePaths: true })).add(await file.text()));
+      const rule = rules.get(directory) ?? ignore({ ignorecase: false, allowRelativePaths: true });
+      rule.add(await file.text());
+      rules.set(directory, rule);
     }
   }
+
+  // As in Git, the rules of a subdirectory override those of its parents.
   const outermostFirst = [...rules].sort(([a], [b]) => a.length - b.length);
-  return entries.filter(({ path, file, link }) => {
-    let isIgnored = false;
+  const isIgnored = ({ path, file, link }: Entry) => {
+    const suffix = file || link ? "" : "/"; // marks a directory
+    let result = false;
     for (const [directory, rule] of outermostFirst) {
       if (!path.startsWith(directory)) continue;
-      const { ignored, unignored } = rule.test(path.slice(directory.length) + (file || link ? "" : "/"));
-      if (ignored || unignored) isIgnored = ignored;
+
+      const { ignored, unignored } = rule.test(path.slice(directory.length) + suffix);
+      if (ignored || unignored) result = ignored;
     }
-    const names = path.split("/");
-    return !isIgnored && !names.includes(".git") && !(file && credentialFile.test(names.at(-1)!));
-  });
+    return result;
+  };
+
+  return entries.filter((entry) => !isIgnored(entry) && !isNeverUploaded(entry));
 }
 
-/** Browsers don't reveal file modes, so scripts are recognized by their first line. */
-export const withModes = (entries: Entry[]) =>
-  Promise.all(entries.map(async (entry) => ({ ...entry, isExecutable: (await entry.file?.slice(0, 2).text()) === "#!" })));
+function isNeverUploaded({ path, file }: Entry): boolean {
+  const names = path.split("/");
+  if (names.includes(".git")) return true;
+  return !!file && credentialFile.test(names.at(-1)!);
+}
+
+/** Marks scripts as executable. Browsers don't reveal file modes, so scripts are recognized by their "#!". */
+export function withModes(entries: Entry[]) {
+  const marked = entries.map(async (entry) => {
+    const start = await entry.file?.slice(0, 2).text();
+    return { ...entry, isExecutable: start === "#!" };
+  });
+  return Promise.all(marked);
+}
 
 /** Downloads the given entries of a directory in an instance. Their paths are relative to that directory. */
 export async function readFromInstance(id: string, directory: string, chosen: FileEntry[]): Promise<Entry[]> {
-  const entries: Entry[][] = [];
+  // Every download passes through a stream that fails once all of them together exceed maxBytes.
   let total = 0;
-  const limit = () =>
+  const limitSize = () =>
     new TransformStream<Uint8Array, Uint8Array>({
-      transform: (part, out) => ((total += part.length) > maxBytes ? out.error(tooLarge()) : out.enqueue(part)),
+      transform(chunk, controller) {
+        total += chunk.length;
+        if (total > maxBytes) {
+          controller.error(tooLarge());
+          return;
+        }
+        controller.enqueue(chunk);
+      },
     });
+
+  const entries: Entry[][] = [];
   for (const { name, type, target } of chosen) {
     if (type === "link") {
       entries.push([{ path: name, link: target }]);
       continue;
     }
+
     const params = { path: { id }, query: { path: `${directory}/${name}` } };
     const stream = await bodyOf(api.GET("/berth/v1/instances/{id}/files", { params, parseAs: "stream" }));
     try {
-      entries.push(await untar(await new Response(stream.pipeThrough(limit())).blob()));
+      const archive = await new Response(stream.pipeThrough(limitSize())).blob();
+      entries.push(await untar(archive));
     } catch {
-      throw total > maxBytes ? tooLarge() : new ApiError(`Couldn't copy ${name}: the download was interrupted.\nTry again.`, "unavailable");
+      if (total > maxBytes) throw tooLarge();
+      throw new ApiError(`Couldn't copy ${name}: the download was interrupted.\nTry again.`, "unavailable");
     }
   }
+
   return entries.flat();
 }
 
@@ -74,25 +115,57 @@ export async function readFromInstance(id: string, directory: string, chosen: Fi
 export function checkLinks(directory: string, entries: Entry[]) {
   const paths = new Set(entries.map(({ path }) => path));
   const links = entries.filter(({ link }) => link);
+
+  const wouldBreak = (path: string, link: string) => {
+    // An absolute link into the original directory breaks. Other absolute links lead into the image or a share.
+    if (link.startsWith("/")) return link.startsWith(`${directory}/`);
+
+    const target = resolveLink(path, link);
+    if (!target || paths.has(target)) return false;
+
+    // The target may also be reached through another link.
+    return !links.some((other) => target.startsWith(`${other.path}/`));
+  };
+
   for (const { path, link = "" } of links) {
-    const names = path.split("/").slice(0, -1);
-    for (const name of link.split("/")) {
-      if (name === ".." && names.length && names.at(-1) !== "..") names.pop();
-      else if (name && name !== ".") names.push(name);
+    if (wouldBreak(path, link)) {
+      throw new ApiError(
+        `Symlink ${path} points to ${link}, which the job won't have.\nInclude the target and use a relative link, or leave the link out.`,
+        "invalid",
+      );
     }
-    const target = names.join("/");
-    const isIncluded = !target || paths.has(target) || links.some((other) => target.startsWith(`${other.path}/`));
-    // Other absolute links lead into the image or a share.
-    if (link.startsWith("/") ? link.startsWith(`${directory}/`) : !isIncluded)
-      throw new ApiError(`Symlink ${path} points to ${link}, which the job won't have.\nInclude the target and use a relative link, or leave the link out.`, "invalid");
   }
+}
+
+/** Returns the path that a relative link at path points to. It's empty for the top directory itself. */
+function resolveLink(path: string, link: string): string {
+  const names = path.split("/").slice(0, -1);
+  for (const name of link.split("/")) {
+    const canGoUp = names.length > 0 && names.at(-1) !== "..";
+    if (name === ".." && canGoUp) {
+      names.pop();
+    } else if (name && name !== ".") {
+      names.push(name);
+    }
+  }
+  return names.join("/");
 }
 
 /** Uploads entries as the contents of a directory called name. */
 export async function uploadCode(workspace: string | undefined, name: string, entries: Entry[]): Promise<Upload> {
-  const archive = tar([{ path: name }, ...entries.map((entry) => ({ ...entry, path: `${name}/${entry.path}` }))]);
+  const contents = entries.map((entry) => ({ ...entry, path: `${name}/${entry.path}` }));
+  const archive = tar([{ path: name }, ...contents]);
   if (archive.size > maxBytes) throw tooLarge();
-  const body = await new Response(archive.stream().pipeThrough(new CompressionStream("gzip"))).blob();
-  const headers = { "Content-Type": "application/octet-stream" };
-  return (await bodyOf(api.POST("/berth/v1/uploads", { params: { query: { workspace } }, headers, body: "", bodySerializer: () => body }))) as Upload;
+
+  const gzipStream = archive.stream().pipeThrough(new CompressionStream("gzip"));
+  const compressed = await new Response(gzipStream).blob();
+
+  // The generated types only allow a string as the body, so the serializer supplies the real one.
+  const request = api.POST("/berth/v1/uploads", {
+    params: { query: { workspace } },
+    headers: { "Content-Type": "application/octet-stream" },
+    body: "",
+    bodySerializer: () => compressed,
+  });
+  return (await bodyOf(request)) as Upload;
 }

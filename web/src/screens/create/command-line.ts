@@ -1,42 +1,74 @@
-// The command that creates the same instance or job as the form.
+// Builds the CLI command that creates the same instance or job as the form.
 import { quote } from "../../commands";
 import type { Template } from "../../model";
 import { joinValues } from "../job/command";
-import { directoryName, type Draft, enteredOptions, enteredVariables, lineOf, linesOf, type Option, sweepOf } from "./draft";
+import {
+  directoryName,
+  type Draft,
+  enteredOptions,
+  enteredVariables,
+  lineOf,
+  linesOf,
+  type Option,
+  sweepOf,
+} from "./draft";
 
-/** The longest command on a single line. */
+/** A command that is longer than this is split into one line per flag. */
 const maxLine = 48;
 
-/** Returns a command for a shell, without the values of secret variables: berth asks for them. */
+/** Returns the shell command for a draft. It leaves out the values of secret variables, which berth prompts for. */
 export function commandLine(draft: Draft, template: Template | undefined): string {
   const { kind, flags } = draft;
   const isJob = kind === "job";
-  const secret = new Set((template?.variables ?? []).filter(({ type }) => type === "secret").map(({ name }) => name));
+
+  const parts = [`berth ${isJob ? "run -d" : "up -d"} ${quote(flags.name?.trim() || "NAME")}`];
+  const addFlag = (name: string, value: string | undefined) => parts.push(...flag(name, value));
+
+  addFlag("workspace", flags.workspace);
+  const usesDefaultTemplate = isJob && flags.template === "job";
+  if (!usesDefaultTemplate) addFlag("template", flags.template);
+
+  const secretVariables = (template?.variables ?? []).filter(({ type }) => type === "secret");
+  const secretNames = new Set(secretVariables.map(({ name }) => name));
+  for (const [name, value] of Object.entries(enteredVariables(draft, template))) {
+    addFlag("var", secretNames.has(name) ? name : `${name}=${value}`);
+  }
+
+  for (const option of enteredOptions(draft)) {
+    parts.push(...optionFlags(option, flags[option.flag]));
+  }
+  for (const { name, values } of sweepOf(draft)) {
+    addFlag("sweep", `${name}=${joinValues(values, ",")}`);
+  }
+  for (const name of ["lifetime", "restart", "volume", "gang"]) {
+    addFlag(name, flags[name]);
+  }
+  if (flags.code) addFlag("upload", directoryName(flags["code-path"]));
+
   const line = lineOf(draft, template);
-  const words: string[] = [
-    `berth ${isJob ? "run -d" : "up -d"} ${quote(flags.name?.trim() || "NAME")}`,
-    ...flag("workspace", flags.workspace),
-    ...(isJob && flags.template === "job" ? [] : flag("template", flags.template)),
-    ...Object.entries(enteredVariables(draft, template)).flatMap(([name, value]) =>
-      flag("var", secret.has(name) ? name : `${name}=${value}`),
-    ),
-    ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
-    ...sweepOf(draft).flatMap(({ name, values }) => flag("sweep", `${name}=${joinValues(values, ",")}`)),
-    ...["lifetime", "restart", "volume", "gang"].flatMap((name) => flag(name, flags[name])),
-    ...flag("upload", flags.code && directoryName(flags["code-path"])),
-    ...(line ? [`-- ${quote(line)}`] : []),
-  ];
-  const command = words.join(" ");
-  const copy = flags["code-instance"] ? `berth cp ${quote(`${flags["code-instance"]}:${flags["code-path"]}`)} .\n` : "";
-  return copy + (command.length > maxLine ? words.join(" \\\n  ") : command);
+  if (line) parts.push(`-- ${quote(line)}`);
+
+  const oneLine = parts.join(" ");
+  const command = oneLine.length > maxLine ? parts.join(" \\\n  ") : oneLine;
+  if (!flags["code-instance"]) return command;
+
+  // Code from an instance must be copied to the user's computer before it can be uploaded.
+  const source = `${flags["code-instance"]}:${flags["code-path"]}`;
+  return `berth cp ${quote(source)} .\n${command}`;
 }
 
+/** Returns a list with one flag, or an empty list if there is no value. */
 const flag = (name: string, value: string | undefined) => (value ? [`--${name} ${quote(value)}`] : []);
 
-function optionWords({ flag: name, type, unit }: Option, text: string): string[] {
-  const [, subject] = name.split(" "); // "access web" is --access web=WHO
+/** Returns the flags that set an option to the text that the user entered. */
+function optionFlags({ flag: name, type, unit }: Option, text: string): string[] {
+  // An option with a two-word name, such as "access web", becomes --access web=WHO.
+  const [, subject] = name.split(" ");
   if (subject) return flag("access", `${subject}=${text}`);
+
   if (type === "array") return linesOf(text).flatMap((line) => flag(name, line));
   if (type === "boolean") return [`--${name}=${text}`];
-  return flag(name, text.trim() + (unit === "MiB" ? "GiB" : ""));
+
+  const suffix = unit === "MiB" ? "GiB" : ""; // the form takes sizes in GiB
+  return flag(name, text.trim() + suffix);
 }

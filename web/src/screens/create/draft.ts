@@ -1,15 +1,15 @@
-// What a person has entered to create an instance or a job, and the request for the server.
+// A draft is what the user has entered to create an instance or job. This file turns it into an API request.
 import { quote, shellCommand } from "../../commands";
 import { options } from "../../forms.gen.json";
 import type { CreateInstanceRequest, Device, Template } from "../../model";
 import { splitValues } from "../job/command";
 
-/** An option of instances, as the API document describes it. The build writes the list. */
+/** Describes one instance option. The build generates these from the OpenAPI document. */
 export interface Option {
-  /** Place in the request, such as resources.gpu_count. */
+  /** The option's path in the request, such as resources.gpu_count. */
   path: string;
   flag: string;
-  /** Type in the request: string, integer, boolean or array. */
+  /** The option's type in the request: string, integer, boolean or array. */
   type: string;
   unit?: string;
   words?: string[];
@@ -21,8 +21,8 @@ export const allOptions: Option[] = options;
 export interface Draft {
   kind: "interactive" | "job";
   /**
-   * The entered texts by the flag of berth with the same meaning, such as gpus; an empty text stands for the default of
-   * the template. Sizes are in GiB, and lists have one item a line. The command is here too, without a flag.
+   * The entered text, keyed by the equivalent CLI flag, such as gpus. Empty text means the template's default.
+   * Sizes are in GiB, and lists have one item per line. The command is stored here too, although it isn't a flag.
    */
   flags: Record<string, string>;
   /** The values of the template's variables. */
@@ -33,15 +33,15 @@ export const emptyDraft = (kind: Draft["kind"]): Draft => ({ kind, flags: {}, va
 
 const textOf = ({ flags }: Draft, flag: string) => (flags[flag] ?? "").trim();
 
-/** Returns the options with an entered text. */
+/** Returns the options that the user has filled in. */
 export const enteredOptions = (draft: Draft) => allOptions.filter(({ flag }) => textOf(draft, flag));
 
 const secondsPer: Record<string, number> = { s: 1, m: 60, h: 3600, d: 86400 };
 
-/** The form of a time span such as "90m", "8h" or "7d". */
+/** The pattern for a duration such as "90m", "8h" or "7d". */
 export const spanPattern = "[0-9]+[smhd]";
 
-/** Converts an entered number with a unit into the number for the request. */
+/** Converts entered text to the number that the request needs, keyed by the option's unit. */
 const numbers: Record<string, (text: string) => number> = {
   seconds: (span) => parseInt(span) * secondsPer[span.slice(-1)],
   MiB: (gib) => Math.ceil(Number(gib) * 1024),
@@ -49,7 +49,7 @@ const numbers: Record<string, (text: string) => number> = {
   percent: (fraction) => parseInt(fraction) * 10,
 };
 
-/** Converts a line of a list into the object for the request. Other lists are lists of texts. */
+/** Converts one line of a list to an object for the request, keyed by flag. Other lists hold plain strings. */
 const items: Record<string, (line: string) => object> = {
   env: (line) => {
     const [name] = line.split("=", 1);
@@ -63,13 +63,14 @@ const items: Record<string, (line: string) => object> = {
   },
 };
 
-/** Returns the lines of a text without empty lines and comments. */
+/** Splits text into lines, skipping blank lines and comments. */
 export const linesOf = (text = "") =>
   text
     .split(/\r?\n/)
     .map((line) => line.trimStart())
     .filter((line) => line && !line.startsWith("#"));
 
+/** Returns an option's value in the form that the request needs. */
 function valueOf({ flag, type, unit = "" }: Option, draft: Draft): unknown {
   const text = textOf(draft, flag);
   switch (type) {
@@ -77,29 +78,36 @@ function valueOf({ flag, type, unit = "" }: Option, draft: Draft): unknown {
       return linesOf(draft.flags[flag]).map((line) => items[flag]?.(line) ?? line);
     case "boolean":
       return text === "true";
-    case "integer":
-      return (numbers[unit] ?? Number)(text);
+    case "integer": {
+      const parse = numbers[unit] ?? Number;
+      return parse(text);
+    }
+    default:
+      return text;
   }
-  return text;
 }
 
-/** Returns the variables of a template that the form asks for. The image and the command have fields of their own. */
+/** Reports whether a template's image is just a reference to the variable with this name. */
+const isImageVariable = (template: Template | undefined, name: string | undefined) =>
+  template?.image === `\${${name}}`;
+
+/** Returns the template variables that the form asks for. The image and the command have their own fields. */
 export const variablesOf = (template: Template | undefined) =>
-  (template?.variables ?? []).filter(({ name }) => `\${${name}}` !== template?.image && name !== "command");
+  (template?.variables ?? []).filter(({ name }) => !isImageVariable(template, name) && name !== "command");
 
-export const hasCommandVariable = (template: Template | undefined) => !!template?.variables?.some(({ name }) => name === "command");
+export const hasCommandVariable = (template: Template | undefined) =>
+  !!template?.variables?.some(({ name }) => name === "command");
 
-/** Returns the command line that replaces the command of the template. */
-export const lineOf = (draft: Draft, template: Template | undefined) => (hasCommandVariable(template) ? "" : textOf(draft, "command"));
+/** Returns the command line that replaces the template's command, or "" if the template takes it as a variable. */
+export const lineOf = (draft: Draft, template: Template | undefined) =>
+  hasCommandVariable(template) ? "" : textOf(draft, "command");
 
-/**
- * Returns the values that belong to the template. Values of another template, which was selected before,
- * are left out.
- */
+/** Returns the values entered for a template's variables, without any left over from a previously selected one. */
 export function enteredVariables(draft: Draft, template: Template | undefined): Record<string, string> {
-  const known = variablesOf(template).map(({ name = "" }) => [name, draft.variables[name]?.trim()]);
-  if (hasCommandVariable(template)) known.push(["command", textOf(draft, "command")]);
-  return Object.fromEntries(known.filter(([, value]) => value));
+  const pairs = variablesOf(template).map(({ name = "" }) => [name, draft.variables[name]?.trim()]);
+  if (hasCommandVariable(template)) pairs.push(["command", textOf(draft, "command")]);
+
+  return Object.fromEntries(pairs.filter(([, value]) => value));
 }
 
 /** Returns the parameters of a sweep from lines such as "lr = 0.1, 0.01". */
@@ -114,29 +122,40 @@ export const sweepVariable = (name: string) => `BERTH_SWEEP_${name.replace(/[.-]
 
 /** Returns the sweep parameters that neither the command nor the environment mentions. */
 export function unusedParameters(draft: Draft): string[] {
-  const text = `${textOf(draft, "command")} ${textOf(draft, "env")}`;
-  const isUsed = (name: string) => text.replaceAll("${", "").includes(`{${name}}`) || text.includes(sweepVariable(name));
-  return textOf(draft, "command") ? sweepOf(draft).flatMap(({ name }) => (isUsed(name) ? [] : name)) : [];
+  const command = textOf(draft, "command");
+  if (!command) return [];
+
+  // A parameter is used as {name} or through its environment variable. ${name} is shell syntax, and doesn't count.
+  const text = `${command} ${textOf(draft, "env")}`;
+  const withoutShellVariables = text.replaceAll("${", "");
+  const isUsed = (name: string) => withoutShellVariables.includes(`{${name}}`) || text.includes(sweepVariable(name));
+
+  const names = sweepOf(draft).map(({ name }) => name);
+  return names.filter((name) => !isUsed(name));
 }
 
-/** Returns the draft with one GPU, if the cluster has GPUs, and neither the user nor the template has chosen a number. */
+/** Sets the draft to one GPU if the cluster has any, unless the user or the template has chosen a number. */
 export function withDefaultGpu(draft: Draft, template: Template | undefined, devices: Device[]): Draft {
-  const isChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
-  return isChosen || devices.every(({ missing }) => missing) ? draft : { ...draft, flags: { ...draft.flags, gpus: "1" } };
+  const alreadyChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
+  const clusterHasGpus = devices.some(({ missing }) => !missing);
+  if (alreadyChosen || !clusterHasGpus) return draft;
+
+  return { ...draft, flags: { ...draft.flags, gpus: "1" } };
 }
 
-/** Says whether the template has all values that it needs. */
-export const isComplete = (draft: Draft, template: Template | undefined) =>
-  !!template &&
-  (template.variables ?? []).every(
-    ({ name = "", required, type, default: standard }) =>
-      !required ||
-      standard ||
-      type === "public_key" ||
-      draft.variables[name] ||
-      (`\${${name}}` === template.image && draft.flags.image) ||
-      (name === "command" && draft.flags.command),
-  );
+/** Reports whether the draft has a value for every variable that the template requires. */
+export function isComplete(draft: Draft, template: Template | undefined): boolean {
+  if (!template) return false;
+
+  return (template.variables ?? []).every(({ name = "", required, type, default: defaultValue }) => {
+    const needsInput = required && !defaultValue && type !== "public_key";
+    if (!needsInput || draft.variables[name]) return true;
+
+    // The image and the command are entered in their own fields.
+    if (isImageVariable(template, name) && draft.flags.image) return true;
+    return name === "command" && !!draft.flags.command;
+  });
+}
 
 const threeRestarts = { restart_policy: { mode: "on-failure", max_restarts: 3 } } as const;
 
@@ -154,39 +173,61 @@ export const restarts: Record<string, { label: string; request: Partial<CreateIn
   always: { label: "Always", request: { restart_policy: { mode: "always", max_restarts: 0 } } },
 };
 
-/** Returns the request that creates the instance at the given time in ms. */
+/** Converts a command line to arguments. Anything but a single plain word is run by a shell. */
+function commandOf(line: string): string[] | undefined {
+  if (!line) return undefined;
+  return quote(line) === line ? [line] : shellCommand("-c", line);
+}
+
+/** Returns the timestamp, in whole seconds, at which a lifetime such as "8h" ends if it starts now. */
+function expirationOf(lifetime: string, now: number): string | undefined {
+  if (!lifetime) return undefined;
+
+  const end = new Date(now + numbers.seconds(lifetime) * 1000);
+  return end.toISOString().replace(/\.\d+/, "");
+}
+
+/** Returns the request that creates the instance. now is the current time in milliseconds. */
 export function requestOf(draft: Draft, template: Template | undefined, now: number): CreateInstanceRequest {
-  const [line, lifetime] = [lineOf(draft, template), textOf(draft, "lifetime")];
+  const variables = omitEmpty(enteredVariables(draft, template));
   const request: Record<string, unknown> = {
     name: textOf(draft, "name"),
     workspace: draft.flags.workspace,
-    template: omitEmpty({ name: draft.flags.template, variables: omitEmpty(enteredVariables(draft, template)) }),
-    command: line && (quote(line) === line ? [line] : shellCommand("-c", line)), // special characters are for the shell
-    to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
+    template: omitEmpty({ name: draft.flags.template, variables }),
+    command: commandOf(lineOf(draft, template)),
+    to_be_deleted_at: expirationOf(textOf(draft, "lifetime"), now),
     volume: draft.flags.volume,
-    gang_size: Number(draft.flags.gang || NaN),
+    gang_size: draft.flags.gang ? Number(draft.flags.gang) : undefined,
     job_array: omitEmpty({ sweep: sweepOf(draft) }),
     ...restarts[draft.flags.restart]?.request,
   };
+
+  // An option's path names either a field of the request, or a field of one of its objects.
   for (const option of enteredOptions(draft)) {
-    const [name, inner] = option.path.split(".");
-    request[name] = inner ? { ...(request[name] as object), [inner]: valueOf(option, draft) } : valueOf(option, draft);
+    const [name, nestedName] = option.path.split(".");
+    const value = valueOf(option, draft);
+    request[name] = nestedName ? { ...(request[name] as object), [nestedName]: value } : value;
   }
+
   return omitEmpty(request) as CreateInstanceRequest;
 }
 
-/** Removes fields without a value: undefined, unfinished numbers, empty texts, empty lists and empty objects. */
+/** Removes the fields that have no value: undefined, NaN, and empty strings, arrays and objects. */
 function omitEmpty<T extends object>(fields: T): T {
-  const isEmpty = (value: unknown) =>
-    value === undefined ||
-    value === "" ||
-    Number.isNaN(value) ||
-    (typeof value === "object" && value !== null && Object.keys(value).length === 0);
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value))) as T;
+  const kept = Object.entries(fields).filter(([, value]) => !isEmpty(value));
+  return Object.fromEntries(kept) as T;
+}
+
+function isEmpty(value: unknown): boolean {
+  if (typeof value === "object" && value !== null) return Object.keys(value).length === 0;
+  return value === undefined || value === "" || Number.isNaN(value);
 }
 
 /** The value of the "code" flag for a folder on the user's computer. Any other value is an instance's ID. */
 export const fromComputer = "computer";
 
 /** Returns the name of the job's working directory for the code at path. */
-export const directoryName = (path = "") => path.split("/").findLast((name) => name && !/^\.\.?$/.test(name)) ?? "code";
+export function directoryName(path = ""): string {
+  const names = path.split("/").filter((name) => name && name !== "." && name !== "..");
+  return names.at(-1) ?? "code";
+}
