@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -74,20 +73,42 @@ func move(from, to string) error {
 // copyEntry copies a file, a symlink, or a directory without its entries. Only root can keep the owner.
 func copyEntry(from, to string, modified time.Time) error {
 	info, err := os.Lstat(from)
+	if err != nil {
+		return err
+	}
+
 	switch {
-	case err != nil:
 	case info.IsDir():
-		err = cmp.Or(os.Mkdir(to, 0o700), os.Chmod(to, info.Mode().Perm()))
+		if err := os.Mkdir(to, 0o700); err != nil {
+			return err
+		}
+		if err := os.Chmod(to, info.Mode().Perm()); err != nil {
+			return err
+		}
 	case info.Mode().IsRegular():
-		err = cmp.Or(copyContent(from, to), os.Chmod(to, info.Mode().Perm()), os.Chtimes(to, modified, modified))
+		if err := copyContent(from, to); err != nil {
+			return err
+		}
+		if err := os.Chmod(to, info.Mode().Perm()); err != nil {
+			return err
+		}
+		if err := os.Chtimes(to, modified, modified); err != nil {
+			return err
+		}
 	case isFileOrLink(info):
-		target, readErr := os.Readlink(from)
-		err = cmp.Or(readErr, os.Symlink(target, to))
+		target, err := os.Readlink(from)
+		if err != nil {
+			return err
+		}
+		if err := os.Symlink(target, to); err != nil {
+			return err
+		}
 	default:
 		return nil // sockets and pipes end with their programs
 	}
-	if err != nil || os.Getuid() != 0 {
-		return err
+
+	if os.Getuid() != 0 {
+		return nil
 	}
 	return os.Lchown(to, int(statOf(info).Uid), int(statOf(info).Gid))
 }
@@ -102,8 +123,11 @@ func copyContent(from, to string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(target, source)
-	return cmp.Or(err, target.Close())
+	if _, err := io.Copy(target, source); err != nil {
+		_ = target.Close() // the copy's error is the one to report
+		return err
+	}
+	return target.Close()
 }
 
 // copyParents creates the missing parents of to, like those of from.
@@ -111,5 +135,8 @@ func copyParents(from, to string) error {
 	if from, to = filepath.Dir(from), filepath.Dir(to); exists(to) {
 		return nil
 	}
-	return cmp.Or(copyParents(from, to), copyEntry(from, to, time.Time{}))
+	if err := copyParents(from, to); err != nil {
+		return err
+	}
+	return copyEntry(from, to, time.Time{})
 }

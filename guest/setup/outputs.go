@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"crypto/rand"
 	"io/fs"
 	"os"
@@ -45,7 +44,10 @@ func isEnvironment(dir string) bool {
 // keepOutputs moves what the setup built into the image, and removes the rest of the upload.
 func (b *build) keepOutputs(snapshots ...*snapshot) (*manifest, error) {
 	m := &manifest{ID: rand.Text()}
-	if err := cmp.Or(os.RemoveAll(b.built), os.MkdirAll(b.built+b.project, 0o755)); err != nil { // #nosec G301 -- for the image's user
+	if err := os.RemoveAll(b.built); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(b.built+b.project, 0o755); err != nil { // #nosec G301 -- for the image's user
 		return nil, err
 	}
 	for _, s := range snapshots {
@@ -68,8 +70,11 @@ func (b *build) keepOutputs(snapshots ...*snapshot) (*manifest, error) {
 			return nil, err
 		}
 	}
+	if err := os.RemoveAll(b.project); err != nil {
+		return nil, err
+	}
 	// With this link, the environment also works in a container without an upload.
-	return m, cmp.Or(os.RemoveAll(b.project), os.Symlink(b.built+b.project, b.project))
+	return m, os.Symlink(b.built+b.project, b.project)
 }
 
 func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool) error {
@@ -80,10 +85,19 @@ func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool
 		return nil
 	case isEnvironment(name):
 		m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindEnvironment, Version: setupcache.LinkVersion(b.built + name)})
-		return cmp.Or(copyParents(name, b.built+name), move(name, b.built+name), filepath.SkipDir)
+		if err := copyParents(name, b.built+name); err != nil {
+			return err
+		}
+		if err := move(name, b.built+name); err != nil {
+			return err
+		}
+		return filepath.SkipDir
 	}
 	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindDirectory})
-	return cmp.Or(copyParents(name, b.built+name), copyEntry(name, b.built+name, info.ModTime()))
+	if err := copyParents(name, b.built+name); err != nil {
+		return err
+	}
+	return copyEntry(name, b.built+name, info.ModTime())
 }
 
 func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, was entry) error {
@@ -95,5 +109,8 @@ func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, was entry) 
 		return err
 	}
 	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindFile, Version: version, Original: was.version})
-	return cmp.Or(copyParents(name, b.built+name), move(name, b.built+name))
+	if err := copyParents(name, b.built+name); err != nil {
+		return err
+	}
+	return move(name, b.built+name)
 }

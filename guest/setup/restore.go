@@ -34,7 +34,12 @@ func (l layout) restore() error {
 	if info, err := os.Lstat(record); err == nil && info.Mode().IsRegular() {
 		_ = readJSON(record, &last) // without it, existing files count as the user's
 	}
-	err := cmp.Or(readJSON(l.manifest, &built), link(l.workDir, l.project))
+	// Create the link even if the manifest can't be read, because the instance may start despite the error.
+	err := readJSON(l.manifest, &built)
+	linkErr := link(l.workDir, l.project)
+	if err == nil {
+		err = linkErr
+	}
 	if err == nil {
 		r := &restorer{layout: l, earlier: map[string]string{}, isNew: last.ID != built.ID, now: time.Now()}
 		err = r.restoreAll(&last, &built)
@@ -96,10 +101,15 @@ func (r *restorer) restoreOutput(out output) error {
 		return nil
 	case out.Kind == kindDeleted:
 		return os.Remove(name)
-	case out.Kind == kindEnvironment:
-		return cmp.Or(copyParents(source, name), link(source, name))
 	}
-	return cmp.Or(copyParents(source, name), replace(name, func(temp string) error { return copyEntry(source, temp, r.now) }))
+
+	if err := copyParents(source, name); err != nil {
+		return err
+	}
+	if out.Kind == kindEnvironment {
+		return link(source, name)
+	}
+	return replace(name, func(temp string) error { return copyEntry(source, temp, r.now) })
 }
 
 // removeEmptyDirs removes a directory that contains only directories. It stops at the first file.

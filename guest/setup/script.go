@@ -98,8 +98,11 @@ func (b *build) runScript(script string, user *syscall.Credential, env environme
 		return env, nil
 	}
 	file := b.report + ".env"
-	defer os.Remove(file)                                                                 //nolint:errcheck // only the script can prevent it
-	if err := cmp.Or(os.WriteFile(file, nil, 0o600), os.Chmod(file, 0o622)); err != nil { // #nosec G302 -- for the image's user
+	defer os.Remove(file) //nolint:errcheck // only the script can prevent it
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(file, 0o622); err != nil { // #nosec G302 -- for the image's user
 		return nil, err
 	}
 	// On one line, so that errors have the script's line numbers.

@@ -56,8 +56,11 @@ func Run(rootScript, script string, patterns []string) int {
 	if os.Getpid() != 1 || len(b.dataDir()) < 2 {
 		err = errors.New("not started as a setup job")
 	}
-	// The scripts may be hostile, and must not reach this process's memory to forge the report.
-	if err = cmp.Or(err, unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)); err == nil {
+	if err == nil {
+		// The scripts may be hostile, and must not reach this process's memory to forge the report.
+		err = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
+	}
+	if err == nil {
 		b.user = user
 		err = b.run()
 	}
@@ -110,8 +113,19 @@ func (b *build) run() error {
 // moveUpload moves the upload to a path that's the same for every directory name and template, because environments and
 // editable installs record absolute paths.
 func (b *build) moveUpload() error {
-	return cmp.Or(os.Chdir("/"), os.RemoveAll(b.project), os.MkdirAll(filepath.Dir(b.project), 0o755), // #nosec G301 -- for the image's user
-		move(b.workDir, b.project), os.Symlink(b.project, b.workDir))
+	if err := os.Chdir("/"); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(b.project); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(b.project), 0o755); err != nil { // #nosec G301 -- for the image's user
+		return err
+	}
+	if err := move(b.workDir, b.project); err != nil {
+		return err
+	}
+	return os.Symlink(b.project, b.workDir)
 }
 
 func (b *build) writeReport(report setupcache.Report, built *manifest) error {
@@ -120,7 +134,10 @@ func (b *build) writeReport(report setupcache.Report, built *manifest) error {
 	if real, err := filepath.EvalSymlinks(dir); err != nil || real != dir {
 		return fmt.Errorf("%s must be a directory, not a symlink", dir)
 	}
-	return cmp.Or(writeJSON(b.manifest, built), writeJSON(b.report, report))
+	if err := writeJSON(b.manifest, built); err != nil {
+		return err
+	}
+	return writeJSON(b.report, report)
 }
 
 // killAll kills and reaps all other processes in the container.
@@ -157,12 +174,18 @@ func hasChanged(dir string, since time.Time) (changed bool) {
 
 func writeJSON(name string, value any) error {
 	text, err := json.Marshal(value)
-	return cmp.Or(err, replace(name, func(temp string) error { return os.WriteFile(temp, text, 0o644) })) // #nosec G306 -- for the image's user
+	if err != nil {
+		return err
+	}
+	return replace(name, func(temp string) error { return os.WriteFile(temp, text, 0o644) }) // #nosec G306 -- for the image's user
 }
 
 func readJSON(name string, value any) error {
 	text, err := os.ReadFile(name) // #nosec G304 -- inside the user's container
-	return cmp.Or(err, json.Unmarshal(text, value))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, value)
 }
 
 func note(format string, args ...any) { fmt.Fprintf(os.Stderr, "berth: "+format+"\n", args...) }
