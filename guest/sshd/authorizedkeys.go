@@ -14,7 +14,7 @@ import (
 	"berth/internal/words"
 )
 
-// The options of authorized_keys that berth uses to restrict a key. The options mean the same as in OpenSSH.
+// berth restricts keys with these authorized_keys options. They mean the same as in OpenSSH.
 const (
 	expiryOption = "expiry-time"
 	fromOption   = "from"
@@ -23,12 +23,14 @@ const (
 // authorizedKey is a line of authorized_keys.
 type authorizedKey struct {
 	ssh.PublicKey
-	expiresAt time.Time      // zero: never
-	from      []netip.Prefix // of the clients that may use the key; empty: all clients
+	// expiresAt is zero if the key never expires.
+	expiresAt time.Time
+	// from lists the networks that clients may connect from. If it's empty, any address is allowed.
+	from []netip.Prefix
 }
 
-// parseKeys parses lines of authorized_keys. parseKeys rejects options that the server can't enforce. After an error, the
-// result has the keys before the faulty line.
+// parseKeys parses text in the authorized_keys format, and rejects options that the server can't enforce.
+// On error, it also returns the keys that precede the invalid line.
 func parseKeys(text string) ([]authorizedKey, error) {
 	var keys []authorizedKey
 	for rest := bytes.TrimSpace([]byte(text)); len(rest) > 0; {
@@ -48,10 +50,12 @@ func parseKeys(text string) ([]authorizedKey, error) {
 	return keys, nil
 }
 
-// setOption returns false for an option that is unknown, repeated, or not in the form that berth writes.
+// setOption applies an option to the key. It returns false if the option is unknown, repeated, or not in the form
+// that berth writes.
 func (k *authorizedKey) setOption(option string) bool {
 	name, value, _ := strings.Cut(option, "=")
 	value = strings.Trim(value, `"`)
+
 	switch {
 	case name == expiryOption && k.expiresAt.IsZero():
 		var err error
@@ -59,6 +63,7 @@ func (k *authorizedKey) setOption(option string) bool {
 		return err == nil
 	case name == fromOption && k.from == nil:
 		for text := range strings.SplitSeq(value, ",") {
+			// A bare address is a network of one.
 			if ip, err := netip.ParseAddr(text); err == nil {
 				text = netip.PrefixFrom(ip, ip.BitLen()).String()
 			}
@@ -77,7 +82,7 @@ func (k *authorizedKey) hasExpired() bool {
 	return !k.expiresAt.IsZero() && !k.expiresAt.After(time.Now())
 }
 
-// explainRefusal says why the client at an address can't use the key; empty: the client can use the key.
+// explainRefusal returns the reason why a client at address can't use the key, or "" if it can.
 func (k *authorizedKey) explainRefusal(address net.Addr) string {
 	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
 	switch {

@@ -14,7 +14,7 @@ import (
 
 const dialTimeout = 10 * time.Second
 
-// forward connects a client to an address or a Unix socket that processes of the container can reach (ssh -L).
+// forward connects a client to a TCP address or Unix socket that is reachable from inside the container (ssh -L).
 func forward(ctx context.Context, offer ssh.NewChannel) {
 	network, address, err := parseForward(offer)
 	if err != nil {
@@ -31,7 +31,7 @@ func forward(ctx context.Context, offer ssh.NewChannel) {
 	relay(ctx, conn, offer.Accept)
 }
 
-// tcpChannel is the data with which a channel for a TCP connection is opened.
+// tcpChannel is the payload of a request to open a TCP forwarding channel.
 type tcpChannel struct {
 	Host       string
 	Port       uint32
@@ -41,8 +41,8 @@ type tcpChannel struct {
 
 func joinAddr(host string, port uint32) string { return net.JoinHostPort(host, fmt.Sprint(port)) }
 
-// parseForward returns the network and the address for net.Dial. RFC 4254, section 7.2, and OpenSSH's file
-// PROTOCOL, section 2.4, define the data of the two channel types.
+// parseForward returns the network and address that the client wants to dial. The payloads of the two channel types
+// are defined in RFC 4254, section 7.2, and in OpenSSH's PROTOCOL file, section 2.4.
 func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 	if offer.ChannelType() == "direct-tcpip" {
 		var target tcpChannel
@@ -55,13 +55,12 @@ func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 		OriginHost string
 		OriginPort uint32
 	}
-
 	err = ssh.Unmarshal(offer.ExtraData(), &target)
 	return "unix", target.Path, err
 }
 
-// relay opens a channel, and copies between the channel and conn until both directions have ended or ctx ends. relay
-// closes conn and the channel.
+// relay opens a channel and copies data between it and conn, until both directions are finished or ctx is done.
+// It closes conn and the channel before it returns.
 func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan *ssh.Request, error)) {
 	channel, requests, err := open()
 	if err != nil {
@@ -77,6 +76,7 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
 
+	// A copy error means that one side is gone, which is handled like EOF.
 	var copying sync.WaitGroup
 	copying.Go(func() {
 		_, _ = io.Copy(conn, channel)
@@ -84,7 +84,6 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 			_ = half.CloseWrite()
 		}
 	})
-
 	copying.Go(func() {
 		_, _ = io.Copy(channel, conn)
 		_ = channel.CloseWrite()
@@ -92,13 +91,13 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 	copying.Wait()
 }
 
-// maxListeners limits the forwarded ports and sockets of a connection.
+// maxListeners limits how many ports and sockets one connection can forward.
 const maxListeners = 100
 
-// listeners has the ports and Unix sockets of the container that a client forwards to itself (ssh -R).
+// listeners holds the ports and Unix sockets in the container that a client has forwarded to itself (ssh -R).
 type listeners struct {
 	client  ssh.Conn
-	open    map[string]net.Listener // by the address in the request
+	open    map[string]net.Listener // keyed by the requested address
 	serving sync.WaitGroup
 }
 
@@ -106,7 +105,7 @@ func newListeners(client ssh.Conn) *listeners {
 	return &listeners{client: client, open: map[string]net.Listener{}}
 }
 
-// closeAll returns after the end of all forwarded connections, which end with ctx.
+// closeAll closes the listeners and waits for the forwarded connections to finish. Cancel their context first.
 func (l *listeners) closeAll() {
 	for _, listener := range l.open {
 		listener.Close()
@@ -114,7 +113,7 @@ func (l *listeners) closeAll() {
 	l.serving.Wait()
 }
 
-// forwardedPort is the address in a request of RFC 4254, section 7.1.
+// forwardedPort is the payload of a port forwarding request (RFC 4254, section 7.1).
 type forwardedPort struct {
 	Host string
 	Port uint32
@@ -131,6 +130,7 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 			return nil, l.close(joinAddr(asked.Host, asked.Port))
 		}
 		return l.listenTCP(ctx, asked)
+
 	case "streamlocal-forward@openssh.com", "cancel-streamlocal-forward@openssh.com":
 		var asked struct{ Path string }
 		if err := ssh.Unmarshal(request.Payload, &asked); err != nil {
@@ -144,11 +144,13 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 			return "forwarded-streamlocal@openssh.com", ssh.Marshal(struct{ Path, Reserved string }{asked.Path, ""})
 		})
 	}
-	return nil, errors.New("unknown request " + request.Type) // such as a keep-alive, for which any answer is enough
+
+	// Keep-alives end up here. Any reply satisfies them, even a failure.
+	return nil, errors.New("unknown request " + request.Type)
 }
 
-// listenTCP listens on the loopback address, whatever address the client asks for, as OpenSSH's server does
-// by default. The answer has the port if the client has asked for any free port.
+// listenTCP listens on the loopback address regardless of the address that the client asked for, as OpenSSH's server
+// does by default. If the client asked for any free port, the reply contains the port that was chosen.
 func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer []byte, err error) {
 	listener, err := net.Listen("tcp", joinAddr("127.0.0.1", asked.Port))
 	if err != nil {
@@ -174,13 +176,13 @@ func (l *listeners) listenUnix(ctx context.Context, path string, describe func(n
 	return l.add(ctx, path, listener, describe)
 }
 
-// add forwards the connections of a listener to the client. describe returns the type and the data of the
-// channel for a connection.
+// add starts forwarding the listener's connections to the client. On error, it closes the listener.
 func (l *listeners) add(ctx context.Context, key string, listener net.Listener, describe func(net.Conn) (string, []byte)) error {
 	if len(l.open) >= maxListeners || l.open[key] != nil {
 		listener.Close()
 		return errors.New("port is already forwarded, or too many ports are forwarded")
 	}
+
 	l.open[key] = listener
 	l.serving.Go(func() { l.accept(ctx, listener, describe) })
 	return nil

@@ -15,10 +15,11 @@ import (
 	"berth/internal/message"
 )
 
+// HostKeyName is the name of the file that stores the server's private key.
 const HostKeyName = "host_ed25519"
 
-// hostKey returns the server's host key, and creates the key at the first start. An
-// unreadable key is never replaced, because clients reject a server with a new key.
+// hostKey returns the server's host key, generating it on first use. An unreadable key is never replaced, because
+// clients reject a server whose key has changed.
 func hostKey(dir string) (ssh.Signer, error) {
 	path := filepath.Join(dir, HostKeyName)
 	content, err := os.ReadFile(path)
@@ -37,7 +38,7 @@ func hostKey(dir string) (ssh.Signer, error) {
 	return signer, nil
 }
 
-// makeHostKey creates the key file atomically.
+// makeHostKey generates a key, writes it to path atomically, and returns the file's content.
 func makeHostKey(path string) ([]byte, error) {
 	_, private, err := ed25519.GenerateKey(nil)
 	if err != nil {

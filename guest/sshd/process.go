@@ -20,22 +20,24 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// terminalDrainTime limits reads of a terminal after the exit of its process. Other
-// processes may keep the terminal open.
+// terminalDrainTime is how long to keep reading a terminal after its process exits. Waiting for EOF could take
+// forever, because other processes may keep the terminal open.
 const terminalDrainTime = 200 * time.Millisecond
 
-// sessionProcess is the shell or command of a session. sessionProcess leads its own
-// Unix session.
+// sessionProcess is the shell or command of an SSH session. It's the leader of its own Unix session.
 type sessionProcess struct {
-	cmd            *exec.Cmd
-	master         *os.File // nil: without a terminal
-	stdin          *os.File // writing end of a pipe; nil with a terminal
-	stdout, stderr *os.File // reading ends; nil with a terminal
+	cmd *exec.Cmd
+
+	// master is the process's pseudoterminal, or nil if it has none.
+	master *os.File
+
+	// These are the server's ends of the process's pipes. They're nil if it has a terminal.
+	stdin          *os.File
+	stdout, stderr *os.File
 }
 
-// startProcess starts the shell of the account. The shell runs the command, or is interactive if
-// the command is empty. The shell isn't a login shell, because the profile of a distribution
-// would replace the PATH of the image.
+// startProcess runs command in the account's shell, or starts an interactive shell if command is empty.
+// It isn't a login shell, because the distribution's profile would overwrite the image's PATH.
 func (x *session) startProcess(command string) (*sessionProcess, error) {
 	shell := x.server.account.Shell
 	cmd := exec.Command(shell)
@@ -47,6 +49,7 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 	cmd.Env, cmd.Dir = x.environment(), x.server.account.Directory()
 	activate.HookShell(cmd)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+
 	p := &sessionProcess{cmd: cmd}
 	start := p.startPiped
 	if x.terminal != "" {
@@ -62,10 +65,10 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 	return p, nil
 }
 
-// startPiped starts the process without a terminal. startPiped creates the pipes itself, because exec.Cmd closes its
-// pipes when the process exits, and a background process may still write to them.
+// startPiped starts the process without a terminal. It creates the pipes itself, because exec.Cmd closes its pipes
+// when the process exits, and a background process may still be writing to them.
 func (p *sessionProcess) startPiped() (err error) {
-	var stdin, stdout, stderr *os.File // the ends of the pipes that the process gets
+	var stdin, stdout, stderr *os.File // the child's ends of the pipes
 	defer func() {
 		closeFiles(stdin, stdout, stderr)
 		if err != nil {
@@ -92,13 +95,12 @@ func (p *sessionProcess) startPiped() (err error) {
 // closeFiles closes files, some of which may be nil.
 func closeFiles(files ...*os.File) {
 	for _, file := range files {
-		_ = file.Close() // os.ErrInvalid for nil
+		_ = file.Close() // a nil file just returns os.ErrInvalid
 	}
 }
 
-// serve copies input and output, and sends the exit status as soon as the process has exited. serve closes the
-// channel at the end of the output, which may come later: without a terminal, programs that the process has left in
-// the background can still write.
+// serve copies input and output, and sends the exit status as soon as the process exits. It closes the channel once
+// the output ends, which may be later: without a terminal, background processes can keep writing.
 func (p *sessionProcess) serve(channel ssh.Channel) {
 	defer func() { _ = channel.Close() }()
 	defer p.disconnect()
@@ -126,7 +128,7 @@ func (p *sessionProcess) serve(channel ssh.Channel) {
 	}
 }
 
-// explainFailure tells the client what is wrong with the scripts and programs of the ended command.
+// explainFailure tells the client why the command failed, if it can find a problem with its scripts or programs.
 func (p *sessionProcess) explainFailure(channel ssh.Channel) {
 	lineEnd := "\n"
 	if p.master != nil {
@@ -137,7 +139,7 @@ func (p *sessionProcess) explainFailure(channel ssh.Channel) {
 	}
 }
 
-// sendStatus sends the exit status of the ended process, or the signal that has ended the process.
+// sendStatus sends the client the process's exit code, or the signal that killed it.
 func (p *sessionProcess) sendStatus(channel ssh.Channel) {
 	status := unix.WaitStatus(p.cmd.ProcessState.Sys().(syscall.WaitStatus))
 	if !slices.Contains(sshSignals, status.Signal()) {
@@ -155,9 +157,9 @@ func sendExitCode(channel ssh.Channel, code int) {
 	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(code)}))
 }
 
-// disconnect closes the terminal or the pipes of the process, and, like OpenSSH's server, sends no signals. When a
-// terminal closes, the kernel sends SIGHUP to the shell and to the foreground job. Without a terminal, a process
-// continues until it reads the end of its input or writes to the closed pipes.
+// disconnect closes the process's terminal or pipes. Like OpenSSH's server, it sends no signals. When a terminal
+// closes, the kernel sends SIGHUP to the shell and the foreground job. Without a terminal, the process keeps running
+// until it reads EOF or writes to a closed pipe.
 func (p *sessionProcess) disconnect() {
 	closeFiles(p.master, p.stdin, p.stdout, p.stderr)
 }

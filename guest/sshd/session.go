@@ -24,16 +24,20 @@ type session struct {
 	client  *ssh.ServerConn
 	channel ssh.Channel
 
-	agents   *listeners // has the socket in the container for the client's SSH agent
-	terminal string     // TERM; empty: no terminal requested
+	// agents holds the socket in the container that leads to the client's SSH agent.
+	agents *listeners
+	// terminal is the value of TERM, or empty if the client didn't request a terminal.
+	terminal string
 	size     pty.WindowSize
 	env      []string
-	started  bool // a process or SFTP
+	// started is set once a process or SFTP has been started.
+	started bool
 
-	process atomic.Pointer[sessionProcess] // nil before the start and for SFTP
+	// process is nil until a process is started, and stays nil in an SFTP session.
+	process atomic.Pointer[sessionProcess]
 }
 
-// Limits of the environment that a client can set.
+// These limit the environment variables that a client can set.
 const (
 	maxEnvCount = 256
 	maxEnvValue = 64 << 10
@@ -66,7 +70,8 @@ func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, of
 	}
 }
 
-// handle executes a request. serveStarted continues after the reply.
+// handle carries out a request and reports whether it succeeded. Work that has to wait until the reply is sent
+// belongs in serveStarted.
 func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 	switch request.Type {
 	case "env":
@@ -77,6 +82,7 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 		}
 		x.env = append(x.env, variable.Name+"="+variable.Value)
 		return true
+
 	case "pty-req":
 		var asked struct {
 			Term                         string
@@ -87,12 +93,13 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 		if ssh.Unmarshal(request.Payload, &asked) != nil || x.started {
 			return false
 		}
-
 		x.terminal = cmp.Or(asked.Term, "dumb")
 		x.size = pty.WindowSize{Columns: asked.Columns, Rows: asked.Rows, Width: asked.Width, Height: asked.Height}
 		return true
+
 	case "auth-agent-req@openssh.com":
 		return x.forwardAgent(ctx)
+
 	case "window-change":
 		var size pty.WindowSize
 		return ssh.Unmarshal(request.Payload, &size) == nil && x.resize(size)
@@ -101,6 +108,7 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 		return ssh.Unmarshal(request.Payload, &asked) == nil && x.signal(asked.Name)
 	case "shell":
 		return x.start("")
+
 	case "exec":
 		var asked struct{ Command string }
 		return ssh.Unmarshal(request.Payload, &asked) == nil && asked.Command != "" && x.start(asked.Command)
@@ -119,18 +127,19 @@ func (x *session) start(command string) bool {
 	if x.started {
 		return false
 	}
+
 	process, err := x.startProcess(command)
 	if err != nil {
 		fmt.Fprintf(x.channel.Stderr(), "berth: %v\n", err)
 		return false
 	}
+
 	x.process.Store(process)
 	x.started = true
 	return true
 }
 
-// serveStarted serves the started process or SFTP after the client has got its
-// reply.
+// serveStarted starts serving the process or SFTP session that a request asked for. Call it after sending the reply.
 func (x *session) serveStarted(request string) {
 	switch request {
 	case "shell", "exec":
@@ -143,8 +152,8 @@ func (x *session) serveStarted(request string) {
 func (x *session) serveSFTP() {
 	defer func() { _ = x.channel.Close() }()
 
-	// Relative paths begin at the home directory, which is the working directory of this process. Don't use the option
-	// WithServerWorkingDirectory: it would make the targets of new symbolic links absolute.
+	// Relative paths resolve against the home directory, which is this process's working directory. Don't use
+	// WithServerWorkingDirectory: it would make the targets of new symlinks absolute.
 	server, err := sftp.NewServer(x.channel)
 	if err != nil {
 		return
@@ -170,40 +179,43 @@ var sshSignals = []unix.Signal{
 	unix.SIGPIPE, unix.SIGQUIT, unix.SIGSEGV, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
 }
 
-// signal sends a signal, named as in RFC 4254, to the process of the session.
+// signal sends the session's process a signal, named as in RFC 4254, and reports whether it was delivered.
 func (x *session) signal(name string) bool {
 	number := unix.SignalNum("SIG" + name)
 	p := x.process.Load()
 	return slices.Contains(sshSignals, number) && p != nil && p.cmd.Process.Signal(number) == nil
 }
 
-// disconnect separates the process of the session from the client.
+// disconnect detaches the session's process, if any, from the client.
 func (x *session) disconnect() {
 	if p := x.process.Load(); p != nil {
 		p.disconnect()
 	}
 }
 
-// environment returns the variables of the account, the connection and the client, in this order.
-// If a name occurs several times, the last value is used.
+// environment returns the account's variables, then the connection's, then those that the client set.
+// If a name appears more than once, the last value wins.
 func (x *session) environment() []string {
 	env := x.server.account.Environment()
-	host, port, _ := net.SplitHostPort(x.client.RemoteAddr().String()) // the addresses are always those of TCP
+
+	// These are always TCP addresses, so splitting them can't fail.
+	host, port, _ := net.SplitHostPort(x.client.RemoteAddr().String())
 	ownHost, ownPort, _ := net.SplitHostPort(x.client.LocalAddr().String())
 	env = append(env, "SSH_CONNECTION="+host+" "+port+" "+ownHost+" "+ownPort)
+
 	if x.terminal != "" {
 		env = append(env, "TERM="+x.terminal)
 	}
 	return append(env, x.env...)
 }
 
-// forwardAgent lets the processes of the session use the SSH agent of the client.
+// forwardAgent gives the session's processes access to the client's SSH agent.
 func (x *session) forwardAgent(ctx context.Context) bool {
 	if len(x.agents.open) > 0 { // a session has only one socket
 		return false
 	}
 
-	dir, err := os.MkdirTemp("", "berth-agent-") // with mode 0700
+	dir, err := os.MkdirTemp("", "berth-agent-") // mode 0700 keeps other users out
 	if err != nil {
 		return false
 	}

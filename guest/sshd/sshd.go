@@ -22,24 +22,26 @@ import (
 )
 
 const (
-	// ExplicitKeysVariable is the environment variable with public keys, one a line.
+	// ExplicitKeysVariable names the environment variable that holds public keys, one per line.
 	ExplicitKeysVariable = "BERTH_SSH_KEY"
-	// StoredKeysVariable is the environment variable with the path of a file. The file has the stored SSH
-	// keys of the instance's owner.
+	// StoredKeysVariable names the environment variable that holds the path of a file with the instance owner's
+	// stored SSH keys.
 	StoredKeysVariable = "BERTH_AUTHORIZED_KEYS"
 
-	// Limits for clients that haven't authenticated yet.
+	// These limits apply to clients that haven't authenticated yet.
 	loginTimeout = 30 * time.Second
 	maxLogins    = 32
 
-	keyCheckInterval = time.Second // for open connections
+	// keyCheckInterval is how often an open connection checks that its key is still valid.
+	keyCheckInterval = time.Second
 )
 
-// Serve serves SSH until SIGTERM or SIGINT. Every client becomes the user of this
-// process, whatever login name the client sends.
+// Serve runs an SSH server until it receives SIGTERM, SIGINT or SIGHUP. The host key is stored in dir.
+// Every client runs as this process's user, regardless of the login name it sends.
 func Serve(port, dir string) error {
 	// Save memory: the server is idle most of the time.
 	debug.SetGCPercent(20)
+
 	server, err := newSSHServer(os.Getenv(ExplicitKeysVariable), os.Getenv(StoredKeysVariable), dir)
 	if err != nil {
 		return err
@@ -50,8 +52,8 @@ func Serve(port, dir string) error {
 		return err
 	}
 
-	// Handling SIGHUP gives child processes the default action for SIGHUP. Otherwise they would inherit "ignore" from a
-	// server that was started with nohup.
+	// Handling SIGHUP resets it to the default action in child processes. Otherwise, they would ignore it if the server
+	// was started with nohup.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
 
@@ -64,8 +66,8 @@ func Serve(port, dir string) error {
 	return nil
 }
 
-// ServeKey serves SSH to the clients that authenticate with the key "client", until ctx ends. logins limits the clients
-// that log in at once.
+// ServeKey runs an SSH server that accepts only the public key client, until ctx is done. logins limits how many
+// clients can be authenticating at once.
 func ServeKey(ctx context.Context, listener net.Listener, host ssh.Signer, client ssh.PublicKey, logins int) error {
 	s := &sshServer{explicit: []authorizedKey{{PublicKey: client}}}
 	if err := s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey}); err != nil {
@@ -78,8 +80,7 @@ func ServeKey(ctx context.Context, listener net.Listener, host ssh.Signer, clien
 
 // Listen opens a port for an SSH server.
 func Listen(port string) (net.Listener, error) {
-	// -1 selects the kernel's defaults for keep-alives, as in OpenSSH, so that a terminal survives hours without a
-	// network.
+	// -1 selects the kernel's keep-alive defaults, as OpenSSH does, so that a terminal survives hours offline.
 	socket := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
 	return socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
 }
@@ -93,8 +94,8 @@ type sshServer struct {
 	logins      chan struct{} // semaphore of clients that haven't authenticated yet
 }
 
-// newSSHServer returns a server that accepts the explicit keys and the keys in the file storedPath. The file
-// may change at any time. An empty path means that there is no file. dir has the host key.
+// newSSHServer returns a server that accepts the explicit keys and those in the file at storedPath, if that isn't
+// empty. The file may change at any time. The host key is stored in dir.
 func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 	keys, err := parseKeys(explicit)
 	if err != nil {
@@ -121,6 +122,7 @@ func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.P
 		if !bytes.Equal(known.Marshal(), key.Marshal()) {
 			continue
 		}
+
 		why := known.explainRefusal(client.RemoteAddr())
 		if why == "" {
 			return &ssh.Permissions{ExtraData: map[any]any{loginKey{}: key}}, nil
@@ -130,8 +132,8 @@ func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.P
 	return nil, &ssh.BannerError{Err: errors.New("key rejected"), Message: banner}
 }
 
-// prepare completes the server with a host key and a configuration. It also changes the working directory of
-// this process to the home directory, in which all sessions begin.
+// prepare sets the server's host key and configuration. It also changes this process's working directory to the home
+// directory, where all sessions start.
 func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	config.ServerVersion = "SSH-2.0-berth"
 	config.AddHostKey(host)
@@ -142,14 +144,15 @@ func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	return os.Chdir(s.account.Directory())
 }
 
-// knownKeys returns all keys, also expired keys. A missing file counts as empty.
+// knownKeys returns all keys, including expired ones. A missing file counts as empty, and an invalid one is used up to
+// its first bad line.
 func (s *sshServer) knownKeys() []authorizedKey {
 	text, _ := os.ReadFile(s.storedPath)
 	stored, _ := parseKeys(string(text))
 	return append(stored, s.explicit...)
 }
 
-// serve accepts connections until ctx ends, and then ends all sessions.
+// serve accepts connections until ctx is done, and then closes all sessions.
 func (s *sshServer) serve(ctx context.Context, listener net.Listener) {
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	var connections sync.WaitGroup
@@ -183,7 +186,7 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	context.AfterFunc(ctx, func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(loginTimeout))
 	client, channels, requests, err := ssh.NewServerConn(conn, s.config)
-	<-s.logins
+	<-s.logins // release the slot that serve acquired
 	if err != nil {
 		return
 	}
@@ -196,10 +199,10 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	s.serveClient(ctx, client, channels, requests)
 }
 
-// loginKey names the public key of a client in ssh.Permissions.ExtraData.
+// loginKey is the map key under which ssh.Permissions.ExtraData stores the client's public key.
 type loginKey struct{}
 
-// waitForEndOfKey returns when the key of a client has expired or was deleted, or when ctx ends.
+// waitForEndOfKey blocks until the client's key expires or is deleted, or ctx is done.
 func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn) {
 	key, _ := client.Permissions.ExtraData[loginKey{}].(ssh.PublicKey)
 	for ticks := time.Tick(keyCheckInterval); ; {
@@ -214,7 +217,7 @@ func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn)
 	}
 }
 
-// serveClient serves the channels and requests of a client until the connection ends.
+// serveClient serves a client's channels and requests until the connection closes.
 func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, channels <-chan ssh.NewChannel, requests <-chan *ssh.Request) {
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
@@ -222,7 +225,7 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 
 	listeners := newListeners(client)
 	defer listeners.closeAll()
-	defer cancel() // before the waits: all channels end with the connection
+	defer cancel() // must run before the deferred waits, because it's what stops the channels
 
 	sshorder.Serve(channels, requests, func(offer ssh.NewChannel) {
 		switch offer.ChannelType() {

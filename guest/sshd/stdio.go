@@ -15,10 +15,10 @@ import (
 )
 
 // ServeStdio serves SSH to a single client on stdin and stdout. The client needs no key, because only berthd
-// starts this program, for callers who may run processes in the container.
+// starts this program, and only for callers who are allowed to run processes in the container.
 //
-// The host key comes from the client, too: the first line of stdin is the seed of an Ed25519 key in
-// hexadecimal digits. So each client sees the same host key on all instances, and the container stores no key.
+// The client supplies the host key: the first line of stdin is a hex-encoded Ed25519 seed. That way a client sees the
+// same host key on every instance, and the container doesn't store one.
 func ServeStdio() error {
 	conn := &stdioConn{Reader: os.Stdin, Writer: os.Stdout}
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
@@ -41,7 +41,7 @@ func ServeStdio() error {
 	return nil
 }
 
-// readHostKey reads the line with the seed of the host key, and no byte of the SSH connection after the line.
+// readHostKey reads the line that holds the host key's seed. It doesn't read ahead, because SSH traffic follows.
 func readHostKey(r io.Reader) (ssh.Signer, error) {
 	line := make([]byte, hex.EncodedLen(ed25519.SeedSize)+1)
 	if _, err := io.ReadFull(r, line); err != nil {
@@ -54,7 +54,7 @@ func readHostKey(r io.Reader) (ssh.Signer, error) {
 	return ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(seed))
 }
 
-// stdioConn is a connection without addresses and deadlines.
+// stdioConn adapts stdin and stdout to net.Conn. It reports placeholder addresses and ignores deadlines.
 type stdioConn struct {
 	io.Reader
 	io.Writer
