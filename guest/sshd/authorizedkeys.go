@@ -33,7 +33,8 @@ type authorizedKey struct {
 // On error, it also returns the keys that precede the invalid line.
 func parseKeys(text string) ([]authorizedKey, error) {
 	var keys []authorizedKey
-	for rest := bytes.TrimSpace([]byte(text)); len(rest) > 0; {
+	rest := bytes.TrimSpace([]byte(text))
+	for len(rest) > 0 {
 		public, _, options, after, err := ssh.ParseAuthorizedKey(rest)
 		if err != nil {
 			return keys, fmt.Errorf("key %d isn't a valid public key: %w", len(keys)+1, err)
@@ -45,7 +46,9 @@ func parseKeys(text string) ([]authorizedKey, error) {
 				return keys, fmt.Errorf("unsupported key option %s", option)
 			}
 		}
-		keys, rest = append(keys, key), bytes.TrimSpace(after)
+
+		keys = append(keys, key)
+		rest = bytes.TrimSpace(after)
 	}
 	return keys, nil
 }
@@ -84,13 +87,16 @@ func (k *authorizedKey) hasExpired() bool {
 
 // explainRefusal returns the reason why a client at address can't use the key, or "" if it can.
 func (k *authorizedKey) explainRefusal(address net.Addr) string {
-	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
-	switch {
-	case k.hasExpired():
+	if k.hasExpired() {
 		return "your SSH key expired at " + words.ExactTime(k.expiresAt) +
 			", along with the API key or session that added it. Log in to berth and add it again: berth ssh-key add FILE.pub"
-	case len(k.from) > 0 && !slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) }):
-		return "your SSH key can't be used from " + client.Addr().String() + " because it was added with an IP-restricted API key"
+	}
+
+	client, _ := netip.ParseAddrPort(address.String()) // an invalid address matches no network
+	containsClient := func(network netip.Prefix) bool { return network.Contains(client.Addr()) }
+	if len(k.from) > 0 && !slices.ContainsFunc(k.from, containsClient) {
+		return "your SSH key can't be used from " + client.Addr().String() +
+			" because it was added with an IP-restricted API key"
 	}
 	return ""
 }

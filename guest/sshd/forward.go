@@ -67,8 +67,8 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 		conn.Close()
 		return
 	}
-
 	go ssh.DiscardRequests(requests)
+
 	closeBoth := func() {
 		conn.Close()
 		_ = channel.Close()
@@ -119,7 +119,8 @@ type forwardedPort struct {
 	Port uint32
 }
 
-func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []byte, err error) {
+// handle serves a request to start or cancel remote forwarding, and returns the payload of the reply.
+func (l *listeners) handle(ctx context.Context, request *ssh.Request) (reply []byte, err error) {
 	switch request.Type {
 	case "tcpip-forward", "cancel-tcpip-forward":
 		var asked forwardedPort
@@ -151,7 +152,7 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 
 // listenTCP listens on the loopback address regardless of the address that the client asked for, as OpenSSH's server
 // does by default. If the client asked for any free port, the reply contains the port that was chosen.
-func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer []byte, err error) {
+func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (reply []byte, err error) {
 	listener, err := net.Listen("tcp", joinAddr("127.0.0.1", asked.Port))
 	if err != nil {
 		return nil, err
@@ -159,16 +160,25 @@ func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer 
 
 	if asked.Port == 0 {
 		asked.Port = uint32(listener.Addr().(*net.TCPAddr).Port)
-		answer = ssh.Marshal(struct{ Port uint32 }{asked.Port})
+		reply = ssh.Marshal(struct{ Port uint32 }{asked.Port})
 	}
 
-	return answer, l.add(ctx, joinAddr(asked.Host, asked.Port), listener, func(conn net.Conn) (string, []byte) {
+	describe := func(conn net.Conn) (string, []byte) {
 		origin := conn.RemoteAddr().(*net.TCPAddr)
-		return "forwarded-tcpip", ssh.Marshal(tcpChannel{asked.Host, asked.Port, origin.IP.String(), uint32(origin.Port)})
-	})
+		return "forwarded-tcpip", ssh.Marshal(tcpChannel{
+			Host:       asked.Host,
+			Port:       asked.Port,
+			OriginHost: origin.IP.String(),
+			OriginPort: uint32(origin.Port),
+		})
+	}
+	return reply, l.add(ctx, joinAddr(asked.Host, asked.Port), listener, describe)
 }
 
-func (l *listeners) listenUnix(ctx context.Context, path string, describe func(net.Conn) (string, []byte)) error {
+// describeFunc returns the type and payload of the channel that forwards conn to the client.
+type describeFunc func(conn net.Conn) (channelType string, payload []byte)
+
+func (l *listeners) listenUnix(ctx context.Context, path string, describe describeFunc) error {
 	listener, err := net.Listen("unix", path)
 	if err != nil {
 		return err
@@ -177,7 +187,7 @@ func (l *listeners) listenUnix(ctx context.Context, path string, describe func(n
 }
 
 // add starts forwarding the listener's connections to the client. On error, it closes the listener.
-func (l *listeners) add(ctx context.Context, key string, listener net.Listener, describe func(net.Conn) (string, []byte)) error {
+func (l *listeners) add(ctx context.Context, key string, listener net.Listener, describe describeFunc) error {
 	if len(l.open) >= maxListeners || l.open[key] != nil {
 		listener.Close()
 		return errors.New("port is already forwarded, or too many ports are forwarded")
@@ -197,14 +207,16 @@ func (l *listeners) close(key string) error {
 	return listener.Close()
 }
 
-func (l *listeners) accept(ctx context.Context, listener net.Listener, describe func(net.Conn) (string, []byte)) {
+func (l *listeners) accept(ctx context.Context, listener net.Listener, describe describeFunc) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return
 		}
-		l.serving.Go(func() {
-			relay(ctx, conn, func() (ssh.Channel, <-chan *ssh.Request, error) { return l.client.OpenChannel(describe(conn)) })
-		})
+
+		openChannel := func() (ssh.Channel, <-chan *ssh.Request, error) {
+			return l.client.OpenChannel(describe(conn))
+		}
+		l.serving.Go(func() { relay(ctx, conn, openChannel) })
 	}
 }

@@ -46,20 +46,19 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 		cmd.Args = append(cmd.Args, "-c", command)
 	}
 
-	cmd.Env, cmd.Dir = x.environment(), x.server.account.Directory()
+	cmd.Env = x.environment()
+	cmd.Dir = x.server.account.Directory()
 	activate.HookShell(cmd)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 
 	p := &sessionProcess{cmd: cmd}
-	start := p.startPiped
+	var err error
 	if x.terminal != "" {
-		start = func() (err error) {
-			p.master, err = pty.Start(cmd, x.size, "SSH_TTY")
-			return err
-		}
+		p.master, err = pty.Start(cmd, x.size, "SSH_TTY")
+	} else {
+		err = p.startPiped()
 	}
-
-	if err := start(); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("run %s: %w", shell, err)
 	}
 	return p, nil
@@ -134,7 +133,9 @@ func (p *sessionProcess) explainFailure(channel ssh.Channel) {
 	if p.master != nil {
 		lineEnd = "\r\n"
 	}
-	if sentence := diagnose.Explain(p.cmd.Args, p.cmd.ProcessState.ExitCode()); sentence != "" {
+
+	sentence := diagnose.Explain(p.cmd.Args, p.cmd.ProcessState.ExitCode())
+	if sentence != "" {
 		fmt.Fprint(channel.Stderr(), "berth: ", sentence, lineEnd)
 	}
 }
@@ -146,15 +147,21 @@ func (p *sessionProcess) sendStatus(channel ssh.Channel) {
 		sendExitCode(channel, diagnose.ShellCode(status))
 		return
 	}
-	_, _ = channel.SendRequest("exit-signal", false, ssh.Marshal(struct {
+
+	payload := struct {
 		Name          string
 		Core          bool
 		Message, Lang string
-	}{Name: strings.TrimPrefix(unix.SignalName(status.Signal()), "SIG"), Core: status.CoreDump()}))
+	}{
+		Name: strings.TrimPrefix(unix.SignalName(status.Signal()), "SIG"),
+		Core: status.CoreDump(),
+	}
+	_, _ = channel.SendRequest("exit-signal", false, ssh.Marshal(payload)) // the client may be gone
 }
 
 func sendExitCode(channel ssh.Channel, code int) {
-	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(code)}))
+	payload := struct{ Status uint32 }{uint32(code)}
+	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(payload)) // the client may be gone
 }
 
 // disconnect closes the process's terminal or pipes. Like OpenSSH's server, it sends no signals. When a terminal

@@ -76,8 +76,11 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 	switch request.Type {
 	case "env":
 		var variable struct{ Name, Value string }
-		if ssh.Unmarshal(request.Payload, &variable) != nil || !envNamePattern.MatchString(variable.Name) ||
-			len(x.env) == maxEnvCount || len(variable.Value) > maxEnvValue {
+		if err := ssh.Unmarshal(request.Payload, &variable); err != nil {
+			return false
+		}
+		overLimit := len(x.env) == maxEnvCount || len(variable.Value) > maxEnvValue
+		if overLimit || !envNamePattern.MatchString(variable.Name) {
 			return false
 		}
 		x.env = append(x.env, variable.Name+"="+variable.Value)
@@ -89,8 +92,7 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 			Columns, Rows, Width, Height uint32
 			Modes                        string
 		}
-
-		if ssh.Unmarshal(request.Payload, &asked) != nil || x.started {
+		if err := ssh.Unmarshal(request.Payload, &asked); err != nil || x.started {
 			return false
 		}
 		x.terminal = cmp.Or(asked.Term, "dumb")
@@ -102,19 +104,34 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 
 	case "window-change":
 		var size pty.WindowSize
-		return ssh.Unmarshal(request.Payload, &size) == nil && x.resize(size)
+		if err := ssh.Unmarshal(request.Payload, &size); err != nil {
+			return false
+		}
+		return x.resize(size)
+
 	case "signal":
 		var asked struct{ Name string }
-		return ssh.Unmarshal(request.Payload, &asked) == nil && x.signal(asked.Name)
+		if err := ssh.Unmarshal(request.Payload, &asked); err != nil {
+			return false
+		}
+		return x.signal(asked.Name)
+
 	case "shell":
 		return x.start("")
 
 	case "exec":
 		var asked struct{ Command string }
-		return ssh.Unmarshal(request.Payload, &asked) == nil && asked.Command != "" && x.start(asked.Command)
+		if err := ssh.Unmarshal(request.Payload, &asked); err != nil || asked.Command == "" {
+			return false
+		}
+		return x.start(asked.Command)
+
 	case "subsystem":
 		var asked struct{ Name string }
-		if ssh.Unmarshal(request.Payload, &asked) != nil || asked.Name != "sftp" || x.started {
+		if err := ssh.Unmarshal(request.Payload, &asked); err != nil {
+			return false
+		}
+		if asked.Name != "sftp" || x.started {
 			return false
 		}
 		x.started = true
@@ -170,7 +187,10 @@ func (x *session) serveSFTP() {
 func (x *session) resize(size pty.WindowSize) bool {
 	x.size = size
 	p := x.process.Load()
-	return p == nil || p.master == nil || size.Apply(p.master) == nil
+	if p == nil || p.master == nil {
+		return true
+	}
+	return size.Apply(p.master) == nil
 }
 
 // sshSignals are the signals of RFC 4254, section 6.10.
@@ -183,7 +203,10 @@ var sshSignals = []unix.Signal{
 func (x *session) signal(name string) bool {
 	number := unix.SignalNum("SIG" + name)
 	p := x.process.Load()
-	return slices.Contains(sshSignals, number) && p != nil && p.cmd.Process.Signal(number) == nil
+	if p == nil || !slices.Contains(sshSignals, number) {
+		return false
+	}
+	return p.cmd.Process.Signal(number) == nil
 }
 
 // disconnect detaches the session's process, if any, from the client.
@@ -219,8 +242,8 @@ func (x *session) forwardAgent(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-
 	context.AfterFunc(ctx, func() { _ = os.RemoveAll(dir) })
+
 	socket := filepath.Join(dir, "agent")
 	err = x.agents.listenUnix(ctx, socket, func(net.Conn) (string, []byte) { return "auth-agent@openssh.com", nil })
 	if err != nil {

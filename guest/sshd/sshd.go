@@ -58,7 +58,8 @@ func Serve(port, dir string) error {
 	defer stop()
 
 	fmt.Fprintf(os.Stderr, "berth: SSH server listening on %s (host key %s)\n", listener.Addr(), server.fingerprint)
-	if !slices.ContainsFunc(server.knownKeys(), func(k authorizedKey) bool { return !k.hasExpired() }) {
+	unexpired := func(k authorizedKey) bool { return !k.hasExpired() }
+	if !slices.ContainsFunc(server.knownKeys(), unexpired) {
 		fmt.Fprintln(os.Stderr, "berth: no authorized SSH keys yet. To add yours: berth ssh-key add FILE.pub")
 	}
 
@@ -182,16 +183,17 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-
 	context.AfterFunc(ctx, func() { conn.Close() })
+
 	_ = conn.SetDeadline(time.Now().Add(loginTimeout))
 	client, channels, requests, err := ssh.NewServerConn(conn, s.config)
 	<-s.logins // release the slot that serve acquired
 	if err != nil {
 		return
 	}
-
 	_ = conn.SetDeadline(time.Time{})
+
+	// Disconnect the client as soon as its key is no longer valid.
 	go func() {
 		s.waitForEndOfKey(ctx, client)
 		cancel()
@@ -205,7 +207,8 @@ type loginKey struct{}
 // waitForEndOfKey blocks until the client's key expires or is deleted, or ctx is done.
 func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn) {
 	key, _ := client.Permissions.ExtraData[loginKey{}].(ssh.PublicKey)
-	for ticks := time.Tick(keyCheckInterval); ; {
+	ticks := time.Tick(keyCheckInterval)
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -218,7 +221,9 @@ func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn)
 }
 
 // serveClient serves a client's channels and requests until the connection closes.
-func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, channels <-chan ssh.NewChannel, requests <-chan *ssh.Request) {
+func (s *sshServer) serveClient(
+	ctx context.Context, client *ssh.ServerConn, channels <-chan ssh.NewChannel, requests <-chan *ssh.Request,
+) {
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
 	defer serving.Wait()
@@ -227,7 +232,7 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 	defer listeners.closeAll()
 	defer cancel() // must run before the deferred waits, because it's what stops the channels
 
-	sshorder.Serve(channels, requests, func(offer ssh.NewChannel) {
+	handleChannel := func(offer ssh.NewChannel) {
 		switch offer.ChannelType() {
 		case "session":
 			serving.Go(func() { s.serveSession(ctx, client, offer) })
@@ -236,8 +241,10 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 		default:
 			_ = offer.Reject(ssh.UnknownChannelType, "only sessions and forwarding are supported")
 		}
-	}, func(request *ssh.Request) {
-		answer, err := listeners.handle(ctx, request)
-		_ = request.Reply(err == nil, answer)
-	})
+	}
+	handleRequest := func(request *ssh.Request) {
+		reply, err := listeners.handle(ctx, request)
+		_ = request.Reply(err == nil, reply)
+	}
+	sshorder.Serve(channels, requests, handleChannel, handleRequest)
 }

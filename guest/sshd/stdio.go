@@ -20,8 +20,10 @@ import (
 // The client supplies the host key: the first line of stdin is a hex-encoded Ed25519 seed. That way a client sees the
 // same host key on every instance, and the container doesn't store one.
 func ServeStdio() error {
+	// Save memory: the server is idle most of the time.
+	debug.SetGCPercent(20)
+
 	conn := &stdioConn{Reader: os.Stdin, Writer: os.Stdout}
-	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	host, err := readHostKey(conn)
 	if err != nil {
 		return fmt.Errorf("read host key: %w", err)
