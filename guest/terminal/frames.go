@@ -5,17 +5,17 @@ import (
 	"io"
 )
 
-// A kept terminal outlives its connection. Two processes in the container implement a kept terminal: the holder has the
-// pseudoterminal with the shell and remembers the output, and berthd starts a client for each connection. The holder
-// doesn't depend on berthd, and its memory counts for the container. The client sends frames to the holder, and copies
-// the answer to its standard output.
+// A persistent terminal outlives its connection. It takes two processes in the container: the holder owns the shell's
+// pseudoterminal and remembers its output, and berthd starts a client for each connection. The holder doesn't depend on
+// berthd, and its memory is charged to the container. The client sends frames to the holder, and copies whatever comes
+// back to its standard output.
 
-// The kinds of frames. A frame is the kind, the length of the content as a big-endian uint16, and the content.
+// A frame consists of one of these kinds, the length of the content as a big-endian uint16, and the content.
 const (
-	frameAttach = 'a' // first frame of a client that shows the terminal; content as in frameResize
-	frameEnd    = 'e' // only frame of a client that ends the shell
+	frameAttach = 'a' // a client's first frame if it displays the terminal, with the same content as frameResize
+	frameEnd    = 'e' // a client's only frame if it wants to terminate the shell
 	frameResize = 'r' // columns and rows, each a big-endian uint16
-	frameInput  = 'i'
+	frameInput  = 'i' // keyboard input
 )
 
 func writeFrame(w io.Writer, kind byte, content []byte) error {

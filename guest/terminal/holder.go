@@ -21,38 +21,42 @@ import (
 )
 
 const (
-	// stallTimeout is the longest time for which a client that reads nothing delays the programs of a terminal. The
-	// server may need minutes to notice a laptop that was closed.
+	// stallTimeout is the longest that a client that has stopped reading can block the terminal's processes.
+	// The server can take minutes to notice that a laptop was closed.
 	stallTimeout = 10 * time.Second
-	// hangUpGrace is the time that a shell has to end after its terminal was closed.
+	// hangUpGrace is how long a shell has to exit after its terminal is closed.
 	hangUpGrace = 2 * time.Second
+	// outputChunk is the most output that is read or written at once, in bytes.
 	outputChunk = 32 << 10
 )
 
-// Mark returns a message of the holder to the page. The message is an operating system command (ECMA-48), which other
-// terminal emulators ignore. web/src/screens/instance/shell.ts reads the marks.
+// Mark encodes a message from the holder to the web UI, where web/src/screens/instance/shell.ts reads it. The message
+// is an operating system command (ECMA-48), which other terminal emulators ignore.
 func Mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
 
-// holder is the process in a container that keeps a terminal of the web page alive between connections, as tmux does.
-// It has the pseudoterminal with the shell and the latest output, and shows the terminal to one client at a time.
+// holder is the process in a container that keeps a web UI terminal alive between connections, as tmux does.
+// It owns the shell's pseudoterminal and recent output, and serves one client at a time.
 type holder struct {
 	shell        *exec.Cmd
 	master       *os.File
 	stallTimeout time.Duration
-	done         chan struct{} // closed when nobody needs the terminal any more
+	done         chan struct{} // closed when the terminal is no longer needed
 	finish       func()        // closes done
-	shellEnded   chan struct{} // closed when the shell has ended and its output is read
+	shellEnded   chan struct{} // closed when the shell has exited and its output has been read
 
-	mu      sync.Mutex
-	output  scrollback
-	client  net.Conn // nil: no client is attached
-	endMark []byte   // nil: the shell runs
+	mu     sync.Mutex
+	output scrollback
+	// client is the attached client, or nil if there is none.
+	client net.Conn
+	// endMark reports the shell's exit code. It's nil while the shell is running.
+	endMark []byte
 }
 
-// RunHolder serves a kept terminal on the listening socket with the file descriptor 3.
+// RunHolder serves a persistent terminal on the listening socket that it inherits as file descriptor 3.
 func RunHolder(columns, rows string, command []string) error {
-	goruntime.GOMAXPROCS(1) // threads count for the container's limit of processes
+	goruntime.GOMAXPROCS(1) // threads count toward the container's process limit
 	debug.SetGCPercent(20)
+
 	socket := os.NewFile(3, "socket")
 	listener, err := net.FileListener(socket)
 	socket.Close() // the shell must not inherit the socket
@@ -60,13 +64,14 @@ func RunHolder(columns, rows string, command []string) error {
 		return err
 	}
 
+	// The numbers come from startHolder. A size of 0 means unknown.
 	width, _ := strconv.ParseUint(columns, 10, 16)
 	height, _ := strconv.ParseUint(rows, 10, 16)
 	newHolder(command, pty.WindowSize{Columns: uint32(width), Rows: uint32(height)}, stallTimeout).serve(listener.(*net.UnixListener))
 	return nil
 }
 
-// newHolder starts the shell. If the start fails, the terminal shows the error.
+// newHolder starts the shell. If that fails, the error becomes the terminal's output.
 func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration) *holder {
 	h := &holder{
 		shell:        exec.Command(command[0], command[1:]...),
@@ -96,8 +101,9 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 	})
 
 	go func() {
-		_ = h.shell.Wait() // the state of the process has the result
-		// A program in the background may keep the terminal open, so the reader can't wait for the end of the output.
+		_ = h.shell.Wait() // the result is read from ProcessState below
+
+		// A background process may keep the terminal open, so interrupt the reader instead of waiting for EOF.
 		_ = h.master.SetReadDeadline(time.Now())
 		output.Wait()
 		h.showRest()
@@ -107,7 +113,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 	return h
 }
 
-// showRest shows the output that is in the buffers of the kernel, without waiting for more.
+// showRest shows the output that's still in the kernel's buffers, without waiting for more.
 func (h *holder) showRest() {
 	_ = pty.WithFD(h.master, func(fd int) error { // fails only after hangUp
 		chunk := make([]byte, outputChunk)
@@ -122,8 +128,8 @@ func (h *holder) showRest() {
 	})
 }
 
-// serve accepts clients until a client has seen the end of the shell, or has ended the shell. So the last output of a
-// shell that ends without a client isn't lost.
+// serve accepts clients until one of them has seen the shell exit, or has terminated it. That way the final output
+// isn't lost if the shell exits while no client is attached.
 func (h *holder) serve(listener *net.UnixListener) {
 	go func() {
 		for {
@@ -134,6 +140,7 @@ func (h *holder) serve(listener *net.UnixListener) {
 			go h.serveClient(conn, listener)
 		}
 	}()
+
 	<-h.done
 	_ = listener.Close()
 }
@@ -165,16 +172,19 @@ func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 	}
 }
 
-// attach shows the stored output to a client. The earlier client is disconnected, because its connection may be dead.
+// attach makes conn the client and replays the stored output to it. It disconnects the previous client, whose
+// connection may be dead.
 func (h *holder) attach(conn net.Conn, size []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.send(Mark("moved"))
 	h.disconnect()
 	h.client = conn
+
 	h.send(h.output.modeSequences(), h.output.text, Mark("replayed"))
 	if h.output.isCut {
-		h.resize(size, 1) // a change of the size makes a full-screen program draw its whole screen
+		h.resize(size, 1) // changing the size makes a full-screen program redraw
 	}
 	h.resize(size, 0)
 	h.sendEnd()
@@ -198,13 +208,13 @@ func (h *holder) resize(size []byte, extraRows uint32) {
 	}
 }
 
-// hangUp closes the terminal, so that the kernel sends SIGHUP, and waits for the end of the shell.
+// hangUp closes the terminal, which makes the kernel send SIGHUP, and waits for the shell to exit.
 func (h *holder) hangUp() {
-	_ = h.master.Close() // os.ErrInvalid for nil
+	_ = h.master.Close() // a nil file just returns os.ErrInvalid
 	select {
 	case <-h.shellEnded:
 	case <-time.After(hangUpGrace):
-		_ = h.shell.Process.Kill() // fails only after the end of the shell
+		_ = h.shell.Process.Kill() // fails only if the shell has already exited
 		<-h.shellEnded
 	}
 }
@@ -224,7 +234,8 @@ func (h *holder) recordEnd(code int) {
 	close(h.shellEnded)
 }
 
-// sendEnd sends endMark, if the shell has ended. The holder finishes when a client has got the mark. The caller holds mu.
+// sendEnd sends endMark if the shell has exited, and stops the holder once a client has received it.
+// The caller must hold mu.
 func (h *holder) sendEnd() {
 	if h.endMark == nil {
 		return
@@ -235,7 +246,7 @@ func (h *holder) sendEnd() {
 	}
 }
 
-// send writes to the client, and disconnects a client that doesn't read. The caller holds mu.
+// send writes to the client, and disconnects it if it has stopped reading. The caller must hold mu.
 func (h *holder) send(parts ...[]byte) {
 	for _, part := range parts {
 		for chunk := range slices.Chunk(part, outputChunk) {
@@ -250,7 +261,7 @@ func (h *holder) send(parts ...[]byte) {
 	}
 }
 
-// disconnect closes the connection of the client. The caller holds mu.
+// disconnect closes the client's connection, if any. The caller must hold mu.
 func (h *holder) disconnect() {
 	if h.client != nil {
 		h.client.Close()

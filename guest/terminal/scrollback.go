@@ -8,24 +8,27 @@ import (
 	"slices"
 )
 
-// maxScrollback limits the stored output of a terminal, in bytes. A client that reconnects gets this output again. When
-// the limit is reached, the older half is dropped.
+// maxScrollback limits how many bytes of output a terminal stores to replay to a client that reconnects.
+// When the limit is reached, the older half is dropped.
 const maxScrollback = 1 << 20
 
-// scrollback has the latest output of a terminal.
+// scrollback holds a terminal's most recent output.
 type scrollback struct {
-	text  []byte
+	text []byte
+	// isCut is set once older output has been dropped.
 	isCut bool
-	modes map[string]byte // the lastingModes that the dropped output has set (h) or reset (l)
+	// modes records which lastingModes the dropped output set ('h') or reset ('l').
+	modes map[string]byte
 }
 
-// lastingModes are the private modes of a terminal that a program sets once and then relies on: cursor keys, line wrap,
-// visible cursor, second screen, mouse, focus, and bracketed paste.
+// lastingModes are the private terminal modes that a program sets once and then relies on: cursor keys, line wrap,
+// cursor visibility, alternate screen, mouse, focus, and bracketed paste.
 var lastingModes = []string{"1", "7", "25", "47", "1047", "1049", "1000", "1002", "1003", "1004", "1006", "2004"}
 
+// modeSequence matches an escape sequence that sets or resets a list of private modes.
 var modeSequence = regexp.MustCompile(`\x1b\[\?([\d;]+)([hl])`)
 
-// add appends at most outputChunk bytes.
+// add appends output, which must be no longer than outputChunk.
 func (s *scrollback) add(output []byte) {
 	if s.text == nil {
 		s.text, s.modes = make([]byte, 0, maxScrollback), map[string]byte{} // unused pages need no memory
@@ -42,6 +45,7 @@ func (s *scrollback) add(output []byte) {
 	s.text = append(s.text, output...)
 }
 
+// rememberModes records the mode changes in output that is about to be dropped.
 func (s *scrollback) rememberModes(dropped []byte) {
 	for match := modeSequence.FindSubmatchIndex(dropped); match != nil; match = modeSequence.FindSubmatchIndex(dropped) {
 		for mode := range bytes.SplitSeq(dropped[match[2]:match[3]], []byte(";")) {
@@ -53,7 +57,7 @@ func (s *scrollback) rememberModes(dropped []byte) {
 	}
 }
 
-// modeSequences returns the output that restores the modes at the beginning of the stored text.
+// modeSequences returns the escape sequences that restore the modes in effect at the start of the stored text.
 func (s *scrollback) modeSequences() (sequences []byte) {
 	for _, mode := range slices.Sorted(maps.Keys(s.modes)) {
 		sequences = fmt.Appendf(sequences, "\x1b[?%s%c", mode, s.modes[mode])

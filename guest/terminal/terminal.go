@@ -17,8 +17,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Run connects the terminal of this process to a kept terminal. If no holder has the name, Run starts a
-// holder with the command.
+// Run connects this process's terminal to the named persistent terminal. If that doesn't exist yet, Run starts a
+// holder that runs command.
 func Run(name string, command []string) error {
 	if _, err := term.MakeRaw(0); err != nil {
 		return fmt.Errorf("persistent terminals require a TTY: %w", err)
@@ -27,8 +27,10 @@ func Run(name string, command []string) error {
 	// When the container stops, PID 1 writes the reason to all terminals. TIOCEXCL keeps it from opening this terminal,
 	// so that the user sees the reason only once, through the holder's terminal.
 	_ = unix.IoctlSetInt(0, unix.TIOCEXCL, 0)
+
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, unix.SIGWINCH)
+
 	if err := startHolder(name, command); err != nil {
 		return fmt.Errorf("start terminal: %w", err)
 	}
@@ -54,11 +56,11 @@ func Run(name string, command []string) error {
 		}
 	}()
 
-	_, _ = io.Copy(os.Stdout, conn) // escape sequences in the output (Mark) say why the connection has ended
+	_, _ = io.Copy(os.Stdout, conn) // a Mark in the output tells the web UI why the connection closed
 	return nil
 }
 
-// End ends a kept terminal with its shell, and waits for the end. A missing terminal is not an error.
+// End terminates a persistent terminal and its shell, and waits for them to exit. A missing terminal isn't an error.
 func End(name string) error {
 	conn, err := dialHolder(name, frameEnd, nil)
 	if errors.Is(err, unix.ECONNREFUSED) {
@@ -67,22 +69,24 @@ func End(name string) error {
 		return fmt.Errorf("close terminal: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
-	_, _ = io.Copy(io.Discard, conn) // the holder sends nothing, and closes the connection at its end
+
+	_, _ = io.Copy(io.Discard, conn) // the holder sends nothing, and closes the connection when it's done
 	return nil
 }
 
-// terminalAddress returns the socket of a holder. An abstract socket needs no writable directory, belongs to the network
-// namespace of the container, and ends with the holder.
+// terminalAddress returns the address of a holder's socket. It's an abstract socket, which needs no writable
+// directory, is private to the container's network namespace, and disappears when the holder exits.
 func terminalAddress(name string) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unix", Name: "@berth-terminal-" + name}
 }
 
-// checkPeer refuses a process of another user of the container, because an abstract socket has no permissions.
+// checkPeer returns an error if the peer runs as another user. Abstract sockets have no permissions to prevent that.
 func checkPeer(conn *net.UnixConn) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
 	}
+
 	var peer *unix.Ucred
 	var failure error
 	err = raw.Control(func(fd uintptr) { peer, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
@@ -92,6 +96,7 @@ func checkPeer(conn *net.UnixConn) error {
 	return err
 }
 
+// dialHolder connects to the named holder and sends it the first frame.
 func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 	conn, err := net.DialUnix("unix", nil, terminalAddress(name))
 	if err != nil {
@@ -109,8 +114,8 @@ func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 	return conn, nil
 }
 
-// startHolder starts a holder unless a holder has the name already. The client creates the socket for the holder, so
-// that only one of two simultaneous clients starts a holder, and both clients can connect at once.
+// startHolder starts the named holder unless it's already running. The client creates the holder's socket, so that if
+// two clients race, only one starts a holder and both can connect right away.
 func startHolder(name string, command []string) error {
 	listener, err := net.ListenUnix("unix", terminalAddress(name))
 	if errors.Is(err, unix.EADDRINUSE) {
@@ -130,10 +135,12 @@ func startHolder(name string, command []string) error {
 	holder := exec.Command("/proc/self/exe", append([]string{"terminal-holder", strconv.Itoa(columns), strconv.Itoa(rows)}, command...)...)
 	holder.Args[0] = os.Args[0]
 	holder.ExtraFiles = []*os.File{socket}
-	holder.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the end of a connection sends SIGHUP to the group of the client
+	// The holder needs its own session, because the client's process group gets SIGHUP when the connection closes.
+	holder.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	return holder.Start()
 }
 
+// encodedSize returns the size of this process's terminal as a frameResize payload.
 func encodedSize() []byte {
 	columns, rows, _ := term.GetSize(0) // an unknown size is 0
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, uint16(columns)), uint16(rows))
