@@ -19,7 +19,10 @@ const (
 )
 
 func writeFrame(w io.Writer, kind byte, content []byte) error {
-	_, err := w.Write(append(binary.BigEndian.AppendUint16([]byte{kind}, uint16(len(content))), content...))
+	frame := []byte{kind}
+	frame = binary.BigEndian.AppendUint16(frame, uint16(len(content)))
+	frame = append(frame, content...)
+	_, err := w.Write(frame)
 	return err
 }
 

@@ -67,7 +67,10 @@ func RunHolder(columns, rows string, command []string) error {
 	// The numbers come from startHolder. A size of 0 means unknown.
 	width, _ := strconv.ParseUint(columns, 10, 16)
 	height, _ := strconv.ParseUint(rows, 10, 16)
-	newHolder(command, pty.WindowSize{Columns: uint32(width), Rows: uint32(height)}, stallTimeout).serve(listener.(*net.UnixListener))
+	size := pty.WindowSize{Columns: uint32(width), Rows: uint32(height)}
+
+	h := newHolder(command, size, stallTimeout)
+	h.serve(listener.(*net.UnixListener))
 	return nil
 }
 
@@ -79,11 +82,12 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		done:         make(chan struct{}),
 		shellEnded:   make(chan struct{}),
 	}
-
 	h.finish = sync.OnceFunc(func() { close(h.done) })
+
 	h.shell.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	var err error
-	if h.master, err = pty.Start(h.shell, size, ""); err != nil {
+	h.master, err = pty.Start(h.shell, size, "")
+	if err != nil {
 		h.show(fmt.Appendf(nil, "berth: can't start shell: %v\r\n", err))
 		h.recordEnd(1)
 		return h
@@ -91,7 +95,8 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 
 	var output sync.WaitGroup
 	output.Go(func() {
-		for chunk := make([]byte, outputChunk); ; {
+		chunk := make([]byte, outputChunk)
+		for {
 			n, err := h.master.Read(chunk)
 			h.show(chunk[:n])
 			if err != nil {
@@ -108,7 +113,9 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		output.Wait()
 		h.showRest()
 		h.master.Close()
-		h.recordEnd(diagnose.ShellCode(unix.WaitStatus(h.shell.ProcessState.Sys().(syscall.WaitStatus))))
+
+		status := unix.WaitStatus(h.shell.ProcessState.Sys().(syscall.WaitStatus))
+		h.recordEnd(diagnose.ShellCode(status))
 	}()
 	return h
 }
@@ -147,23 +154,25 @@ func (h *holder) serve(listener *net.UnixListener) {
 
 func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 	defer func() { _ = conn.Close() }()
-	if checkPeer(conn) != nil {
+	if err := checkPeer(conn); err != nil {
 		return
 	}
 
 	for {
 		kind, content, err := readFrame(conn)
-		switch {
-		case err != nil:
+		if err != nil {
 			h.detach(conn)
 			return
-		case kind == frameAttach:
+		}
+
+		switch kind {
+		case frameAttach:
 			h.attach(conn, content)
-		case kind == frameResize:
+		case frameResize:
 			h.resize(content, 0)
-		case kind == frameInput:
-			_, _ = h.master.Write(content) // fails only after the end of the shell
-		case kind == frameEnd:
+		case frameInput:
+			_, _ = h.master.Write(content) // fails only after the shell has exited
+		case frameEnd:
 			listener.Close() // the next client starts a new shell
 			h.hangUp()
 			h.finish()
@@ -198,14 +207,17 @@ func (h *holder) detach(conn net.Conn) {
 	}
 }
 
-func (h *holder) resize(size []byte, extraRows uint32) {
-	if len(size) == 4 && h.master != nil {
-		// The call fails only after the end of the shell.
-		_ = pty.WindowSize{
-			Columns: uint32(binary.BigEndian.Uint16(size)),
-			Rows:    uint32(binary.BigEndian.Uint16(size[2:])) + extraRows,
-		}.Apply(h.master)
+// resize sets the terminal to the size in a frameResize payload, plus extraRows.
+func (h *holder) resize(payload []byte, extraRows uint32) {
+	if len(payload) != 4 || h.master == nil {
+		return
 	}
+
+	size := pty.WindowSize{
+		Columns: uint32(binary.BigEndian.Uint16(payload)),
+		Rows:    uint32(binary.BigEndian.Uint16(payload[2:])) + extraRows,
+	}
+	_ = size.Apply(h.master) // fails only after the shell has exited
 }
 
 // hangUp closes the terminal, which makes the kernel send SIGHUP, and waits for the shell to exit.

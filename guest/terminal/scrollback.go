@@ -31,13 +31,18 @@ var modeSequence = regexp.MustCompile(`\x1b\[\?([\d;]+)([hl])`)
 // add appends output, which must be no longer than outputChunk.
 func (s *scrollback) add(output []byte) {
 	if s.text == nil {
-		s.text, s.modes = make([]byte, 0, maxScrollback), map[string]byte{} // unused pages need no memory
+		s.text = make([]byte, 0, maxScrollback) // pages use no memory until they're written
+		s.modes = map[string]byte{}
 	}
 
 	if len(s.text)+len(output) > maxScrollback {
-		// The cut is before a line feed or an escape character, so that the rest doesn't begin inside a sequence.
+		// Cut before a newline or an escape character, so that what's left doesn't start in the middle of a sequence.
+		const searchWindow = 4096
 		cut := maxScrollback / 2
-		cut += max(0, bytes.IndexAny(s.text[cut:cut+4096], "\n\x1b"))
+		if i := bytes.IndexAny(s.text[cut:cut+searchWindow], "\n\x1b"); i >= 0 {
+			cut += i
+		}
+
 		s.rememberModes(s.text[:cut])
 		s.text = slices.Delete(s.text, 0, cut)
 		s.isCut = true
@@ -47,10 +52,17 @@ func (s *scrollback) add(output []byte) {
 
 // rememberModes records the mode changes in output that is about to be dropped.
 func (s *scrollback) rememberModes(dropped []byte) {
-	for match := modeSequence.FindSubmatchIndex(dropped); match != nil; match = modeSequence.FindSubmatchIndex(dropped) {
-		for mode := range bytes.SplitSeq(dropped[match[2]:match[3]], []byte(";")) {
+	for {
+		match := modeSequence.FindSubmatchIndex(dropped)
+		if match == nil {
+			return
+		}
+
+		modes := dropped[match[2]:match[3]]
+		action := dropped[match[4]]
+		for mode := range bytes.SplitSeq(modes, []byte(";")) {
 			if slices.Contains(lastingModes, string(mode)) {
-				s.modes[string(mode)] = dropped[match[4]]
+				s.modes[string(mode)] = action
 			}
 		}
 		dropped = dropped[match[1]:]

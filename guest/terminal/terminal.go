@@ -50,7 +50,11 @@ func Run(name string, command []string) error {
 	go func() {
 		input := make([]byte, 4096)
 		for {
-			if n, err := os.Stdin.Read(input); err != nil || writeFrame(conn, frameInput, input[:n]) != nil {
+			n, err := os.Stdin.Read(input)
+			if err != nil {
+				return
+			}
+			if err := writeFrame(conn, frameInput, input[:n]); err != nil {
 				return
 			}
 		}
@@ -65,7 +69,8 @@ func End(name string) error {
 	conn, err := dialHolder(name, frameEnd, nil)
 	if errors.Is(err, unix.ECONNREFUSED) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("close terminal: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
@@ -88,12 +93,18 @@ func checkPeer(conn *net.UnixConn) error {
 	}
 
 	var peer *unix.Ucred
-	var failure error
-	err = raw.Control(func(fd uintptr) { peer, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err = errors.Join(err, failure); err == nil && int(peer.Uid) != os.Geteuid() {
-		err = fmt.Errorf("terminal belongs to another user in the container (UID %d)", peer.Uid)
+	var sockoptErr error
+	controlErr := raw.Control(func(fd uintptr) {
+		peer, sockoptErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	})
+	if err := errors.Join(controlErr, sockoptErr); err != nil {
+		return err
 	}
-	return err
+
+	if int(peer.Uid) != os.Geteuid() {
+		return fmt.Errorf("terminal belongs to another user in the container (UID %d)", peer.Uid)
+	}
+	return nil
 }
 
 // dialHolder connects to the named holder and sends it the first frame.
@@ -103,11 +114,11 @@ func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 		return nil, err
 	}
 
-	if err = checkPeer(conn); err == nil {
-		err = writeFrame(conn, kind, content)
+	if err := checkPeer(conn); err != nil {
+		_ = conn.Close()
+		return nil, err
 	}
-
-	if err != nil {
+	if err := writeFrame(conn, kind, content); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
@@ -120,7 +131,8 @@ func startHolder(name string, command []string) error {
 	listener, err := net.ListenUnix("unix", terminalAddress(name))
 	if errors.Is(err, unix.EADDRINUSE) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	defer func() { _ = listener.Close() }()
@@ -131,8 +143,11 @@ func startHolder(name string, command []string) error {
 	}
 	defer socket.Close()
 
-	columns, rows, _ := term.GetSize(0)
-	holder := exec.Command("/proc/self/exe", append([]string{"terminal-holder", strconv.Itoa(columns), strconv.Itoa(rows)}, command...)...)
+	columns, rows, _ := term.GetSize(0) // an unknown size is 0
+	args := []string{"terminal-holder", strconv.Itoa(columns), strconv.Itoa(rows)}
+	args = append(args, command...)
+
+	holder := exec.Command("/proc/self/exe", args...)
 	holder.Args[0] = os.Args[0]
 	holder.ExtraFiles = []*os.File{socket}
 	// The holder needs its own session, because the client's process group gets SIGHUP when the connection closes.
@@ -143,5 +158,6 @@ func startHolder(name string, command []string) error {
 // encodedSize returns the size of this process's terminal as a frameResize payload.
 func encodedSize() []byte {
 	columns, rows, _ := term.GetSize(0) // an unknown size is 0
-	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, uint16(columns)), uint16(rows))
+	payload := binary.BigEndian.AppendUint16(nil, uint16(columns))
+	return binary.BigEndian.AppendUint16(payload, uint16(rows))
 }
