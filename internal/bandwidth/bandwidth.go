@@ -24,12 +24,14 @@ var Node = &Limit{}
 
 // Limit is a rate that applies to each direction separately. It's safe for concurrent use. The zero value is unlimited.
 type Limit struct {
-	mbit           atomic.Int64
-	mu             sync.Mutex
-	sent, received time.Time // when the bytes so far have passed at this rate
+	mbit atomic.Int64
+
+	mu sync.Mutex
+	// sent and received are the times when the bytes counted so far will have been transferred at this rate.
+	sent, received time.Time
 }
 
-// Set changes the rate, in Mbit/s. 0 is unlimited.
+// Set changes the rate, in Mbit/s. Zero means unlimited.
 func (l *Limit) Set(mbit int64) {
 	if l.mbit.Swap(mbit) != mbit {
 		l.mu.Lock()
@@ -39,7 +41,7 @@ func (l *Limit) Set(mbit int64) {
 	}
 }
 
-// Mbit returns the rate.
+// Mbit returns the rate in Mbit/s, or 0 if it's unlimited.
 func (l *Limit) Mbit() int64 { return l.mbit.Load() }
 
 func (l *Limit) bytesIn(d time.Duration) int {
@@ -54,10 +56,10 @@ func (l *Limit) Burst(p []byte) []byte {
 	return p
 }
 
-// WaitToSend blocks until n more bytes may be sent, or ctx ends.
+// WaitToSend blocks until n more bytes may be sent, or ctx is done.
 func (l *Limit) WaitToSend(ctx context.Context, n int) { l.wait(ctx, &l.sent, n) }
 
-// WaitToReceive blocks until n more bytes may be received, or ctx ends.
+// WaitToReceive blocks until n more bytes may be received, or ctx is done.
 func (l *Limit) WaitToReceive(ctx context.Context, n int) { l.wait(ctx, &l.received, n) }
 
 func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
@@ -70,6 +72,7 @@ func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
 	delay := max(until.Sub(now), -burstTime) + time.Duration(n)*time.Second/time.Duration(mbit*bytesPerMbit)
 	*until = now.Add(delay)
 	l.mu.Unlock()
+
 	retry.Sleep(ctx, delay, nil)
 }
 
