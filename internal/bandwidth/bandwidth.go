@@ -67,9 +67,12 @@ func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
 	if mbit == 0 || n == 0 {
 		return
 	}
+	transferTime := time.Duration(n) * time.Second / time.Duration(mbit*bytesPerMbit)
+
 	l.mu.Lock()
 	now := time.Now()
-	delay := max(until.Sub(now), -burstTime) + time.Duration(n)*time.Second/time.Duration(mbit*bytesPerMbit)
+	backlog := max(until.Sub(now), -burstTime) // idle time earns credit for at most one burst
+	delay := backlog + transferTime
 	*until = now.Add(delay)
 	l.mu.Unlock()
 
@@ -98,11 +101,17 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *limitedConn) Write(p []byte) (written int, err error) {
-	for n := 0; written < len(p) && err == nil; written += n {
+func (c *limitedConn) Write(p []byte) (int, error) {
+	written := 0
+	for written < len(p) {
 		part := c.limit.Burst(p[written:])
 		c.limit.WaitToSend(context.Background(), len(part))
-		n, err = c.Conn.Write(part)
+
+		n, err := c.Conn.Write(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
 	}
-	return written, err
+	return written, nil
 }
