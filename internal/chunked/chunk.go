@@ -1,9 +1,9 @@
 // Package chunked lets a sender skip the parts of a gzip file that the receiver already has in earlier files.
 //
 // A Writer cuts its input at content-defined boundaries, so an edit changes only the chunks around it. Each chunk is a
-// gzip member whose extra field (RFC 1952, section 2.3.1.1) has its length and hash. For a chunk that the receiver has,
-// only the header is sent. Expand fills in these references. The result is an ordinary, self-contained gzip file, and
-// also its own index.
+// gzip member whose extra field (RFC 1952, section 2.3.1.1) holds its length and hash. If the receiver already has a
+// chunk, only the header is sent, as a reference that Expand fills in. The result is an ordinary, self-contained gzip
+// file that also serves as its own index.
 package chunked
 
 import (
@@ -26,17 +26,21 @@ const (
 // Series identifies files that are likely to share chunks.
 type Series [8]byte
 
-// SeriesOf returns the series with a name.
+// SeriesOf returns the series with the given name.
 func SeriesOf(name string) Series {
 	sum := sha256.Sum256([]byte(name))
 	return Series(sum[:])
 }
 
+// header is the extra field of a chunk's gzip member.
 type header struct {
-	Series   Series
-	Sum      [32]byte // BLAKE3 of the uncompressed chunk; SHA-256 is several times slower on many CPUs
-	BodySize uint32   // rest of the gzip member; 0 for a reference
-	BodyCRC  uint32   // detects damage on disk without decompressing
+	Series Series
+	// Sum is the BLAKE3 hash of the uncompressed chunk. SHA-256 is several times slower on many CPUs.
+	Sum [32]byte
+	// BodySize is the length of the rest of the gzip member, or 0 for a reference.
+	BodySize uint32
+	// BodyCRC detects corruption on disk without decompressing the body.
+	BodyCRC uint32
 }
 
 func (h *header) id() string { return hex.EncodeToString(h.Sum[:]) }

@@ -13,7 +13,7 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// Errors of the reader that Expand returns.
+// The reader from Expand can return these errors.
 var (
 	ErrMissing = errors.New("a reused chunk is no longer stored")
 	ErrInvalid = errors.New("a chunk is corrupt, or there are too many")
@@ -34,7 +34,7 @@ func (x Index) Add(file io.ReaderAt, series Series) bool {
 	data := make([]byte, headerSize)
 	offset := int64(0)
 	for range MaxIndexed {
-		n, _ := file.ReadAt(data, offset) // what can't be read is sent again
+		n, _ := file.ReadAt(data, offset) // unreadable chunks are simply sent again
 		h, ok := parseHeader(data[:n])
 		if !ok || h.Series != series {
 			break
@@ -49,7 +49,7 @@ func (x Index) Add(file io.ReaderAt, series Series) bool {
 	return offset > 0
 }
 
-// Split returns parts of a gzip file that can be decompressed separately. A file without chunks has one part.
+// Split divides a gzip file into parts that can be decompressed separately. A file without chunks has one part.
 func Split(file io.ReaderAt, size int64) (parts []*io.SectionReader) {
 	data := make([]byte, headerSize)
 	for offset := int64(0); offset < size; {
@@ -68,7 +68,7 @@ func Split(file io.ReaderAt, size int64) (parts []*io.SectionReader) {
 func (x Index) IDs() []string { return slices.Sorted(maps.Keys(x)) }
 
 // Expand verifies the chunks that a Writer has sent, and fills in its references. Input that doesn't start with a chunk
-// passes through unchanged. find returns a stored chunk, or nil.
+// passes through unchanged. find must return the stored chunk with the given ID, or nil if there is none.
 func Expand(r io.Reader, find func(series Series, id string) *io.SectionReader) (io.Reader, error) {
 	in := bufio.NewReader(r)
 	start, err := in.Peek(headerSize)
@@ -135,11 +135,13 @@ func (e *expander) next() ([]byte, error) {
 	return member, nil
 }
 
+// load returns the stored gzip member for a reference. A chunk that is unreadable or corrupt counts as missing.
 func (e *expander) load(id string) ([]byte, error) {
 	stored := e.find(e.series, id)
 	if stored == nil {
 		return nil, ErrMissing
 	}
+
 	member := e.buffer[:stored.Size()]
 	n, _ := stored.ReadAt(member, 0)
 	if h, ok := parseHeader(member); !ok || n < len(member) || crc32.ChecksumIEEE(member[headerSize:]) != h.BodyCRC {

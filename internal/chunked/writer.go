@@ -19,7 +19,9 @@ const boundaryBits = 15
 
 // Writer compresses its input in chunks. The output doesn't depend on the sizes of the writes.
 type Writer struct {
-	out           *bufio.Writer // small, so that the receiver can expand references while later ones are being computed
+	// out has a small buffer, so that the receiver can expand references while later ones are being computed.
+	out *bufio.Writer
+
 	series        Series
 	known         map[string]bool
 	gear          [256]uint64 // a random number for each byte value
@@ -93,6 +95,7 @@ var (
 
 func newChunk() []byte { return buffers.Get().(*[maxChunk]byte)[:0] }
 
+// writeChunk encodes the current chunk in the background and starts a new one.
 func (w *Writer) writeChunk() error {
 	chunk := w.chunk
 	member := make(chan []byte, 1)
@@ -100,6 +103,7 @@ func (w *Writer) writeChunk() error {
 		member <- w.encode(chunk)
 		buffers.Put((*[maxChunk]byte)(chunk[:maxChunk]))
 	}()
+
 	w.chunk = newChunk()
 	w.rolling = 0
 	w.pending = append(w.pending, member)
@@ -127,11 +131,13 @@ func (w *Writer) encode(chunk []byte) []byte {
 	deflater.Reset(&compressed)
 	_, _ = deflater.Write(chunk) // writes to a buffer can't fail
 	_ = deflater.Close()
+
+	// The gzip trailer is the CRC and length of the uncompressed data.
 	body := binary.LittleEndian.AppendUint32(compressed.Bytes(), crc32.ChecksumIEEE(chunk))
 	body = binary.LittleEndian.AppendUint32(body, uint32(len(chunk)))   // #nosec G115 -- at most maxChunk
 	h.BodySize, h.BodyCRC = uint32(len(body)), crc32.ChecksumIEEE(body) // #nosec G115 -- at most maxBody
 	return append(h.encode(), body...)
 }
 
-// Close writes the last chunk.
+// Close writes the last chunk and flushes the output.
 func (w *Writer) Close() error { return cmp.Or(w.writeChunk(), w.drainTo(0), w.out.Flush()) }
