@@ -75,10 +75,12 @@ func Expand(r io.Reader, find func(series Series, id string) *io.SectionReader) 
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if h, ok := parseHeader(start); ok {
-		return &expander{in: in, series: h.Series, find: find, buffer: make([]byte, headerSize+maxBody)}, nil
+
+	h, ok := parseHeader(start)
+	if !ok {
+		return in, nil
 	}
-	return in, nil
+	return &expander{in: in, series: h.Series, find: find, buffer: make([]byte, headerSize+maxBody)}, nil
 }
 
 type expander struct {
@@ -108,8 +110,9 @@ func (e *expander) next() ([]byte, error) {
 		return nil, err
 	}
 
+	e.count++
 	h, ok := parseHeader(e.buffer)
-	if e.count++; !ok || e.count > maxChunks {
+	if !ok || e.count > maxChunks {
 		return nil, ErrInvalid
 	}
 	if h.BodySize == 0 {
@@ -117,18 +120,20 @@ func (e *expander) next() ([]byte, error) {
 	}
 
 	member := e.buffer[:headerSize+int(h.BodySize)]
-	if _, err := io.ReadFull(e.in, member[headerSize:]); errors.Is(err, io.EOF) {
+	_, err := io.ReadFull(e.in, member[headerSize:])
+	if errors.Is(err, io.EOF) {
 		return nil, ErrInvalid
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 
-	// A chunk stored under a false hash would end up in later files.
-	sum := blake3.New()
-	err := e.plain.Reset(bytes.NewReader(member))
-	if err == nil {
-		_, err = io.CopyN(sum, &e.plain, maxChunk+1)
+	// Verify the hash, because a chunk stored under the wrong one would end up in later files.
+	if err := e.plain.Reset(bytes.NewReader(member)); err != nil {
+		return nil, ErrInvalid
 	}
+	sum := blake3.New()
+	_, err = io.CopyN(sum, &e.plain, maxChunk+1) // a valid chunk hits EOF before this limit
 	if !errors.Is(err, io.EOF) || !bytes.Equal(sum.Sum(nil), h.Sum[:]) {
 		return nil, ErrInvalid
 	}
@@ -143,8 +148,13 @@ func (e *expander) load(id string) ([]byte, error) {
 	}
 
 	member := e.buffer[:stored.Size()]
-	n, _ := stored.ReadAt(member, 0)
-	if h, ok := parseHeader(member); !ok || n < len(member) || crc32.ChecksumIEEE(member[headerSize:]) != h.BodyCRC {
+	n, _ := stored.ReadAt(member, 0) // an error shows up as a short read
+	if n < len(member) {
+		return nil, ErrMissing
+	}
+
+	h, ok := parseHeader(member)
+	if !ok || crc32.ChecksumIEEE(member[headerSize:]) != h.BodyCRC {
 		return nil, ErrMissing
 	}
 	return member, nil

@@ -3,7 +3,6 @@ package chunked
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash/crc32"
@@ -33,7 +32,12 @@ type Writer struct {
 
 // NewWriter returns a Writer that sends only references for the known chunks, which come from Index.IDs.
 func NewWriter(out io.Writer, series Series, known []string) *Writer {
-	w := &Writer{out: bufio.NewWriterSize(out, 4<<10), series: series, known: map[string]bool{}, chunk: newChunk()}
+	w := &Writer{
+		out:    bufio.NewWriterSize(out, 4<<10),
+		series: series,
+		known:  map[string]bool{},
+		chunk:  newChunk(),
+	}
 	for _, id := range known {
 		w.known[id] = true
 	}
@@ -47,10 +51,19 @@ func NewWriter(out io.Writer, series Series, known []string) *Writer {
 // StartRecord announces the next record of the input, such as a tar entry. Chunks then end between records where
 // possible, so that a reader can skip the records it already has.
 func (w *Writer) StartRecord(name string, size int64) error {
-	const averageChunk, overhead = minChunk + 1<<boundaryBits, 512
-	// The choice ignores earlier records, so an edit doesn't shift later boundaries.
+	const (
+		averageChunk   = minChunk + 1<<boundaryBits
+		recordOverhead = 512
+	)
+
+	// A small record starts a chunk with a probability proportional to its size. The draw depends only on its name, so
+	// an edit to an earlier record doesn't shift later boundaries.
 	sum := sha256.Sum256([]byte(name))
-	isBoundary := !w.inSmallRecord || int64(binary.LittleEndian.Uint32(sum[:])%averageChunk) < size+overhead || int64(len(w.chunk))+size > maxChunk-minChunk
+	draw := int64(binary.LittleEndian.Uint32(sum[:]) % averageChunk)
+	chosen := draw < size+recordOverhead
+	chunkFull := int64(len(w.chunk))+size > maxChunk-minChunk
+	isBoundary := !w.inSmallRecord || chosen || chunkFull
+
 	w.inSmallRecord = size < averageChunk
 	if !isBoundary || len(w.chunk) == 0 {
 		return nil
@@ -62,7 +75,8 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
 		n, isBoundary := w.scan(p[written:])
 		w.chunk = append(w.chunk, p[written:written+n]...)
-		if written += n; isBoundary {
+		written += n
+		if isBoundary {
 			err = w.writeChunk()
 		}
 	}
@@ -73,8 +87,10 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	p = p[:min(len(p), maxChunk-len(w.chunk))]
 	rolling := w.rolling
-	for i := max(0, minChunk-len(w.chunk)); i < len(p) && !w.inSmallRecord; i++ {
-		if rolling = rolling<<1 + w.gear[p[i]]; rolling>>(64-boundaryBits) == 0 {
+	start := max(0, minChunk-len(w.chunk)) // no chunk is cut before minChunk
+	for i := start; i < len(p) && !w.inSmallRecord; i++ {
+		rolling = rolling<<1 + w.gear[p[i]]
+		if rolling>>(64-boundaryBits) == 0 {
 			return i + 1, true
 		}
 	}
@@ -110,9 +126,12 @@ func (w *Writer) writeChunk() error {
 	return w.drainTo(maxPending)
 }
 
-func (w *Writer) drainTo(pending int) (err error) {
-	for ; len(w.pending) > pending; w.pending = w.pending[1:] {
-		_, err = w.out.Write(<-w.pending[0]) // errors are sticky
+// drainTo writes out the oldest pending chunks until at most limit remain.
+func (w *Writer) drainTo(limit int) (err error) {
+	for len(w.pending) > limit {
+		member := <-w.pending[0]
+		w.pending = w.pending[1:]
+		_, err = w.out.Write(member) // bufio errors are sticky, so the last write reports any earlier failure
 	}
 	return err
 }
@@ -134,10 +153,23 @@ func (w *Writer) encode(chunk []byte) []byte {
 
 	// The gzip trailer is the CRC and length of the uncompressed data.
 	body := binary.LittleEndian.AppendUint32(compressed.Bytes(), crc32.ChecksumIEEE(chunk))
-	body = binary.LittleEndian.AppendUint32(body, uint32(len(chunk)))   // #nosec G115 -- at most maxChunk
-	h.BodySize, h.BodyCRC = uint32(len(body)), crc32.ChecksumIEEE(body) // #nosec G115 -- at most maxBody
+	body = binary.LittleEndian.AppendUint32(body, uint32(len(chunk))) // #nosec G115 -- at most maxChunk
+
+	h.BodySize = uint32(len(body)) // #nosec G115 -- at most maxBody
+	h.BodyCRC = crc32.ChecksumIEEE(body)
 	return append(h.encode(), body...)
 }
 
 // Close writes the last chunk and flushes the output.
-func (w *Writer) Close() error { return cmp.Or(w.writeChunk(), w.drainTo(0), w.out.Flush()) }
+func (w *Writer) Close() error {
+	// Wait for the background encoders even after a failure.
+	writeErr := w.writeChunk()
+	drainErr := w.drainTo(0)
+	if writeErr != nil {
+		return writeErr
+	}
+	if drainErr != nil {
+		return drainErr
+	}
+	return w.out.Flush()
+}
