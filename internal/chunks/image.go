@@ -15,19 +15,21 @@ import (
 )
 
 const (
-	readAhead = 6 // chunks that are read and hashed at the same time
-	// KeepAliveInterval is the time between two calls of Writer.KeepAlive by a sender that makes progress.
+	// readAhead is how many chunks are read and hashed concurrently.
+	readAhead = 6
+	// KeepAliveInterval is how often a sender that is making progress calls Writer.KeepAlive.
 	KeepAliveInterval = 5 * time.Second
 )
 
-// Image reads the chunks of an image file, without the page cache if the file system allows that. It is safe for concurrent use.
+// Image reads the chunks of an image file, bypassing the page cache if the filesystem allows it.
+// It's safe for concurrent use.
 type Image struct {
 	Chunks int64
 
 	file *os.File
 }
 
-// OpenImage opens an image file. The error is ErrInvalid if the file ends inside a chunk.
+// OpenImage opens an image file. It returns ErrInvalid if the file isn't a whole number of chunks.
 func OpenImage(path string) (*Image, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
 	if errors.Is(err, unix.EINVAL) {
@@ -50,13 +52,13 @@ func OpenImage(path string) (*Image, error) {
 // Close closes the file.
 func (m *Image) Close() error { return m.file.Close() }
 
-// Read reads a chunk. The buffer must begin at a page of memory, as the result of make([]byte, Size) does.
+// Read reads the chunk at index. The buffer must be page-aligned, as the result of make([]byte, Size) is.
 func (m *Image) Read(index int64, buffer []byte) error {
 	_, err := m.file.ReadAt(buffer[:Size], index*Size)
 	return unexpectedEnd(err)
 }
 
-// List reads the whole image and returns its list.
+// List reads the whole image and returns the hashes of its chunks.
 func (m *Image) List(ctx context.Context) (*List, error) {
 	list := &List{}
 	return list, m.Scan(ctx, m.allIndexes, func(index int64, sum Sum, _ []byte) error {
@@ -65,7 +67,7 @@ func (m *Image) List(ctx context.Context) (*List, error) {
 	})
 }
 
-// Send writes a whole stream, which changes base into the list of the image.
+// Send writes a complete stream that brings a receiver whose chunks match base up to date with the image.
 func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 	w, err := NewWriter(to, base, m.Chunks)
 	if err != nil {
@@ -77,7 +79,7 @@ func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 	return w.Finish()
 }
 
-// sendChunks reads some chunks, and sends those that the receiver lacks. The indexes must ascend.
+// sendChunks reads the chunks at indexes, which must be in ascending order, and sends those that the receiver lacks.
 func (m *Image) sendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int64]) error {
 	last := time.Now()
 	return m.Scan(ctx, indexes, func(index int64, sum Sum, data []byte) error {
@@ -103,10 +105,12 @@ type pendingRead struct {
 	done  chan error
 }
 
-// Scan calls visit for each index, in the goroutine of the caller. The indexes must ascend, and the chunks with data come
-// in that order. data is valid only during the call, and is nil for a hole.
+// Scan calls visit for each index, on the caller's goroutine. The indexes must be in ascending order. Chunks with data
+// are visited in that order, but holes may be visited early. data is nil for a hole, and is valid only during the call.
 func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error) (err error) {
 	var queue []*pendingRead
+
+	// finishOldest waits for the oldest read, visits it unless the scan has failed, and returns its buffer for reuse.
 	finishOldest := func() (buffer []byte) {
 		r := queue[0]
 		queue = queue[1:]
@@ -142,6 +146,7 @@ func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(in
 		}
 	}
 
+	// Wait for the remaining reads, even after an error.
 	for len(queue) > 0 {
 		finishOldest()
 	}
@@ -158,7 +163,8 @@ func (m *Image) startRead(index int64, buffer []byte) *pendingRead {
 	return r
 }
 
-// findData returns the first chunk from an index on that may have data. It skips holes, and space that is only reserved.
+// findData returns the index of the first chunk at or after from that may contain data. It skips holes and
+// preallocated space.
 func (m *Image) findData(from int64) int64 {
 	offset, err := m.file.Seek(from*Size, unix.SEEK_DATA)
 	switch {

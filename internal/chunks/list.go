@@ -16,14 +16,14 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// Size is the size of a chunk in bytes. So a size in MiB is a number of chunks.
+// Size is the size of a chunk in bytes. It's 1 MiB, so a size in MiB is also a number of chunks.
 const Size = 1 << 20
 
-// ErrInvalid reports a list or a stream that is damaged, or larger than allowed.
+// ErrInvalid means that a list or stream is corrupt, or larger than allowed.
 var ErrInvalid = errors.New("data is corrupt")
 
-// Sum is the BLAKE3 sum of a chunk. The zero value stands for a chunk of zeros. SHA-256 would take a third
-// of a move's CPU time on processors without instructions for it.
+// Sum is the BLAKE3 hash of a chunk. The zero value stands for a chunk of zeros. SHA-256 would take a third
+// of a volume move's CPU time on processors without SHA instructions.
 type Sum [32]byte
 
 var zeros [Size]byte
@@ -36,10 +36,11 @@ func SumOf(data []byte) Sum {
 	return blake3.Sum256(data)
 }
 
+// pageLength is how many sums a List allocates at a time.
 const pageLength = 256
 
-// List has a Sum for each chunk of an image. It needs 32 MiB of memory for each TiB of data, and none for empty regions.
-// The zero value is the list of an image of zeros. A List isn't safe for concurrent use.
+// List holds a Sum for each chunk of an image. It uses 32 MiB of memory per TiB of data, and none for empty regions.
+// The zero value describes an image that is all zeros. A List isn't safe for concurrent use.
 type List struct {
 	pages map[int64]*[pageLength]Sum
 }
@@ -66,7 +67,7 @@ func (l *List) Set(index int64, sum Sum) {
 	l.pages[index/pageLength][index%pageLength] = sum
 }
 
-// All yields the chunks with data, by index.
+// All yields the index and sum of each chunk that contains data, in ascending order.
 func (l *List) All() iter.Seq2[int64, Sum] {
 	return func(yield func(int64, Sum) bool) {
 		for _, number := range slices.Sorted(maps.Keys(l.pages)) {
@@ -79,13 +80,13 @@ func (l *List) All() iter.Seq2[int64, Sum] {
 	}
 }
 
-// entry is an element of an encoded list, and the head of a record in a stream. The index is in big-endian order.
+// entry is an element of an encoded list, and the header of a record in a stream. Index is encoded as big-endian.
 type entry struct {
 	Index int64
 	Sum   Sum
 }
 
-// endIndex is the index of the last entry of a list or a stream.
+// endIndex marks the last entry of a list or stream.
 const endIndex = -1
 
 func (e entry) write(w io.Writer) error { return binary.Write(w, binary.BigEndian, e) }
@@ -107,7 +108,7 @@ func unexpectedEnd(err error) error {
 	return err
 }
 
-// Encode writes an entry for each chunk with data, and a last entry.
+// Encode writes an entry for each chunk that contains data, followed by an end marker.
 func (l *List) Encode(w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for index, sum := range l.All() {

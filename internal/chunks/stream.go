@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// A stream begins with the number of chunks of the image (8 bytes, big-endian). Each record is an entry, followed by the
-// chunk unless it has only zeros. A later record of a chunk replaces an earlier one. The last entry has the Sum of the
-// resulting list, so the receiver notices a missing record, and a sender that has assumed another base.
+// A stream starts with the image's chunk count (8 bytes, big-endian). Each record after that is an entry, followed by
+// the chunk's data unless it's all zeros. A later record for the same chunk replaces an earlier one. The last entry
+// holds the Sum of the resulting list, so the receiver can detect a missing record or a sender that assumed a different
+// base.
 
 // These entries carry no chunk, and don't end the stream.
 var (
@@ -23,13 +24,13 @@ type Writer struct {
 	list *List
 }
 
-// NewWriter begins the stream of an image with a number of chunks. base is the list that the receiver has; the Writer
-// changes base with each record.
+// NewWriter starts a stream for an image with the given number of chunks. base lists what the receiver already has,
+// and the Writer updates it with each record.
 func NewWriter(to io.Writer, base *List, chunks int64) (*Writer, error) {
 	return &Writer{to, base}, binary.Write(to, binary.BigEndian, chunks)
 }
 
-// Put sends a chunk, unless the receiver has it. sum is SumOf(data).
+// Put sends a chunk, unless the receiver already has it. sum must be SumOf(data).
 func (w *Writer) Put(index int64, sum Sum, data []byte) error {
 	if w.list.Get(index) == sum {
 		return nil
@@ -42,27 +43,29 @@ func (w *Writer) Put(index int64, sum Sum, data []byte) error {
 	return err
 }
 
-// KeepAlive shows the receiver that the sender works, although it has found no change for some time.
+// KeepAlive tells the receiver that the sender is still working, even though it has had nothing to send for a while.
 func (w *Writer) KeepAlive() error { return keepAliveEntry.write(w.to) }
 
-// Captured states that the stream has the image as it is now. The remaining records come from a copy, so the image may
-// change while they're sent.
+// Captured tells the receiver that the stream represents the image as of now. The remaining records come from a copy,
+// so the image may change while they're sent.
 func (w *Writer) Captured() error { return capturedEntry.write(w.to) }
 
-// Finish states that the receiver has the whole image now.
+// Finish tells the receiver that it now has the whole image.
 func (w *Writer) Finish() error { return entry{endIndex, w.list.Sum()}.write(w.to) }
 
 // Reader reads and checks a stream.
 type Reader struct {
-	Chunks int64 // of the image
-	// CapturedAt is when the Reader got the sender's call of Writer.Captured. It's zero if there was none.
+	// Chunks is the number of chunks in the image.
+	Chunks int64
+	// CapturedAt is when the Reader received the marker from Writer.Captured, or zero if it hasn't.
 	CapturedAt time.Time
 
 	from io.Reader
 	list *List
 }
 
-// NewReader begins to read the stream of an image with at most maxChunks chunks. The Reader changes base with each record.
+// NewReader starts reading a stream for an image with at most maxChunks chunks. The Reader updates base with each
+// record.
 func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 	r := &Reader{from: from, list: base}
 	if err := binary.Read(from, binary.BigEndian, &r.Chunks); err != nil {
@@ -74,8 +77,8 @@ func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 	return r, nil
 }
 
-// Next reads a chunk into a buffer of Size bytes. For a chunk of zeros, sum is zero and the buffer stays unchanged. The
-// error is io.EOF only after a complete and correct stream, and io.ErrUnexpectedEOF if the stream was cut.
+// Next reads the next chunk into buffer, which must hold Size bytes. For a chunk of zeros, sum is zero and buffer is
+// left unchanged. Next returns io.EOF only after a complete, valid stream, and io.ErrUnexpectedEOF if it was truncated.
 func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 	e, err := readEntry(r.from, r.Chunks)
 	for err == nil && (e == keepAliveEntry || e == capturedEntry) {
@@ -100,6 +103,7 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 			return 0, sum, fmt.Errorf("checksum mismatch in chunk %d: %w", e.Index, ErrInvalid)
 		}
 	}
+
 	r.list.Set(e.Index, e.Sum)
 	return e.Index, e.Sum, nil
 }
