@@ -40,13 +40,14 @@ func OpenImage(path string) (*Image, error) {
 	}
 
 	size, err := file.Seek(0, io.SeekEnd)
-	if err == nil && size%Size != 0 {
-		err = fmt.Errorf("size of %s (%d bytes) isn't a multiple of 1 MiB: %w", path, size, ErrInvalid)
-	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &Image{size / Size, file}, nil
+	if size%Size != 0 {
+		err := fmt.Errorf("size of %s (%d bytes) isn't a multiple of 1 MiB: %w", path, size, ErrInvalid)
+		return nil, errors.Join(err, file.Close())
+	}
+	return &Image{Chunks: size / Size, file: file}, nil
 }
 
 // Close closes the file.
@@ -83,8 +84,12 @@ func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 func (m *Image) sendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int64]) error {
 	last := time.Now()
 	return m.Scan(ctx, indexes, func(index int64, sum Sum, data []byte) error {
-		if err := w.Put(index, sum, data); err != nil || time.Since(last) < KeepAliveInterval {
+		if err := w.Put(index, sum, data); err != nil {
 			return err
+		}
+
+		if time.Since(last) < KeepAliveInterval {
+			return nil
 		}
 		last = time.Now()
 		return w.KeepAlive()
@@ -92,8 +97,10 @@ func (m *Image) sendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int6
 }
 
 func (m *Image) allIndexes(yield func(int64) bool) {
-	for index := int64(0); index < m.Chunks && yield(index); {
-		index++
+	for index := range m.Chunks {
+		if !yield(index) {
+			return
+		}
 	}
 }
 
@@ -107,14 +114,18 @@ type pendingRead struct {
 
 // Scan calls visit for each index, on the caller's goroutine. The indexes must be in ascending order. Chunks with data
 // are visited in that order, but holes may be visited early. data is nil for a hole, and is valid only during the call.
-func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error) (err error) {
+func (m *Image) Scan(
+	ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error,
+) (err error) {
 	var queue []*pendingRead
 
 	// finishOldest waits for the oldest read, visits it unless the scan has failed, and returns its buffer for reuse.
 	finishOldest := func() (buffer []byte) {
 		r := queue[0]
 		queue = queue[1:]
-		if readErr := <-r.done; err == nil {
+
+		readErr := <-r.done
+		if err == nil {
 			err = readErr
 		}
 		if err == nil {

@@ -61,10 +61,12 @@ func (l *List) Set(index int64, sum Sum) {
 	if l.pages == nil {
 		l.pages = map[int64]*[pageLength]Sum{}
 	}
-	if l.pages[index/pageLength] == nil {
-		l.pages[index/pageLength] = new([pageLength]Sum)
+
+	number := index / pageLength
+	if l.pages[number] == nil {
+		l.pages[number] = new([pageLength]Sum)
 	}
-	l.pages[index/pageLength][index%pageLength] = sum
+	l.pages[number][index%pageLength] = sum
 }
 
 // All yields the index and sum of each chunk that contains data, in ascending order.
@@ -72,7 +74,10 @@ func (l *List) All() iter.Seq2[int64, Sum] {
 	return func(yield func(int64, Sum) bool) {
 		for _, number := range slices.Sorted(maps.Keys(l.pages)) {
 			for i, sum := range l.pages[number] {
-				if sum != (Sum{}) && !yield(number*pageLength+int64(i), sum) {
+				if sum == (Sum{}) {
+					continue
+				}
+				if !yield(number*pageLength+int64(i), sum) {
 					return
 				}
 			}
@@ -130,14 +135,16 @@ func (l *List) Sum() Sum {
 func Decode(r io.Reader, maxChunks int64) (*List, error) {
 	l := &List{}
 	in := bufio.NewReaderSize(r, 64<<10)
-	for next := int64(0); ; {
+	next := int64(0)
+	for {
 		e, err := readEntry(in, maxChunks)
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, err
-		case e.Index == endIndex:
+		}
+		if e.Index == endIndex {
 			return l, nil
-		case e.Index < next:
+		}
+		if e.Index < next {
 			return nil, fmt.Errorf("chunk %d is out of order: %w", e.Index, ErrInvalid)
 		}
 

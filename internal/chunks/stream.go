@@ -36,10 +36,14 @@ func (w *Writer) Put(index int64, sum Sum, data []byte) error {
 		return nil
 	}
 	w.list.Set(index, sum)
-	err := entry{index, sum}.write(w.to)
-	if err == nil && sum != (Sum{}) {
-		_, err = w.to.Write(data)
+
+	if err := (entry{index, sum}).write(w.to); err != nil {
+		return err
 	}
+	if sum == (Sum{}) {
+		return nil // a chunk of zeros needs no data
+	}
+	_, err := w.to.Write(data)
 	return err
 }
 
@@ -87,15 +91,18 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 		}
 		e, err = readEntry(r.from, r.Chunks)
 	}
-
-	switch {
-	case err != nil:
+	if err != nil {
 		return 0, sum, err
-	case e.Index == endIndex && e.Sum == r.list.Sum():
+	}
+
+	if e.Index == endIndex {
+		if e.Sum != r.list.Sum() {
+			return 0, sum, fmt.Errorf("volume checksum mismatch: %w", ErrInvalid)
+		}
 		return 0, sum, io.EOF
-	case e.Index == endIndex:
-		return 0, sum, fmt.Errorf("volume checksum mismatch: %w", ErrInvalid)
-	case e.Sum != Sum{}:
+	}
+
+	if e.Sum != (Sum{}) {
 		if _, err := io.ReadFull(r.from, buffer[:Size]); err != nil {
 			return 0, sum, unexpectedEnd(err)
 		}
