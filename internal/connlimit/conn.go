@@ -8,34 +8,42 @@ import (
 	"time"
 )
 
-// Conn is a connection that a Limiter counts until Close: first in the pool of anonymous clients, and after SetClient
-// in the pool of authenticated clients. A full pool closes its longest unused connection. SetClient, ClearClient and
-// StopCounting accept a nil Conn, and do nothing then.
+// Conn is a connection that a Limiter counts until it's closed. It starts in the anonymous pool, and SetClient moves it
+// to the authenticated pool. A full pool closes the connection that has been idle longest. SetClient, ClearClient and
+// StopCounting do nothing on a nil Conn.
 type Conn struct {
 	net.Conn
 	limiter *Limiter
-	address string // name of the client's address, see NameOfAddress
+	address string // the client's address, as returned by NameOfAddress
 
-	// The mutex of the limiter protects the fields below.
-	timer   *time.Timer   // closes the connection of an anonymous client; nil: never started
-	pool    *pool         // counts the connection; nil: no limit counts the connection
-	clients []string      // names for which the pool counts the connection
-	element *list.Element // of pool.conns
-	busy    bool          // an authenticated client waits for an answer: a full pool doesn't close the connection
-	// requests is the number of requests that are being handled: more than one only with HTTP/2.
+	// The fields below are guarded by limiter.mu.
+
+	// timer closes the connection if an anonymous client takes too long. It's nil until first started.
+	timer *time.Timer
+	// pool is the pool that counts the connection, or nil if none does.
+	pool *pool
+	// clients are the names that the pool counts the connection under.
+	clients []string
+	// element is the connection's position in pool.conns.
+	element *list.Element
+	// busy is set while an authenticated client waits for a response. A full pool never closes a busy connection.
+	busy bool
+	// requests is the number of requests in flight. It exceeds one only with HTTP/2.
 	requests int
 }
 
-// weight returns how many connections the connection counts as.
+// weight returns how many of the pool's slots the connection occupies.
 func (c *Conn) weight() int { return max(1, c.requests) }
 
-// countRequest adds a number to the open requests of the connection: 1 when a request begins, -1 when it ends.
+// countRequest adjusts the number of requests in flight. Pass 1 when a request starts and -1 when it finishes.
 func (c *Conn) countRequest(number int) {
 	if c == nil {
 		return
 	}
+
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
+
 	before := c.weight()
 	c.requests += number
 	if c.pool != nil {
@@ -43,8 +51,8 @@ func (c *Conn) countRequest(number int) {
 	}
 }
 
-// CountRequests returns a handler that calls h. An HTTP/2 connection can have hundreds of requests at a time, so
-// it counts as a connection for each of them.
+// CountRequests wraps h so that each request in flight counts as a connection, because one HTTP/2 connection can carry
+// hundreds of requests at a time.
 func CountRequests(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := FromContext(r.Context())
@@ -54,21 +62,21 @@ func CountRequests(h http.Handler) http.Handler {
 	})
 }
 
-// SetClient counts the connection for an authenticated client. SetClient returns false if this client, or all
-// clients together, have too many open requests. A client can have two names, such as a workspace and a user in
-// this workspace. The second name may have half of the connections that the first name may have.
+// SetClient attributes the connection to an authenticated client. It returns false if that client, or all clients
+// together, have too many requests in flight. A client can have two names, such as a workspace and a user in it.
+// The second name is allowed half as many connections as the first.
 func (c *Conn) SetClient(names ...string) bool {
 	return c == nil || c.limiter.move(c, &c.limiter.authenticated, names...)
 }
 
-// ClearClient counts the connection for an anonymous client again.
+// ClearClient makes the connection anonymous again.
 func (c *Conn) ClearClient() {
 	if c != nil {
 		c.limiter.move(c, &c.limiter.anonymous, c.address)
 	}
 }
 
-// StopCounting removes the connection from the limiter, for connections that other code limits.
+// StopCounting removes the connection from the limiter. Use it for connections that are limited elsewhere.
 func (c *Conn) StopCounting() {
 	if c != nil {
 		c.limiter.move(c, nil)
@@ -81,7 +89,7 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// leavePool also stops the timer. The caller holds the mutex of the limiter.
+// leavePool removes the connection from its pool, if any, and stops its timer. The caller must hold limiter.mu.
 func (c *Conn) leavePool() {
 	if c.pool == nil {
 		return
@@ -103,7 +111,7 @@ func (c *Conn) stopTimer() {
 	}
 }
 
-// onStateChange follows the requests on a connection.
+// onStateChange tracks whether the connection is idle or serving a request.
 func (c *Conn) onStateChange(state http.ConnState) {
 	if c == nil {
 		return
@@ -125,8 +133,8 @@ func (c *Conn) onStateChange(state http.ConnState) {
 
 type contextKey struct{}
 
-// Watch makes an HTTP server report the requests on its connections. The server must have limits
-// for headers and for idle connections.
+// Watch makes s report the state of its connections to their Limiter. The server must set its own timeouts for
+// headers and idle connections.
 func Watch(s *http.Server) {
 	s.ConnState = func(conn net.Conn, state http.ConnState) { connOf(conn).onStateChange(state) }
 	s.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
@@ -134,8 +142,8 @@ func Watch(s *http.Server) {
 	}
 }
 
-// FromContext returns the connection of a request to a server with Watch; nil: there is none, or no
-// limiter counts it.
+// FromContext returns the connection that a request arrived on. It returns nil if the server wasn't set up with Watch,
+// or the connection didn't come from a Limiter.
 func FromContext(ctx context.Context) *Conn {
 	c, _ := ctx.Value(contextKey{}).(*Conn)
 	return c

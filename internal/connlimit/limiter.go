@@ -13,22 +13,21 @@ import (
 )
 
 const (
-	// maxAnonymous is the largest number of connections of anonymous clients.
+	// maxAnonymous limits the total number of anonymous connections.
 	maxAnonymous = 2048
-	// anonymousTimeout is how long an anonymous client may take for the first request, and for the body and
-	// the answer of each request.
+	// anonymousTimeout is how long an anonymous client has to send its first request, and then for each request, to
+	// send the body and read the response.
 	anonymousTimeout = 30 * time.Second
 	// clientDivisor limits one client to a quarter of the connections. All anonymous connections from one address
 	// count as one client.
 	clientDivisor = 4
-	// MaxPerAddress is the largest number of anonymous connections from one address.
+	// MaxPerAddress limits the number of anonymous connections from one address.
 	MaxPerAddress = maxAnonymous / clientDivisor
 )
 
-// Limiter counts the connections of a port. Each connection begins as an anonymous connection, until SetClient. If
-// there are too many connections, a new connection replaces the connection that has been unused for longest. A
-// client with a quarter of all connections replaces only its own connections. An anonymous client never replaces a
-// connection of an authenticated client. All methods are safe for concurrent use.
+// Limiter limits the connections to a port. Every connection is anonymous until Conn.SetClient is called. At the limit,
+// a new connection evicts the one that has been idle longest. A client that holds a quarter of all connections can only
+// evict its own, and an anonymous client never evicts an authenticated one. All methods are safe for concurrent use.
 type Limiter struct {
 	mu            sync.Mutex
 	anonymous     pool
@@ -36,7 +35,7 @@ type Limiter struct {
 	closed        bool
 }
 
-// New returns a limiter for a port with at most maxAuthenticated connections of authenticated clients; 0: no limit.
+// New returns a limiter that allows maxAuthenticated authenticated connections, or any number if it's 0.
 func New(maxAuthenticated int) *Limiter {
 	return &Limiter{anonymous: newPool(maxAnonymous), authenticated: newPool(maxAuthenticated)}
 }
@@ -44,7 +43,7 @@ func New(maxAuthenticated int) *Limiter {
 // Add counts a new connection until it is closed. It returns nil if the limiter is closed.
 func (l *Limiter) Add(conn net.Conn) *Conn { return l.add(conn, conn.RemoteAddr().String()) }
 
-// add is Add for a client at the address remote.
+// add is like Add, but takes the client's address explicitly.
 func (l *Limiter) add(conn net.Conn, remote string) *Conn {
 	c := &Conn{Conn: conn, limiter: l, address: NameOfAddress(remote)}
 	if !l.move(c, &l.anonymous, c.address) {
@@ -54,7 +53,7 @@ func (l *Limiter) add(conn net.Conn, remote string) *Conn {
 	return c
 }
 
-// Listen counts the connections of a listener.
+// Listen wraps a listener so that the connections it accepts are counted.
 func (l *Limiter) Listen(from net.Listener) net.Listener { return &listener{from, l} }
 
 type listener struct {
@@ -83,13 +82,14 @@ func (l *Limiter) Close() {
 		open = append(open, e.Value.(*Conn))
 	}
 	l.mu.Unlock()
+
 	for _, c := range open {
 		_ = c.Close()
 	}
 }
 
-// move moves a connection to a pool; nil: the connection isn't counted any more. If the pool is full, move returns
-// false, and the connection stays in its old pool.
+// move moves c to another pool, or stops counting it if to is nil. If the pool is full, move returns false and leaves c
+// where it was.
 func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
 	replaced, ok := l.exchange(c, to, clients)
 	if replaced != nil {
@@ -98,7 +98,7 @@ func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
 	return ok
 }
 
-// exchange is move, but returns the replaced connection instead of closing it.
+// exchange is the part of move that runs under the lock. It returns the evicted connection for move to close.
 func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,13 +113,12 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 
 	needed := c.weight()
 	if c.pool == to && slices.Equal(c.clients, clients) {
-		needed = 0 // the pool counts the connection already
+		needed = 0 // the pool already counts the connection
 	}
 	if replaced, ok = to.makeRoom(clients, needed); !ok {
 		return nil, false
 	}
-
-	if replaced == c { // the client of the connection has changed
+	if replaced == c { // c is only changing clients, so it must stay open
 		replaced = nil
 	}
 
@@ -132,17 +131,21 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	return replaced, true
 }
 
-// pool is a set of connections. The mutex of the limiter protects it.
+// pool is a set of connections that share a limit. It's guarded by Limiter.mu.
 type pool struct {
-	max     int            // 0: no limit
-	conns   list.List      // of *Conn, the longest unused first
-	size    int            // sum of the weights of conns; a connection weighs its open requests, at least 1
-	clients map[string]int // sum of the weights of the connections of each client, by name
+	// max limits size. Zero means unlimited.
+	max int
+	// conns holds *Conn values, least recently used first.
+	conns list.List
+	// size is the total weight of conns.
+	size int
+	// clients is the total weight of each client's connections, keyed by name.
+	clients map[string]int
 }
 
 func newPool(most int) pool { return pool{max: most, clients: map[string]int{}} }
 
-// count adds to the number of connections of the pool and of some clients.
+// count adds number, which may be negative, to the totals of the pool and of each client.
 func (p *pool) count(clients []string, number int) {
 	p.size += number
 	for _, client := range clients {
@@ -152,8 +155,8 @@ func (p *pool) count(clients []string, number int) {
 	}
 }
 
-// makeRoom makes room for a number of new connections of a client. replaced is the idle connection that must be closed
-// for the new connections; nil: there was room. ok is false if all connections of the pool, or all of the client, are busy.
+// makeRoom frees up needed slots for a client. If it has to evict an idle connection, it returns it as replaced, and
+// the caller must close it. ok is false if every connection that could be evicted is busy.
 func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
 	// clients has the names of one client, such as its workspace and then its user. Each name may have half as many
 	// connections as the name before it.

@@ -10,7 +10,7 @@ import (
 
 // ServeShared calls h for a request from a trusted proxy, whose connection many clients share. The limiter stops
 // counting the connection. Instead, the request counts as a connection from r.RemoteAddr. To free a slot, the limiter
-// ends only this request, and doesn't close the shared connection.
+// aborts only this request, and leaves the shared connection open.
 func ServeShared(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	shared := FromContext(r.Context())
 	if shared == nil {
@@ -27,22 +27,22 @@ func ServeShared(h http.Handler, w http.ResponseWriter, r *http.Request) {
 
 	counted := shared.limiter.add(request, r.RemoteAddr)
 	if counted == nil {
-		panic(http.ErrAbortHandler) // the server shuts down
+		panic(http.ErrAbortHandler) // the server is shutting down
 	}
 	defer counted.StopCounting()
 	h.ServeHTTP(w, r.WithContext(context.WithValue(ctx, contextKey{}, counted)))
 }
 
-// requestConn is one request of a shared connection.
+// requestConn makes a single request on a shared connection look like a connection to the limiter.
 type requestConn struct {
 	net.Conn
 	cancel context.CancelFunc
 
 	mu      sync.Mutex
-	control *http.ResponseController // nil after the end of the handler
+	control *http.ResponseController // nil once the handler has returned
 }
 
-// Close ends the request, also if its handler waits for the client.
+// Close aborts the request, even if its handler is blocked on the client.
 func (c *requestConn) Close() error {
 	c.cancel()
 	c.mu.Lock()
@@ -54,7 +54,7 @@ func (c *requestConn) Close() error {
 	return nil
 }
 
-// detach keeps a late Close from ending the next request of the connection.
+// detach prevents a late Close from aborting the connection's next request.
 func (c *requestConn) detach() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

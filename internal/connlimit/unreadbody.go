@@ -8,16 +8,15 @@ import (
 	"time"
 )
 
-// UnreadBodyTimeout is how long http.Server may read the unread part of a body after the handler has ended.
+// UnreadBodyTimeout is how long http.Server may spend draining a request body after the handler returns.
 const UnreadBodyTimeout = 2 * time.Second
 
-// LimitUnreadBody returns a handler that calls h, and then sets a deadline for the part of the body that h hasn't
-// read. http.Server reads that part before it sends the response, so that the connection can have further
-// requests.
+// LimitUnreadBody wraps h to set a deadline for any part of the request body that h leaves unread. http.Server drains
+// that part before it sends the response, so that the connection can be reused.
 //
-// If h has read the whole body, there is no deadline. In this case http.Server already waits for the next
-// bytes, to notice a closed connection. A deadline would end this wait, for example while a slow client
-// receives the response, and http.Server would cancel the contexts of all later requests of the connection.
+// No deadline is set if h read the whole body. By then, http.Server is already reading in the background to detect a
+// closed connection. A deadline could interrupt that read, for example while a slow client receives the response, and
+// http.Server would then cancel the context of every later request on the connection.
 func LimitUnreadBody(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == http.NoBody {
@@ -27,14 +26,14 @@ func LimitUnreadBody(h http.Handler) http.Handler {
 
 		body := &trackedBody{ReadCloser: r.Body}
 
-		// Copy the request, because the original must keep the body that http.Server has created. Only then, after a
-		// response to an unfinished upload, does http.Server wait before it closes the connection, so that the client
-		// can read the response.
+		// Copy the request, because the original must keep the body that http.Server created. Otherwise, after
+		// responding to an unfinished upload, the server would close the connection without giving the client time to
+		// read the response.
 		r = r.WithContext(r.Context())
 		r.Body = body
 		defer func() {
 			if !body.complete.Load() {
-				// The next request gets another deadline. The call fails if the connection is closed.
+				// The next request resets the deadline. The call fails if the connection is already closed.
 				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(UnreadBodyTimeout))
 			}
 		}()
