@@ -66,7 +66,10 @@ func CountRequests(h http.Handler) http.Handler {
 // together, have too many requests in flight. A client can have two names, such as a workspace and a user in it.
 // The second name is allowed half as many connections as the first.
 func (c *Conn) SetClient(names ...string) bool {
-	return c == nil || c.limiter.move(c, &c.limiter.authenticated, names...)
+	if c == nil {
+		return true
+	}
+	return c.limiter.move(c, &c.limiter.authenticated, names...)
 }
 
 // ClearClient makes the connection anonymous again.
@@ -120,8 +123,11 @@ func (c *Conn) onStateChange(state http.ConnState) {
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
 
+	if c.pool == nil {
+		return
+	}
+
 	switch {
-	case c.pool == nil:
 	case state == http.StateIdle:
 		c.busy = false
 		c.pool.conns.MoveToBack(c.element)

@@ -115,7 +115,9 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	if c.pool == to && slices.Equal(c.clients, clients) {
 		needed = 0 // the pool already counts the connection
 	}
-	if replaced, ok = to.makeRoom(clients, needed); !ok {
+
+	replaced, ok = to.makeRoom(clients, needed)
+	if !ok {
 		return nil, false
 	}
 	if replaced == c { // c is only changing clients, so it must stay open
@@ -143,13 +145,14 @@ type pool struct {
 	clients map[string]int
 }
 
-func newPool(most int) pool { return pool{max: most, clients: map[string]int{}} }
+func newPool(limit int) pool { return pool{max: limit, clients: map[string]int{}} }
 
 // count adds number, which may be negative, to the totals of the pool and of each client.
 func (p *pool) count(clients []string, number int) {
 	p.size += number
 	for _, client := range clients {
-		if p.clients[client] += number; p.clients[client] == 0 {
+		p.clients[client] += number
+		if p.clients[client] == 0 {
 			delete(p.clients, client)
 		}
 	}
@@ -158,22 +161,31 @@ func (p *pool) count(clients []string, number int) {
 // makeRoom frees up needed slots for a client. If it has to evict an idle connection, it returns it as replaced, and
 // the caller must close it. ok is false if every connection that could be evicted is busy.
 func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
-	// clients has the names of one client, such as its workspace and then its user. Each name may have half as many
-	// connections as the name before it.
-	full, most := "", p.max/clientDivisor // full is a name at its limit
-	for _, client := range clients {
-		if p.clients[client]+needed > max(1, most) {
-			full = client
-		}
-		most /= 2
-	}
-
-	if p.max == 0 || full == "" && p.size+needed <= p.max {
+	if p.max == 0 {
 		return nil, true
 	}
 
+	// clients lists the names of one client, such as its workspace and then its user. Each name is allowed half as many
+	// connections as the one before it.
+	atLimit := ""
+	limit := p.max / clientDivisor
+	for _, client := range clients {
+		if p.clients[client]+needed > max(1, limit) {
+			atLimit = client
+		}
+		limit /= 2
+	}
+	if atLimit == "" && p.size+needed <= p.max {
+		return nil, true
+	}
+
+	// A client that is at its limit can only evict its own connections.
 	for e := p.conns.Front(); e != nil; e = e.Next() {
-		if c := e.Value.(*Conn); !c.busy && (full == "" || slices.Contains(c.clients, full)) {
+		c := e.Value.(*Conn)
+		if c.busy {
+			continue
+		}
+		if atLimit == "" || slices.Contains(c.clients, atLimit) {
 			c.leavePool()
 			return c, true
 		}
@@ -183,7 +195,9 @@ func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) 
 
 func (p *pool) add(c *Conn, clients []string) {
 	p.count(clients, c.weight())
-	c.pool, c.clients, c.element = p, clients, p.conns.PushBack(c)
+	c.pool = p
+	c.clients = clients
+	c.element = p.conns.PushBack(c)
 }
 
 // NameOfAddress returns the name of an anonymous client: the IPv4 address, or the /64 network of an IPv6 address,

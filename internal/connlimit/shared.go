@@ -30,7 +30,9 @@ func ServeShared(h http.Handler, w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler) // the server is shutting down
 	}
 	defer counted.StopCounting()
-	h.ServeHTTP(w, r.WithContext(context.WithValue(ctx, contextKey{}, counted)))
+
+	ctx = context.WithValue(ctx, contextKey{}, counted)
+	h.ServeHTTP(w, r.WithContext(ctx))
 }
 
 // requestConn makes a single request on a shared connection look like a connection to the limiter.
