@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package disktally keeps the total size of very many files without reading them all for each answer.
+// Package disktally tracks the total size of a large number of files without measuring them all for every query.
 package disktally
 
 import (
@@ -15,13 +15,17 @@ import (
 // recheckInterval is how long an unannounced change can go unnoticed, such as a file that an operator has deleted.
 const recheckInterval = 10 * time.Minute
 
-// Tally adds up a set of paths. A file counts with its allocated blocks. A directory counts with the length of the files
-// directly in it, which must not change in place. The zero value is empty. All methods are safe for concurrent use.
+// Tally adds up the sizes of a set of paths. A file's size is its allocated blocks. A directory's size is the total
+// length of the files directly in it, which must not be modified in place. The zero value is an empty tally.
+// All methods are safe for concurrent use.
 type Tally struct {
-	mu      sync.Mutex
-	writers map[string]int // has the paths to measure again, also after their last writer is done
+	mu sync.Mutex
+	// writers counts the active writers of each path that needs to be measured again. A path stays in the map until it
+	// has been measured after its last writer finished.
+	writers map[string]int
 
-	measuring   sync.Mutex // separate from mu, so that writers never wait for the disk
+	// measuring guards the fields below. It's separate from mu, so that writers never wait for the disk.
+	measuring   sync.Mutex
 	sizes       map[string]size
 	total       int64
 	recheckedAt time.Time
@@ -50,9 +54,11 @@ func (t *Tally) addWriters(path string, count int) {
 	t.writers[path] += count
 }
 
+// takeChanged returns the paths that need to be measured, and forgets those that have no active writers.
 func (t *Tally) takeChanged() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	all := t.writers
 	t.writers = map[string]int{}
 	for path, count := range all {
@@ -72,6 +78,7 @@ func (t *Tally) Bytes() int64 {
 		t.sizes = map[string]size{}
 	}
 
+	// Look for unannounced changes. Directories are costly to measure, so skip those that haven't been modified.
 	if time.Since(t.recheckedAt) >= recheckInterval {
 		t.recheckedAt = time.Now()
 		for path, known := range t.sizes {
