@@ -82,16 +82,19 @@ func (t *Tally) Bytes() int64 {
 	if time.Since(t.recheckedAt) >= recheckInterval {
 		t.recheckedAt = time.Now()
 		for path, known := range t.sizes {
-			if info, err := os.Stat(path); err != nil || !info.IsDir() || !info.ModTime().Equal(known.modifiedAt) {
+			info, err := os.Stat(path)
+			unchangedDir := err == nil && info.IsDir() && info.ModTime().Equal(known.modifiedAt)
+			if !unchangedDir {
 				t.Changed(path)
 			}
 		}
 	}
 
 	for _, path := range t.takeChanged() {
-		now := measure(path)
-		t.total += now.bytes - t.sizes[path].bytes
-		if t.sizes[path] = now; now.bytes == 0 {
+		current := measure(path)
+		t.total += current.bytes - t.sizes[path].bytes
+		t.sizes[path] = current
+		if current.bytes == 0 {
 			delete(t.sizes, path)
 		}
 	}
@@ -104,7 +107,8 @@ func measure(path string) (s size) {
 		return s
 	}
 	if !info.IsDir() {
-		return size{bytes: info.Sys().(*syscall.Stat_t).Blocks * 512}
+		const blockSize = 512 // the unit of st_blocks
+		return size{bytes: info.Sys().(*syscall.Stat_t).Blocks * blockSize}
 	}
 
 	dir, err := os.Open(path)
@@ -114,12 +118,16 @@ func measure(path string) (s size) {
 	defer dir.Close()
 
 	s.modifiedAt = info.ModTime()
-	for entries, _ := dir.Readdir(1024); len(entries) > 0; entries, _ = dir.Readdir(1024) {
+	for {
+		entries, _ := dir.Readdir(1024) // entries that can't be read count as empty
+		if len(entries) == 0 {
+			return s
+		}
+
 		for _, entry := range entries {
 			if !entry.IsDir() {
 				s.bytes += entry.Size()
 			}
 		}
 	}
-	return s
 }
