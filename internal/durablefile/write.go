@@ -13,8 +13,8 @@ import (
 	"berth/internal/platform"
 )
 
-// Write creates or replaces a file that only this user can read. After a power failure the file has
-// either its old content or all of the new content.
+// Write creates or replaces a file that only this user can read. After a power failure, the file contains either its
+// old content or all of the new content.
 func Write(path string, data []byte) error {
 	return WriteFrom(path, func(w io.Writer) error {
 		if _, err := w.Write(data); err != nil {
@@ -24,7 +24,7 @@ func Write(path string, data []byte) error {
 	})
 }
 
-// Update is Write for a file that rarely changes. If the content is the same, it needs neither a sync nor free space.
+// Update is like Write, but does nothing if the content is unchanged, so it then needs neither a sync nor free space.
 func Update(path string, data []byte) error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return nil
@@ -32,7 +32,7 @@ func Update(path string, data []byte) error {
 	return Write(path, data)
 }
 
-// WriteFrom is Write for content that a function writes. After an error of the function, the old file is unchanged.
+// WriteFrom is like Write, but gets the content by calling write. If write fails, the old file is left unchanged.
 func WriteFrom(path string, write func(io.Writer) error) error {
 	f, err := platform.CreatePrivate(path + ".new-" + rand.Text()[:10])
 	if err != nil {
@@ -57,11 +57,12 @@ func WriteFrom(path string, write func(io.Writer) error) error {
 	return nil
 }
 
-// SyncFolder makes sure that created, renamed and deleted files of a folder survive a power failure.
+// SyncFolder makes the creation, renaming and deletion of files in a directory survive a power failure.
 func SyncFolder(path string) error {
-	if platform.IsWindows { // refuses to sync a folder that is open for reading
+	if platform.IsWindows { // Windows refuses to sync a directory that's open for reading
 		return nil
 	}
+
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
