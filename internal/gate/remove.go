@@ -9,25 +9,25 @@ import (
 	"sync"
 )
 
-// During a rolling upgrade, old and new binaries must read the same log entries. The cluster version names the formats
-// that all nodes know. Remove walks a value by reflection, and takes out all that later versions have added.
+// During a rolling upgrade, old and new binaries must read the same log entries. The cluster version identifies the
+// formats that every node understands. Remove walks a value by reflection and strips whatever later versions added.
 
-// Versioned is a command of the Raft log, a row of the state or a constant that not all cluster versions have.
+// Versioned is implemented by Raft commands, state rows and constants that don't exist in every cluster version.
 type Versioned interface {
-	// SinceVersion returns the first cluster version that has the value.
+	// SinceVersion returns the first cluster version that supports the value.
 	SinceVersion() uint64
 }
 
-// Feature is a field or a Versioned value, with the first cluster version that has the feature.
+// Feature describes a field or a Versioned value, and the first cluster version that supports it.
 type Feature struct {
 	Name  string
 	Since uint64
-	// IsOptional says that a user's request may be carried out without the field, because the user hasn't asked for it.
+	// IsOptional means that a request can be carried out without the field, because the user didn't ask for it.
 	IsOptional bool
 }
 
-// FeatureOf reads the tag of a field: since:"2" or since:"2,optional". Without the tag, Since is 1.
-// An invalid version counts as a version that no cluster reaches.
+// FeatureOf parses a field's tag, such as since:"2" or since:"2,optional". Without the tag, Since is 1.
+// An invalid version is treated as one that no cluster will ever reach.
 func FeatureOf(field reflect.StructField) Feature {
 	f := Feature{Since: 1}
 	f.Name, _, _ = strings.Cut(field.Tag.Get("json"), ",")
@@ -47,13 +47,14 @@ func FeatureOf(field reflect.StructField) Feature {
 	return f
 }
 
-// Remove returns a value without the features that a cluster version lacks, and the removed features. Such a field
-// becomes zero, and such an element leaves its list or map. If the whole value is too new, the result is the zero value
-// of T. The argument isn't changed: the result shares the unchanged parts.
+// Remove returns value without the features that the given cluster version doesn't support, and lists what it removed.
+// Unsupported fields are zeroed, and unsupported elements are dropped from their slice or map. If the whole value is
+// too new, the result is the zero T. The argument isn't modified, but the result shares its unchanged parts.
 func Remove[T any](value T, version uint64) (T, []Feature) {
 	if t := reflect.TypeOf(value); t == nil || newestIn(t) <= version {
 		return value, nil
 	}
+
 	r := remover{version: version}
 	old := reflect.ValueOf(value)
 	if r.removesWhole(old) {
@@ -63,7 +64,7 @@ func Remove[T any](value T, version uint64) (T, []Feature) {
 	return result.Interface().(T), r.removed
 }
 
-// HasFeatures reports whether Remove can change a value of the same type.
+// HasFeatures reports whether Remove could change any value of the same type as value.
 func HasFeatures(value any) bool { return newestIn(reflect.TypeOf(value)) > 1 }
 
 type remover struct {
@@ -73,7 +74,7 @@ type remover struct {
 
 var versionedType = reflect.TypeFor[Versioned]()
 
-// removesWhole reports whether v is a Versioned value that is too new, and records the feature then.
+// removesWhole reports whether v is a Versioned value that is too new. If so, it records the feature as removed.
 func (r *remover) removesWhole(v reflect.Value) bool {
 	if !v.Type().Implements(versionedType) || v.IsZero() {
 		return false
@@ -94,7 +95,7 @@ func (r *remover) removesWhole(v reflect.Value) bool {
 	return true
 }
 
-// withoutFeatures returns v, or a copy of v with changed parts.
+// withoutFeatures returns a copy of v without the features that are too new, or v itself if it can't contain any.
 func (r *remover) withoutFeatures(v reflect.Value) reflect.Value {
 	if newestIn(v.Type()) <= r.version || v.IsZero() {
 		return v
@@ -123,7 +124,7 @@ func (r *remover) withoutFeatures(v reflect.Value) reflect.Value {
 		}
 	case reflect.Map:
 		out.Set(reflect.MakeMapWithSize(v.Type(), v.Len()))
-		for key, element := range v.Seq2() { // the order changes only the order of r.removed
+		for key, element := range v.Seq2() { // iteration order affects only the order of r.removed
 			if !r.removesWhole(key) && !r.removesWhole(element) {
 				out.SetMapIndex(key, r.withoutFeatures(element))
 			}
@@ -134,7 +135,7 @@ func (r *remover) withoutFeatures(v reflect.Value) reflect.Value {
 	return out
 }
 
-// clearFields changes the fields of a struct in place.
+// clearFields removes the features that are too new from a struct's fields, in place.
 func (r *remover) clearFields(v reflect.Value) {
 	for field, value := range v.Fields() {
 		switch f := FeatureOf(field); {
@@ -156,9 +157,10 @@ func isEmpty(v reflect.Value) bool {
 	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
 }
 
-var newestByType sync.Map // the results of newestIn
+// newestByType caches the results of newestIn.
+var newestByType sync.Map
 
-// newestIn returns the highest cluster version that a value of a type can need.
+// newestIn returns the highest cluster version that a value of type t could require.
 func newestIn(t reflect.Type) uint64 {
 	newest, ok := newestByType.Load(t)
 	if !ok {

@@ -5,16 +5,20 @@ package gate
 
 import "fmt"
 
-// Version is the newest cluster version that this binary supports. It rises by one with the first change of a format
-// after a release.
+// Version is the newest cluster version that this binary supports. Increment it for the first format change after a
+// release.
 const Version = 1
 
-// NewerDataError says that data isn't damaged, but that this binary is too old for the data.
+// NewerDataError means that data is intact, but this binary is too old to read it.
 type NewerDataError struct {
-	Data    string // such as "the snapshot"
-	Release string // of the berthd that has written the data; empty: unknown
-	Version uint64 // cluster version of the data; 0: unknown
-	Cause   error  // what this binary doesn't know, if Version is 0
+	// Data describes the data, such as "the snapshot".
+	Data string
+	// Release is the berthd release that wrote the data, or empty if it's unknown.
+	Release string
+	// Version is the data's cluster version, or 0 if it's unknown.
+	Version uint64
+	// Cause says what this binary didn't understand. It's used only if Version is 0.
+	Cause error
 }
 
 func (e *NewerDataError) Error() string {
