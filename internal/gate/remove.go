@@ -36,14 +36,16 @@ func FeatureOf(field reflect.StructField) Feature {
 	}
 
 	tag, hasTag := field.Tag.Lookup("since")
-	tag, f.IsOptional = strings.CutSuffix(tag, ",optional")
-	switch since, err := strconv.ParseUint(tag, 10, 64); {
-	case !hasTag:
-	case err != nil:
-		f.Since = math.MaxUint64
-	default:
-		f.Since = since
+	if !hasTag {
+		return f
 	}
+
+	tag, f.IsOptional = strings.CutSuffix(tag, ",optional")
+	since, err := strconv.ParseUint(tag, 10, 64)
+	if err != nil {
+		since = math.MaxUint64
+	}
+	f.Since = since
 	return f
 }
 
@@ -85,7 +87,8 @@ func (r *remover) removesWhole(v reflect.Value) bool {
 		return false
 	}
 
-	if v = reflect.Indirect(v); v.Kind() == reflect.Struct {
+	v = reflect.Indirect(v)
+	if v.Kind() == reflect.Struct {
 		f.Name = v.Type().Name()
 	} else {
 		f.Name = fmt.Sprintf("the value %q", fmt.Sprint(v))
@@ -138,10 +141,17 @@ func (r *remover) withoutFeatures(v reflect.Value) reflect.Value {
 // clearFields removes the features that are too new from a struct's fields, in place.
 func (r *remover) clearFields(v reflect.Value) {
 	for field, value := range v.Fields() {
-		switch f := FeatureOf(field); {
-		case field.Anonymous && !field.IsExported() && value.Kind() == reflect.Struct: // only its fields can be set
+		// An unexported embedded struct can't be set as a whole, but its fields can.
+		if field.Anonymous && !field.IsExported() && value.Kind() == reflect.Struct {
 			r.clearFields(value)
-		case !field.IsExported() || isEmpty(value):
+			continue
+		}
+		if !field.IsExported() || isEmpty(value) {
+			continue
+		}
+
+		f := FeatureOf(field)
+		switch {
 		case f.Since > r.version:
 			r.removed = append(r.removed, f)
 			value.SetZero()
@@ -154,7 +164,10 @@ func (r *remover) clearFields(v reflect.Value) {
 }
 
 func isEmpty(v reflect.Value) bool {
-	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
+		return v.Len() == 0
+	}
+	return v.IsZero()
 }
 
 // newestByType caches the results of newestIn.
@@ -174,8 +187,8 @@ func findNewest(t reflect.Type, seen map[reflect.Type]bool) (newest uint64) {
 	if seen[t] {
 		return 0
 	}
-
 	seen[t] = true
+
 	if t.Implements(versionedType) {
 		return math.MaxUint64 // only the value knows its version
 	}
