@@ -8,23 +8,27 @@ import (
 	"runtime/metrics"
 )
 
-// By default, Go collects garbage when the heap has doubled. The state of a server is large and changes little, so most
-// of that memory would be wasted.
+// By default, Go collects garbage when the heap has doubled. A server's state is large and changes little, so most of
+// that memory would be wasted.
 const (
-	maxGarbage = 40 << 20 // bytes
-	minPercent = 20       // of the live heap; less would cost much processor time
+	maxGarbage = 40 << 20 // in bytes
+
+	// These bound GOGC, as a percentage of the live heap. A lower minimum would cost too much CPU time.
+	minPercent = 20
 	maxPercent = 100
 )
 
-// LimitGarbage makes a process with a large heap collect garbage when the heap has grown by 40 MiB, or by a fifth if that
-// is more. It does nothing if GOGC is set in the environment. Call it once.
+// LimitGarbage makes a process with a large heap collect garbage when the heap has grown by 40 MiB, or by a fifth if
+// that is more. It does nothing if GOGC is set in the environment. Call it once.
 func LimitGarbage() {
 	if os.Getenv("GOGC") == "" {
 		afterNextCollection()
 	}
 }
 
+// afterNextCollection arranges for GOGC to be retuned after the next garbage collection, and each one after that.
 func afterNextCollection() {
+	// Nothing refers to the new object, so its cleanup runs after the next collection.
 	goruntime.AddCleanup(new(*byte), func(struct{}) {
 		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(live)
