@@ -38,5 +38,7 @@ func afterNextCollection() {
 }
 
 func percentFor(liveBytes uint64) int {
-	return int(min(max(100*maxGarbage/max(1, liveBytes), minPercent), maxPercent)) // #nosec G115 -- at most maxPercent
+	percent := 100 * maxGarbage / max(1, liveBytes)
+	percent = min(max(percent, minPercent), maxPercent)
+	return int(percent) // #nosec G115 -- at most maxPercent
 }
