@@ -6,12 +6,13 @@ import (
 	"sync"
 )
 
-// Locks has one lock for each key. The zero value is ready to use.
+// Locks provides a separate lock for each key. The zero value is ready to use.
 type Locks struct {
-	held sync.Map // key → channel that is closed when the lock is released
+	// held maps each locked key to a channel that is closed when the lock is released.
+	held sync.Map
 }
 
-// Lock waits until no other call holds the lock of a key. If ctx ends first, the error is the cause of its end.
+// Lock blocks until it acquires the lock for key. If ctx is done first, it returns context.Cause(ctx).
 func (l *Locks) Lock(ctx context.Context, key string) (unlock func(), err error) {
 	released := make(chan struct{})
 	for ctx.Err() == nil {
