@@ -1,5 +1,5 @@
-// Package keyset encrypts and signs data with a set of keys. The output names its key, so it stays valid when a newer key
-// is added. Both output formats are stored: see docs/internals/formats.md before you change them.
+// Package keyset encrypts and signs data with a set of keys. The output names its key, so it stays valid when a newer
+// key is added. Both output formats are persisted: read docs/internals/formats.md before you change them.
 package keyset
 
 import (
@@ -29,14 +29,14 @@ const (
 // ErrInvalid reports data that's malformed, was modified, or was made for another purpose.
 var ErrInvalid = errors.New("authentication failed")
 
-// UnknownKeyError is the ID of a key that isn't in the set. The ID comes from unauthenticated data.
+// UnknownKeyError holds the ID of a key that isn't in the set. The ID comes from unauthenticated data.
 type UnknownKeyError string
 
 func (e UnknownKeyError) Error() string { return fmt.Sprintf("key %q isn't in secret.key", string(e)) }
 
 // Key is a secret with a public ID.
 type Key struct {
-	ID     string // see IsValidID
+	ID     string // must satisfy IsValidID
 	Secret []byte
 }
 
@@ -60,7 +60,7 @@ func (k Key) AEAD() cipher.AEAD {
 	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(k.Secret))))
 }
 
-// must is for calls that fail only with a wrong key length.
+// must panics on error. It's for calls that can fail only if a key has the wrong length.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -68,7 +68,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// Set has at least one key, oldest first. The newest key encrypts and signs, and all keys decrypt and verify.
+// Set holds at least one key, oldest first. The newest key encrypts and signs, and any key can decrypt and verify.
 type Set []Key
 
 // Source provides the cluster's keys.
@@ -92,7 +92,8 @@ func (s Set) Newest() Key { return s[len(s)-1] }
 // Oldest returns the key for identities, such as an SSH host key, which must not change when a key is added.
 func (s Set) Oldest() Key { return s[0] }
 
-// Find returns the key with an ID, or an UnknownKeyError. A malformed ID gives ErrInvalid.
+// Find returns the key with the given ID. It returns an UnknownKeyError if there is none, or ErrInvalid if the ID is
+// malformed.
 func (s Set) Find(id string) (Key, error) {
 	if i := slices.IndexFunc(s, func(k Key) bool { return k.ID == id }); i >= 0 {
 		return s[i], nil
@@ -103,12 +104,13 @@ func (s Set) Find(id string) (Key, error) {
 	return Key{}, UnknownKeyError(id)
 }
 
-// Verify checks a result of Key.Sign in constant time, with the key that it names.
+// Verify checks a signature from Key.Sign in constant time, using the key that the signature names.
 func (s Set) Verify(data, signature string) error {
 	id, _, hasID := strings.Cut(signature, "_")
 	if !hasID {
 		return ErrInvalid
 	}
+
 	key, err := s.Find(id)
 	if err == nil && !hmac.Equal([]byte(signature), []byte(key.Sign(data))) {
 		return ErrInvalid
@@ -116,10 +118,10 @@ func (s Set) Verify(data, signature string) error {
 	return err
 }
 
-// Seal encrypts plaintext with the newest key and AES-256-GCM. The result is a header (the format, the length of the key's
-// ID, and the ID), a random nonce, the ciphertext and the tag. The tag also covers the header and context.
+// Seal encrypts plaintext with the newest key and AES-256-GCM. The result is a header (the format, the length of the
+// key's ID, and the ID), a random nonce, the ciphertext and the tag. The tag also covers the header and context.
 //
-// Seal overwrites buffer, which may be nil or plaintext itself, and allocates unless it has room for the result.
+// Seal overwrites buffer, which may be nil or plaintext itself. It allocates if buffer is too small for the result.
 func (s Set) Seal(buffer, plaintext []byte, context string) []byte {
 	key := s.Newest()
 	header := append([]byte{sealedFormat, byte(len(key.ID))}, key.ID...) // #nosec G115 -- at most maxIDLen
@@ -129,7 +131,7 @@ func (s Set) Seal(buffer, plaintext []byte, context string) []byte {
 	return key.AEAD().Seal(out[:len(header)], nil, out[len(header):], append(header, context...))
 }
 
-// Open decrypts a result of Seal with the key that it names.
+// Open decrypts the output of Seal, using the key that its header names.
 func (s Set) Open(sealed []byte, context string) ([]byte, error) {
 	if len(sealed) > 0 && sealed[0] != sealedFormat {
 		return nil, fmt.Errorf("unknown encryption format %d (corrupt, or written by a newer berthd)", sealed[0])

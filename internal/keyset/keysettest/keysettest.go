@@ -1,4 +1,4 @@
-// Package keysettest provides keys that everybody knows.
+// Package keysettest provides predictable keys for tests.
 package keysettest
 
 import (
