@@ -53,11 +53,15 @@ func (k Key) MAC(data []byte) []byte {
 }
 
 // Sign returns "ID_MAC", with the MAC in hex. Equal data gives equal signatures.
-func (k Key) Sign(data string) string { return k.ID + "_" + hex.EncodeToString(k.MAC([]byte(data))) }
+func (k Key) Sign(data string) string {
+	mac := k.MAC([]byte(data))
+	return k.ID + "_" + hex.EncodeToString(mac)
+}
 
 // AEAD returns AES-256-GCM that puts a random 12-byte nonce before the ciphertext. The caller must record the key's ID.
 func (k Key) AEAD() cipher.AEAD {
-	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(k.Secret))))
+	block := must(aes.NewCipher(k.Secret))
+	return must(cipher.NewGCMWithRandomNonce(block))
 }
 
 // must panics on error. It's for calls that can fail only if a key has the wrong length.
@@ -81,7 +85,8 @@ type Source interface {
 func (s Set) DeriveKeys(purpose string) Set {
 	derived := make(Set, len(s))
 	for i, k := range s {
-		derived[i] = Key{k.ID, must(hkdf.Key(sha256.New, k.Secret, nil, "berth "+purpose, SecretLen))}
+		secret := must(hkdf.Key(sha256.New, k.Secret, nil, "berth "+purpose, SecretLen))
+		derived[i] = Key{ID: k.ID, Secret: secret}
 	}
 	return derived
 }
@@ -112,10 +117,15 @@ func (s Set) Verify(data, signature string) error {
 	}
 
 	key, err := s.Find(id)
-	if err == nil && !hmac.Equal([]byte(signature), []byte(key.Sign(data))) {
+	if err != nil {
+		return err
+	}
+
+	want := key.Sign(data)
+	if !hmac.Equal([]byte(signature), []byte(want)) {
 		return ErrInvalid
 	}
-	return err
+	return nil
 }
 
 // Seal encrypts plaintext with the newest key and AES-256-GCM. The result is a header (the format, the length of the
@@ -125,10 +135,15 @@ func (s Set) Verify(data, signature string) error {
 func (s Set) Seal(buffer, plaintext []byte, context string) []byte {
 	key := s.Newest()
 	header := append([]byte{sealedFormat, byte(len(key.ID))}, key.ID...) // #nosec G115 -- at most maxIDLen
-	out := slices.Grow(buffer[:0], len(plaintext)+MaxOverhead)[:len(header)+len(plaintext)]
+
+	// Move the plaintext before writing the header, because they may share the buffer.
+	out := slices.Grow(buffer[:0], len(plaintext)+MaxOverhead)
+	out = out[:len(header)+len(plaintext)]
 	copy(out[len(header):], plaintext)
 	copy(out, header)
-	return key.AEAD().Seal(out[:len(header)], nil, out[len(header):], append(header, context...))
+
+	additionalData := append(header, context...)
+	return key.AEAD().Seal(out[:len(header)], nil, out[len(header):], additionalData)
 }
 
 // Open decrypts the output of Seal, using the key that its header names.
@@ -136,12 +151,18 @@ func (s Set) Open(sealed []byte, context string) ([]byte, error) {
 	if len(sealed) > 0 && sealed[0] != sealedFormat {
 		return nil, fmt.Errorf("unknown encryption format %d (corrupt, or written by a newer berthd)", sealed[0])
 	}
-	if len(sealed) < 2 || len(sealed) < 2+int(sealed[1]) {
+
+	const idOffset = 2 // the ID follows the format and its own length
+	if len(sealed) < idOffset {
+		return nil, ErrInvalid
+	}
+	headerLen := idOffset + int(sealed[1])
+	if len(sealed) < headerLen {
 		return nil, ErrInvalid
 	}
 
-	header := sealed[:2+int(sealed[1])]
-	key, err := s.Find(string(header[2:]))
+	header := sealed[:headerLen]
+	key, err := s.Find(string(header[idOffset:]))
 	if err != nil {
 		return nil, err
 	}
