@@ -12,7 +12,7 @@ type carrier interface {
 	Parts() Text
 }
 
-// Parts returns t. Through it, [Of] finds the parts of any error that embeds a Text.
+// Parts returns t. It lets [Of] find the parts of any error that embeds a Text.
 func (t Text) Parts() Text { return t }
 
 // Error is an error that can carry advice. Errors that cross the API need a code too: use model.Error for those.
@@ -21,7 +21,7 @@ type Error struct {
 	wrapped error
 }
 
-// Errorf is fmt.Errorf for an error that gets advice.
+// Errorf is like fmt.Errorf, but returns an error that advice can be added to.
 func Errorf(format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Of(err), err}

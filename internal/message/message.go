@@ -3,7 +3,7 @@
 //
 //	message.New("node %s has new hardware", name).Advise("To accept it: `berth admin node accept %s`", name)
 //
-// In the format of the advice, backquotes mark a berth command. They don't appear in the result.
+// In an advice format string, backquotes mark a berth command. They don't appear in the result.
 package message
 
 import (
@@ -24,7 +24,7 @@ type Text struct {
 // New returns a message that says what happened.
 func New(format string, args ...any) Text { return Plain(fmt.Sprintf(format, args...)) }
 
-// Plain is New without a format.
+// Plain is like New, but takes the text literally.
 func Plain(text string) Text { return Text{Message: text} }
 
 // Split restores the parts of a message that was stored together with its advice. It ignores advice that the message
@@ -54,6 +54,7 @@ func (t Text) Advise(format string, args ...any) Text {
 	// format's backquotes, reveals which ones came from the format.
 	marked := fmt.Sprintf(format, args...)
 	unmarked := fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
+
 	var pieces []string
 	start := 0
 	for i := range min(len(marked), len(unmarked)) {
@@ -65,7 +66,8 @@ func (t Text) Advise(format string, args ...any) Text {
 	return t.add(append(pieces, marked[start:]))
 }
 
-// AdviseFromTable is Advise for fixed text in berth's code. Backquotes still mark commands, but % has no special meaning.
+// AdviseFromTable is like Advise, but for fixed text in berth's code. Backquotes still mark commands, but % has no
+// special meaning.
 func (t Text) AdviseFromTable(advice string) Text { return t.add(strings.Split(advice, "`")) }
 
 // separator joins the sentences of a one-line message.
