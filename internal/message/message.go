@@ -42,7 +42,8 @@ func (t Text) Brief() string { return cmp.Or(t.Cause, t.Message) }
 // Prefix puts text, such as the name of an object, before the cause.
 func (t Text) Prefix(format string, args ...any) Text {
 	prefix := fmt.Sprintf(format, args...)
-	if t.Message = prefix + t.Message; t.Cause != "" {
+	t.Message = prefix + t.Message
+	if t.Cause != "" {
 		t.Cause = prefix + t.Cause
 	}
 	return t
@@ -133,5 +134,10 @@ func (t Text) Fill(placeholder, value string) Text {
 
 // Map applies a function to the message and to each part.
 func (t Text) Map(change func(string) string) Text {
-	return Text{change(t.Message), change(t.Cause), change(t.Advice), change(t.Command)}
+	return Text{
+		Message: change(t.Message),
+		Cause:   change(t.Cause),
+		Advice:  change(t.Advice),
+		Command: change(t.Command),
+	}
 }
