@@ -12,10 +12,11 @@ import (
 	"syscall"
 )
 
-// ReadFlags open a file that another program may have replaced: they follow no link and don't block on a pipe.
+// ReadFlags are the flags for opening a file that another process may have replaced. They don't follow symlinks or
+// block on a pipe.
 const ReadFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
 
-// ResolveLinks returns the path of an existing file without links.
+// ResolveLinks returns the path of an existing file with all symlinks resolved.
 func ResolveLinks(path string) (string, error) { return filepath.EvalSymlinks(path) }
 
 // CreatePrivate creates a new file that only this user can read.
@@ -23,7 +24,7 @@ func CreatePrivate(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// FindExposure returns nil if other users have no access to a file.
+// FindExposure describes how other users can access a file, or returns nil if they can't.
 func FindExposure(path string, info fs.FileInfo) *Exposure {
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return &Exposure{fmt.Sprintf("mode %04o", mode), "run chmod 600 " + path}
@@ -31,7 +32,7 @@ func FindExposure(path string, info fs.FileInfo) *Exposure {
 	return nil
 }
 
-// OtherOwner names the owner of a file, or returns "" for this user, for root, and for the user before sudo ($SUDO_UID).
+// OtherOwner names a file's owner. It returns "" if that's this user, root, or the user who ran sudo ($SUDO_UID).
 func OtherOwner(_ string, info fs.FileInfo, sudoUID string) string {
 	if uid := info.Sys().(*syscall.Stat_t).Uid; !slices.Contains(ownUIDs(sudoUID), uid) {
 		return fmt.Sprintf("uid %d", uid)

@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// ReadFlags open a file that another program may have replaced. No directory of Windows has pipes, and os.Root follows no
-// link out of its directory.
+// ReadFlags are the flags for opening a file that another process may have replaced. Windows needs no extra flags:
+// its directories can't contain pipes, and os.Root doesn't follow links out of its directory.
 const ReadFlags = os.O_RDONLY
 
-// ResolveLinks returns the absolute path of an existing file without links, junctions and short names such as GIT~1.
+// ResolveLinks returns an existing file's absolute path, resolving symlinks, junctions and short names such as GIT~1.
 // filepath.EvalSymlinks doesn't resolve junctions.
 func ResolveLinks(path string) (string, error) {
 	f, err := os.Open(path)
@@ -23,6 +23,7 @@ func ResolveLinks(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
+
 	name := make([]uint16, windows.MAX_LONG_PATH)
 	if _, err := windows.GetFinalPathNameByHandle(windows.Handle(f.Fd()), &name[0], uint32(len(name)), 0); err != nil {
 		return "", &fs.PathError{Op: "resolve symlinks in", Path: path, Err: err}
@@ -30,13 +31,14 @@ func ResolveLinks(path string) (string, error) {
 	return strings.NewReplacer(`\\?\UNC\`, `\\`, `\\?\`, "").Replace(windows.UTF16ToString(name)), nil
 }
 
-// CreatePrivate creates a new file that only this user and the system can read, whatever its directory allows.
+// CreatePrivate creates a new file that only this user and SYSTEM can read, regardless of its directory's ACL.
 func CreatePrivate(path string) (*os.File, error) {
 	me, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {
 		return nil, err
 	}
 
+	// In SDDL: this user is the owner, nothing is inherited, and this user and SYSTEM have full access.
 	rights, err := windows.SecurityDescriptorFromString(fmt.Sprintf("O:%sD:P(A;;FA;;;%[1]s)(A;;FA;;;SY)", me.User.Sid))
 	if err != nil {
 		return nil, err
@@ -59,7 +61,8 @@ func CreatePrivate(path string) (*os.File, error) {
 	return os.NewFile(uintptr(handle), path), nil
 }
 
-// FindExposure returns nil if the access list of a file admits only this user, administrators and the system.
+// FindExposure describes how other users can access a file. It returns nil if the file's ACL grants access only to
+// this user, administrators and SYSTEM.
 func FindExposure(path string, _ fs.FileInfo) *Exposure {
 	unknown := &Exposure{"can't read its ACL", "move the file to an NTFS drive"}
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
@@ -84,8 +87,8 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 	return nil
 }
 
-// OtherOwner names the owner of a file, or returns "" for this user, administrators and the system. The owner of a link
-// counts as unknown, because a path stands for both the link and its target.
+// OtherOwner names a file's owner. It returns "" if that's this user, administrators or SYSTEM. A symlink's owner is
+// reported as unknown, because the path could refer to either the link or its target.
 func OtherOwner(path string, info fs.FileInfo, _ string) string {
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION)
 	if err == nil && rights != nil && info.Mode().Type() != fs.ModeSymlink {
@@ -96,6 +99,7 @@ func OtherOwner(path string, info fs.FileInfo, _ string) string {
 	return "unknown"
 }
 
+// otherAccount names the account with the given SID. It returns "" for this user, administrators and SYSTEM.
 func otherAccount(id *windows.SID) string {
 	me, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err == nil && id.Equals(me.User.Sid) || id.IsWellKnown(windows.WinBuiltinAdministratorsSid) || id.IsWellKnown(windows.WinLocalSystemSid) {

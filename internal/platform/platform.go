@@ -3,11 +3,11 @@ package platform
 
 import goruntime "runtime"
 
-// IsWindows selects the rules of Windows that need no system call. Tests of these rules set the variable on Linux.
+// IsWindows enables the Windows behavior that needs no system calls. It's a variable so that tests can set it on Linux.
 var IsWindows = goruntime.GOOS == "windows"
 
 // Exposure says why a file isn't private.
 type Exposure struct {
 	Cause  string // such as "mode 0644"
-	Remedy string // what to do
+	Remedy string // how to make the file private
 }
