@@ -27,17 +27,18 @@ func CreatePrivate(path string) (*os.File, error) {
 // FindExposure describes how other users can access a file, or returns nil if they can't.
 func FindExposure(path string, info fs.FileInfo) *Exposure {
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return &Exposure{fmt.Sprintf("mode %04o", mode), "run chmod 600 " + path}
+		return &Exposure{Cause: fmt.Sprintf("mode %04o", mode), Remedy: "run chmod 600 " + path}
 	}
 	return nil
 }
 
 // OtherOwner names a file's owner. It returns "" if that's this user, root, or the user who ran sudo ($SUDO_UID).
 func OtherOwner(_ string, info fs.FileInfo, sudoUID string) string {
-	if uid := info.Sys().(*syscall.Stat_t).Uid; !slices.Contains(ownUIDs(sudoUID), uid) {
-		return fmt.Sprintf("uid %d", uid)
+	uid := info.Sys().(*syscall.Stat_t).Uid
+	if slices.Contains(ownUIDs(sudoUID), uid) {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("uid %d", uid)
 }
 
 func ownUIDs(sudoUID string) []uint32 {

@@ -28,7 +28,9 @@ func ResolveLinks(path string) (string, error) {
 	if _, err := windows.GetFinalPathNameByHandle(windows.Handle(f.Fd()), &name[0], uint32(len(name)), 0); err != nil {
 		return "", &fs.PathError{Op: "resolve symlinks in", Path: path, Err: err}
 	}
-	return strings.NewReplacer(`\\?\UNC\`, `\\`, `\\?\`, "").Replace(windows.UTF16ToString(name)), nil
+
+	stripPrefix := strings.NewReplacer(`\\?\UNC\`, `\\`, `\\?\`, "")
+	return stripPrefix.Replace(windows.UTF16ToString(name)), nil
 }
 
 // CreatePrivate creates a new file that only this user and SYSTEM can read, regardless of its directory's ACL.
@@ -54,7 +56,8 @@ func CreatePrivate(path string) (*os.File, error) {
 		SecurityDescriptor: rights,
 	}
 
-	handle, err := windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, 0, security, windows.CREATE_NEW, windows.FILE_ATTRIBUTE_NORMAL, 0)
+	handle, err := windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, 0, security,
+		windows.CREATE_NEW, windows.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
@@ -64,7 +67,7 @@ func CreatePrivate(path string) (*os.File, error) {
 // FindExposure describes how other users can access a file. It returns nil if the file's ACL grants access only to
 // this user, administrators and SYSTEM.
 func FindExposure(path string, _ fs.FileInfo) *Exposure {
-	unknown := &Exposure{"can't read its ACL", "move the file to an NTFS drive"}
+	unknown := &Exposure{Cause: "can't read its ACL", Remedy: "move the file to an NTFS drive"}
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil || rights == nil {
 		return unknown
@@ -77,11 +80,17 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 
 	for i := range uint32(list.AceCount) {
 		var entry *windows.ACCESS_ALLOWED_ACE
-		if windows.GetAce(list, i, &entry) != nil || entry.Header.AceType > windows.ACCESS_DENIED_ACE_TYPE {
+		if err := windows.GetAce(list, i, &entry); err != nil {
 			return unknown
 		}
-		if other := otherAccount((*windows.SID)(unsafe.Pointer(&entry.SidStart))); other != "" && entry.Header.AceType == windows.ACCESS_ALLOWED_ACE_TYPE {
-			return &Exposure{other + " has access", "remove that permission under Properties > Security"}
+		if entry.Header.AceType > windows.ACCESS_DENIED_ACE_TYPE { // neither a plain allow nor a plain deny
+			return unknown
+		}
+
+		sid := (*windows.SID)(unsafe.Pointer(&entry.SidStart))
+		other := otherAccount(sid)
+		if other != "" && entry.Header.AceType == windows.ACCESS_ALLOWED_ACE_TYPE {
+			return &Exposure{Cause: other + " has access", Remedy: "remove that permission under Properties > Security"}
 		}
 	}
 	return nil
@@ -91,20 +100,27 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 // reported as unknown, because the path could refer to either the link or its target.
 func OtherOwner(path string, info fs.FileInfo, _ string) string {
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION)
-	if err == nil && rights != nil && info.Mode().Type() != fs.ModeSymlink {
-		if owner, _, err := rights.Owner(); err == nil && owner != nil {
-			return otherAccount(owner)
-		}
+	if err != nil || rights == nil || info.Mode().Type() == fs.ModeSymlink {
+		return "unknown"
 	}
-	return "unknown"
+
+	owner, _, err := rights.Owner()
+	if err != nil || owner == nil {
+		return "unknown"
+	}
+	return otherAccount(owner)
 }
 
 // otherAccount names the account with the given SID. It returns "" for this user, administrators and SYSTEM.
 func otherAccount(id *windows.SID) string {
 	me, err := windows.GetCurrentProcessToken().GetTokenUser()
-	if err == nil && id.Equals(me.User.Sid) || id.IsWellKnown(windows.WinBuiltinAdministratorsSid) || id.IsWellKnown(windows.WinLocalSystemSid) {
+	if err == nil && id.Equals(me.User.Sid) {
 		return ""
 	}
-	name, _, _, _ := id.LookupAccount("") // empty after an error
+	if id.IsWellKnown(windows.WinBuiltinAdministratorsSid) || id.IsWellKnown(windows.WinLocalSystemSid) {
+		return ""
+	}
+
+	name, _, _, _ := id.LookupAccount("") // on error, fall back to the SID
 	return cmp.Or(name, id.String())
 }
