@@ -20,7 +20,7 @@ var paths = strings.Fields(`/health /healthz /healthcheck /livez /ready /readyz 
 // monitors are prefixes of the User-Agent headers of monitoring tools, which may be pointed at any path.
 var monitors = strings.Fields(`Prometheus/ Blackbox vm_promscrape Uptime-Kuma/ Gatus/ kube-probe/ check_http/ Zabbix Telegraf/`)
 
-// IsPoll reports whether r only checks on a server. more are further paths that count, such as a readiness probe's.
+// IsPoll reports whether r only checks on a server. extraPaths also count as polls, such as a readiness probe's path.
 func IsPoll(r *http.Request, more ...string) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead || strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return false
@@ -76,7 +76,7 @@ func IsWebSocketMessage(data []byte) bool {
 	return !isHeartbeat(message)
 }
 
-// HasEvent reports whether part of a server-sent event stream has more than comments and heartbeats.
+// HasEvent reports whether part of a server-sent event stream contains anything besides comments and heartbeats.
 func HasEvent(data []byte) bool {
 	for line := range bytes.Lines(data) {
 		if message, ok := bytes.CutPrefix(line, []byte("data:")); ok && !isHeartbeat(message) {
