@@ -18,19 +18,29 @@ var paths = strings.Fields(`/health /healthz /healthcheck /livez /ready /readyz 
 	/health/live /health/liveness /health/liveliness /health/ready /health/readiness /v1/health/live /v1/health/ready`)
 
 // monitors are prefixes of the User-Agent headers of monitoring tools, which may be pointed at any path.
-var monitors = strings.Fields(`Prometheus/ Blackbox vm_promscrape Uptime-Kuma/ Gatus/ kube-probe/ check_http/ Zabbix Telegraf/`)
+var monitors = strings.Fields(
+	`Prometheus/ Blackbox vm_promscrape Uptime-Kuma/ Gatus/ kube-probe/ check_http/ Zabbix Telegraf/`)
 
 // IsPoll reports whether r only checks on a server. extraPaths also count as polls, such as a readiness probe's path.
-func IsPoll(r *http.Request, more ...string) bool {
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+func IsPoll(r *http.Request, extraPaths ...string) bool {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
 	}
-	if r.Header.Get("Sec-Fetch-Site") != "" { // only browsers send this; Node's fetch sends Sec-Fetch-Mode too
+	if strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+		return false
+	}
+
+	// From a browser, everything but navigation is a poll. Only browsers send Sec-Fetch-Site, whereas Node's fetch also
+	// sends Sec-Fetch-Mode.
+	if r.Header.Get("Sec-Fetch-Site") != "" {
 		return r.Header.Get("Sec-Fetch-Mode") != "navigate"
 	}
-	at := path.Clean(r.URL.Path)
-	return slices.Contains(paths, at) || slices.Contains(more, at) ||
-		slices.ContainsFunc(monitors, func(name string) bool { return strings.HasPrefix(r.UserAgent(), name) })
+
+	cleanPath := path.Clean(r.URL.Path)
+	if slices.Contains(paths, cleanPath) || slices.Contains(extraPaths, cleanPath) {
+		return true
+	}
+	return slices.ContainsFunc(monitors, func(name string) bool { return strings.HasPrefix(r.UserAgent(), name) })
 }
 
 // IsRawPoll reports whether one write to a TCP connection is a complete poll.
@@ -46,7 +56,8 @@ func IsRawPoll(data []byte) bool {
 const MaxHeartbeat = 125
 
 // heartbeat matches the keepalive messages of Socket.IO, MCP, GraphQL and most handwritten protocols.
-var heartbeat = regexp.MustCompile(`(?i)^[\s"]*(\d?|p[io]ng|heartbeat|keep.?alive)[\s"]*$|"(method|type|event|action|op)"\s*:\s*"(p[io]ng|heartbeat|keep.?alive)"`)
+var heartbeat = regexp.MustCompile(`(?i)^[\s"]*(\d?|p[io]ng|heartbeat|keep.?alive)[\s"]*$` +
+	`|"(method|type|event|action|op)"\s*:\s*"(p[io]ng|heartbeat|keep.?alive)"`)
 
 // isHeartbeat reports whether a message only keeps a session alive.
 func isHeartbeat(message []byte) bool {
@@ -61,17 +72,34 @@ func IsRPCPing(body []byte) bool {
 // IsWebSocketMessage reports whether a client's write begins with a text or binary frame that isn't a heartbeat
 // (RFC 6455, section 5.2).
 func IsWebSocketMessage(data []byte) bool {
-	const header, masked = 6, 0x80
-	if len(data) < header || data[0]&0x0f != 1 && data[0]&0x0f != 2 || data[1]&masked == 0 {
+	const (
+		opcodeBits   = 0x0f
+		opcodeText   = 1
+		opcodeBinary = 2
+		maskedBit    = 0x80
+		maskOffset   = 2
+		maskLen      = 4
+		headerLen    = maskOffset + maskLen // for a short frame from a client
+	)
+	if len(data) < headerLen {
 		return false
 	}
-	if len(data) != header+int(data[1]&^masked) {
+
+	opcode := data[0] & opcodeBits
+	isData := opcode == opcodeText || opcode == opcodeBinary
+	if !isData || data[1]&maskedBit == 0 {
+		return false
+	}
+
+	// Only a write that is exactly one short frame can be a heartbeat.
+	payloadLen := int(data[1] &^ maskedBit)
+	if len(data) != headerLen+payloadLen {
 		return true
 	}
 
-	message := bytes.Clone(data[header:])
+	message := bytes.Clone(data[headerLen:])
 	for i := range message {
-		message[i] ^= data[2+i%4]
+		message[i] ^= data[maskOffset+i%maskLen]
 	}
 	return !isHeartbeat(message)
 }
