@@ -14,19 +14,21 @@ import (
 	"berth/internal/words"
 )
 
-// Console has the streams through which a person or a script answers a command.
+// Console holds the streams that a command uses to ask a person or a script for input.
 type Console struct {
-	Stdin       io.Reader
-	Stderr      io.Writer       // gets the questions
-	Interrupted <-chan struct{} // closed after an interrupt; nil: never
+	Stdin io.Reader
+	// Stderr is where prompts are written.
+	Stderr io.Writer
+	// Interrupted is closed on an interrupt. If it's nil, reads can't be interrupted.
+	Interrupted <-chan struct{}
 }
 
-// maxSecret is the maximum length of a secret in bytes. Tokens of some registries have several kilobytes.
+// maxSecret is the maximum length of a secret in bytes. Some registry tokens are several kilobytes long.
 const maxSecret = 64 << 10
 
-// ReadSecret returns the content of a file, or of standard input (-), without line breaks at the end. Without a
-// file, ReadSecret asks on the terminal and hides the answer, or reads standard input if there is no terminal.
-// Secrets are never arguments of a command, because all users of a host can read the arguments of its processes.
+// ReadSecret returns the content of file, or of standard input if file is "-", without trailing newlines. If file is
+// empty, it prompts on the terminal with echo turned off, or reads standard input if that isn't a terminal.
+// Secrets are never passed as arguments, because every user on a host can read the arguments of its processes.
 func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	if file == "" && c.IsInteractive() {
 		return c.askSecret(prompt)
@@ -46,7 +48,6 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 		text, err := io.ReadAll(io.LimitReader(source, maxSecret+1))
 		return string(text), err
 	})
-
 	switch {
 	case errors.Is(err, context.Canceled):
 		return "", err
@@ -58,7 +59,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	return strings.TrimRight(text, "\r\n"), nil
 }
 
-// askSecret asks for a secret on the terminal and hides the answer.
+// askSecret prompts for a secret on the terminal, with echo turned off.
 func (c *Console) askSecret(prompt string) (string, error) {
 	show, err := hideInput(c.Stdin.(FileDescriptor))
 	if err != nil {
@@ -79,13 +80,15 @@ func (c *Console) askSecret(prompt string) (string, error) {
 	return strings.TrimRight(typed, "\r\n"), nil
 }
 
-// Confirm asks a question. Any answer but yes is an error.
+// Confirm asks a yes-or-no question, and returns an error unless the answer is yes.
 func (c *Console) Confirm(format string, args ...any) error {
 	fmt.Fprintf(c.Stderr, "%s [y/N] ", words.Sanitize(fmt.Sprintf(format, args...)))
 	answer, err := c.readLine()
 	if errors.Is(err, context.Canceled) {
 		return err
 	}
+
+	// After any other read error, such as EOF, whatever was read is the answer.
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil
@@ -97,8 +100,8 @@ func (c *Console) readLine() (string, error) {
 	return c.wait(func() (string, error) { return bufio.NewReader(c.Stdin).ReadString('\n') })
 }
 
-// wait returns the result of read, or context.Canceled after an interrupt. The program handles SIGINT, so Ctrl-C doesn't
-// end a blocked read from a terminal. Therefore read runs in its own goroutine.
+// wait returns the result of read, or context.Canceled on an interrupt. It calls read in a goroutine, because the
+// program handles SIGINT itself, so Ctrl-C doesn't unblock a read from the terminal.
 func (c *Console) wait(read func() (string, error)) (string, error) {
 	var text string
 	ended := make(chan error, 1)
@@ -120,7 +123,7 @@ func (c *Console) wait(read func() (string, error)) (string, error) {
 // IsInteractive reports whether standard input is a terminal, so that a question can be answered.
 func (c *Console) IsInteractive() bool { return IsTerminal(c.Stdin) }
 
-// PrintNote writes a line to standard error, apart from the command's result.
+// PrintNote writes a line to standard error, which keeps it separate from the command's output.
 func (c *Console) PrintNote(format string, args ...any) {
 	fmt.Fprintln(c.Stderr, words.Sanitize(fmt.Sprintf(format, args...)))
 }

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/term"
 )
 
-// FileDescriptor is a stream with a descriptor of the operating system.
+// FileDescriptor is a stream that is backed by an operating system file descriptor.
 type FileDescriptor interface{ Fd() uintptr }
 
 // IsTerminal reports whether the stream is a terminal.
@@ -16,14 +16,15 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// MakeRaw puts a terminal in raw mode until restore is called. keys then has all that is typed, ^C and ^Z included.
-// input must be a terminal, and screen is the stream on which the terminal shows text.
+// MakeRaw puts a terminal in raw mode until restore is called. keys delivers every keystroke, including ^C and ^Z.
+// input must be a terminal, and screen is the terminal's output stream.
 func MakeRaw(input io.Reader, screen any) (keys io.Reader, restore func(), err error) {
 	fd := int(input.(FileDescriptor).Fd())
 	before, err := term.MakeRaw(fd)
 	if err != nil {
 		return nil, nil, fmt.Errorf("set terminal to raw mode: %w", err)
 	}
+
 	restoreScreen := makeScreenRaw(screen)
 	return rawKeys(input), func() {
 		restoreScreen()

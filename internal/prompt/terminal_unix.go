@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hideInput makes a terminal hide what is typed, until the returned function is called.
+// hideInput turns off a terminal's echo until show is called.
 func hideInput(terminal FileDescriptor) (show func(), err error) {
 	fd := int(terminal.Fd())
 	before, err := unix.IoctlGetTermios(fd, getTermios)
@@ -23,14 +23,14 @@ func hideInput(terminal FileDescriptor) (show func(), err error) {
 	return func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }, unix.IoctlSetTermios(fd, setTermios, &hidden)
 }
 
-// EnableANSI does nothing, because a terminal of Unix always interprets escape sequences.
+// EnableANSI does nothing, because Unix terminals always interpret escape sequences.
 func EnableANSI(any) (restore func()) { return func() {} }
 
 func rawKeys(terminal io.Reader) io.Reader { return terminal }
 
 func makeScreenRaw(any) (restore func()) { return func() {} }
 
-// WatchSize returns a channel that gets a value when the size of the terminal may have changed.
+// WatchSize returns a channel that receives a value whenever the terminal may have been resized.
 func WatchSize() (changed <-chan os.Signal, stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, unix.SIGWINCH)

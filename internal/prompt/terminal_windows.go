@@ -9,28 +9,30 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// hideInput makes a console hide what is typed, until the returned function is called.
+// hideInput turns off a console's echo until show is called.
 func hideInput(console FileDescriptor) (show func(), err error) {
 	return changeMode(console, windows.ENABLE_LINE_INPUT|windows.ENABLE_PROCESSED_INPUT, windows.ENABLE_ECHO_INPUT)
 }
 
-// EnableANSI makes a console interpret escape sequences. Other streams don't change.
+// EnableANSI makes a console interpret escape sequences. It does nothing if screen isn't a console.
 func EnableANSI(screen any) (restore func()) {
 	restore, _ = changeMode(screen, windows.ENABLE_PROCESSED_OUTPUT|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING, 0)
 	return restore
 }
 
-// makeScreenRaw makes a line feed keep the column, as programs with a full screen expect. Other streams don't change.
+// makeScreenRaw stops a line feed from returning to the first column, as full-screen programs expect.
+// It does nothing if screen isn't a console.
 func makeScreenRaw(screen any) (restore func()) {
 	restore, _ = changeMode(screen, windows.DISABLE_NEWLINE_AUTO_RETURN, 0)
 	return restore
 }
 
-// rawKeys reads a console without package os, which takes ^Z for the end of the input.
+// rawKeys reads from a console directly, because package os treats ^Z as the end of input.
 func rawKeys(console io.Reader) io.Reader {
 	return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder().Reader(utf16Console(console.(FileDescriptor).Fd()))
 }
 
+// utf16Console reads a console's input as little-endian UTF-16.
 type utf16Console windows.Handle
 
 func (c utf16Console) Read(p []byte) (int, error) {
@@ -42,7 +44,7 @@ func (c utf16Console) Read(p []byte) (int, error) {
 	return binary.Encode(p, binary.LittleEndian, units[:n])
 }
 
-// changeMode sets and clears bits in the mode of a console. restore can also be called after an error.
+// changeMode sets and clears bits in a console's mode. It's safe to call restore even after an error.
 func changeMode(stream any, on, off uint32) (restore func(), err error) {
 	console, before := windows.InvalidHandle, uint32(0)
 	if f, ok := stream.(FileDescriptor); ok {
@@ -54,7 +56,8 @@ func changeMode(stream any, on, off uint32) (restore func(), err error) {
 	return func() { _ = windows.SetConsoleMode(console, before) }, windows.SetConsoleMode(console, before&^off|on)
 }
 
-// WatchSize returns a channel that gets a value when the size of the console may have changed. Windows has no signal for that.
+// WatchSize returns a channel that receives a value whenever the console may have been resized. It's a ticker, because
+// Windows has no signal for that.
 func WatchSize() (changed <-chan time.Time, stop func()) {
 	ticker := time.NewTicker(200 * time.Millisecond)
 	return ticker.C, ticker.Stop
