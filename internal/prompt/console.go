@@ -69,7 +69,9 @@ func (c *Console) askSecret(prompt string) (string, error) {
 
 	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
 	typed, err := c.readLine()
-	if errors.Is(err, context.Canceled) || platform.IsWindows && errors.Is(err, io.EOF) { // there, Ctrl-C ends the read before the signal comes
+	// On Windows, Ctrl-C ends the read with EOF before the signal arrives.
+	windowsCtrlC := platform.IsWindows && errors.Is(err, io.EOF)
+	if errors.Is(err, context.Canceled) || windowsCtrlC {
 		return "", context.Canceled
 	}
 
@@ -82,7 +84,8 @@ func (c *Console) askSecret(prompt string) (string, error) {
 
 // Confirm asks a yes-or-no question, and returns an error unless the answer is yes.
 func (c *Console) Confirm(format string, args ...any) error {
-	fmt.Fprintf(c.Stderr, "%s [y/N] ", words.Sanitize(fmt.Sprintf(format, args...)))
+	question := words.Sanitize(fmt.Sprintf(format, args...))
+	fmt.Fprintf(c.Stderr, "%s [y/N] ", question)
 	answer, err := c.readLine()
 	if errors.Is(err, context.Canceled) {
 		return err

@@ -26,8 +26,9 @@ func MakeRaw(input io.Reader, screen any) (keys io.Reader, restore func(), err e
 	}
 
 	restoreScreen := makeScreenRaw(screen)
-	return rawKeys(input), func() {
+	restore = func() {
 		restoreScreen()
 		_ = term.Restore(fd, before) // the command's result matters more than this error
-	}, nil
+	}
+	return rawKeys(input), restore, nil
 }

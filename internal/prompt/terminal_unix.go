@@ -17,10 +17,13 @@ func hideInput(terminal FileDescriptor) (show func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	show = func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }
+
 	hidden := *before
-	hidden.Lflag = hidden.Lflag&^unix.ECHO | unix.ICANON | unix.ISIG
+	hidden.Lflag &^= unix.ECHO
+	hidden.Lflag |= unix.ICANON | unix.ISIG
 	hidden.Iflag |= unix.ICRNL
-	return func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }, unix.IoctlSetTermios(fd, setTermios, &hidden)
+	return show, unix.IoctlSetTermios(fd, setTermios, &hidden)
 }
 
 // EnableANSI does nothing, because Unix terminals always interpret escape sequences.

@@ -29,7 +29,9 @@ func makeScreenRaw(screen any) (restore func()) {
 
 // rawKeys reads from a console directly, because package os treats ^Z as the end of input.
 func rawKeys(console io.Reader) io.Reader {
-	return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder().Reader(utf16Console(console.(FileDescriptor).Fd()))
+	handle := console.(FileDescriptor).Fd()
+	decoder := unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder()
+	return decoder.Reader(utf16Console(handle))
 }
 
 // utf16Console reads a console's input as little-endian UTF-16.
@@ -38,7 +40,8 @@ type utf16Console windows.Handle
 func (c utf16Console) Read(p []byte) (int, error) {
 	var units [1024]uint16
 	var n uint32
-	if err := windows.ReadConsole(windows.Handle(c), &units[0], uint32(min(len(units), len(p)/2)), &n, nil); err != nil {
+	limit := uint32(min(len(units), len(p)/2))
+	if err := windows.ReadConsole(windows.Handle(c), &units[0], limit, &n, nil); err != nil {
 		return 0, err
 	}
 	return binary.Encode(p, binary.LittleEndian, units[:n])
@@ -46,14 +49,22 @@ func (c utf16Console) Read(p []byte) (int, error) {
 
 // changeMode sets and clears bits in a console's mode. It's safe to call restore even after an error.
 func changeMode(stream any, on, off uint32) (restore func(), err error) {
-	console, before := windows.InvalidHandle, uint32(0)
+	console := windows.InvalidHandle
 	if f, ok := stream.(FileDescriptor); ok {
 		console = windows.Handle(f.Fd())
 	}
-	if err := windows.GetConsoleMode(console, &before); err != nil || before&^off|on == before {
+
+	var before uint32
+	if err := windows.GetConsoleMode(console, &before); err != nil {
 		return func() {}, err
 	}
-	return func() { _ = windows.SetConsoleMode(console, before) }, windows.SetConsoleMode(console, before&^off|on)
+	after := (before &^ off) | on
+	if after == before {
+		return func() {}, nil
+	}
+
+	restore = func() { _ = windows.SetConsoleMode(console, before) }
+	return restore, windows.SetConsoleMode(console, after)
 }
 
 // WatchSize returns a channel that receives a value whenever the console may have been resized. It's a ticker, because
