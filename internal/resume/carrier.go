@@ -11,16 +11,23 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// header starts each frame. A carrier's first frame has no data, and tells the peer where to continue.
+// header starts each frame. A carrier's first frame, the greeting, has no data and tells the peer where to continue.
 type header struct {
-	Received int64  // bytes that have arrived
-	Read     int64  // bytes that the user has read, which frees the window
-	Mbit     uint32 // see Config.PeerLimit
-	Length   uint32 // of the data that follows, which is compressed: volumes and tar archives have many zeros
-	IsLast   bool   // the sender has closed the Conn, or confirms the peer's close
+	// Received is how many bytes have arrived at the sender of the frame.
+	Received int64
+	// Read is how many of those the application has read, which frees space in the window.
+	Read int64
+	// Mbit is the sender's bandwidth limit, which the receiver stores in Config.PeerLimit.
+	Mbit uint32
+	// Length is the size of the data that follows. The data is compressed, because volumes and tar archives contain
+	// many zeros.
+	Length uint32
+	// IsLast means that the sender has closed the Conn, or is confirming the peer's close.
+	IsLast bool
 }
 
 const (
+	// ackBytes is how much the application may read before a frame is sent just to acknowledge it.
 	ackBytes        = 2 * blockSize
 	pingsPerTimeout = 4
 )
@@ -33,20 +40,20 @@ var errProtocol = errors.New("peer sent an invalid frame")
 type carrier struct {
 	conn    *Conn
 	wire    io.ReadWriteCloser
-	silence *time.Timer // nil without Config.Timeout
+	silence *time.Timer // nil unless Config.Timeout is set
 
 	// Guarded by conn.mu.
 	greeted, pingDue   bool
 	sent, acknowledged int64
 }
 
-// run returns when the wire has failed, or both ends have sent their last frame. It closes the wire.
+// run moves data until the wire fails or both ends have sent their last frame. It closes the wire.
 func (k *carrier) run() {
 	ctx, cancel := context.WithCancel(k.conn.ctx)
 	defer cancel()
 
 	context.AfterFunc(ctx, func() {
-		k.conn.update(func() {})
+		k.conn.update(func() {}) // wake the sender
 		k.wire.Close()
 	})
 
@@ -58,6 +65,8 @@ func (k *carrier) run() {
 
 	var greeting header
 	k.conn.update(func() { greeting = k.newHeader() })
+
+	// A failure in either direction only ends this carrier. The Conn continues on the next one.
 	var sender sync.WaitGroup
 	sender.Go(func() {
 		if k.send(ctx, greeting) != nil {
@@ -82,12 +91,14 @@ func (k *carrier) ping(ctx context.Context, tick <-chan time.Time) {
 	}
 }
 
+// newHeader returns a header that acknowledges everything read so far. The caller must hold conn.mu.
 func (k *carrier) newHeader() header {
 	k.acknowledged = k.conn.in.start
 	k.pingDue = false
 	return header{Received: k.conn.in.end, Read: k.conn.in.start, Mbit: uint32(k.conn.config.Limit.Mbit())}
 }
 
+// send writes the greeting h, and then each frame as it becomes due, until it has written the last one.
 func (k *carrier) send(ctx context.Context, h header) error {
 	var frame, data []byte
 	compressed := make([]byte, maxFrame)
@@ -112,6 +123,7 @@ func (k *carrier) send(ctx context.Context, h header) error {
 	}
 }
 
+// nextFrame returns the next frame to send, if one is due. The caller must hold conn.mu.
 func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 	c := k.conn
 	if !k.greeted {
@@ -132,7 +144,8 @@ func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 	return h, data, true
 }
 
-// Read counts any byte as a sign of life, because a whole frame can take long on a slow link.
+// Read reads from the wire. Any byte counts as a sign of life, because a whole frame can take a long time on a slow
+// link.
 func (k *carrier) Read(p []byte) (int, error) {
 	if k.silence != nil {
 		k.silence.Reset(k.conn.config.Timeout)
@@ -140,7 +153,8 @@ func (k *carrier) Read(p []byte) (int, error) {
 	return k.wire.Read(p)
 }
 
-// receive never waits for the user, so nothing that has crossed the network is lost with the wire.
+// receive reads frames until the last one. It never waits for the application, so data that has crossed the network
+// isn't lost when the wire fails.
 func (k *carrier) receive() error {
 	buffer := make([]byte, maxFrame+blockSize)
 	for {
@@ -157,6 +171,7 @@ func (k *carrier) receive() error {
 	}
 }
 
+// readFrame reads and decompresses a frame. buffer must hold maxFrame+blockSize bytes.
 func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 	if err := binary.Read(r, binary.BigEndian, &h); err != nil || h.Length == 0 {
 		return h, nil, err
@@ -169,6 +184,7 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 	if _, err := io.ReadFull(r, compressed); err != nil {
 		return h, nil, err
 	}
+
 	if n, err := s2.DecodedLen(compressed); err != nil || n > blockSize {
 		return h, nil, errProtocol
 	}
@@ -178,12 +194,12 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 	return h, data, nil
 }
 
-// apply doesn't trust the peer's numbers.
+// apply validates a frame from the untrusted peer and applies it to the Conn. The caller must hold conn.mu.
 func (k *carrier) apply(h header, data []byte) error {
 	c := k.conn
 	sent := k.sent
 	if !k.greeted {
-		sent = h.Received
+		sent = h.Received // the greeting says where to continue
 	}
 	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
 		return errProtocol

@@ -1,5 +1,6 @@
 // Package resume lets bulk transfers survive network outages. Between two berth programs, HTTP runs over a Conn, which
-// continues at the exact byte after a reconnect. Requests to other servers are repeated instead (Progress). See DESIGN.md.
+// continues at the exact byte after a reconnect. Requests to other servers are retried instead, using Progress.
+// See DESIGN.md.
 package resume
 
 import (
@@ -17,21 +18,23 @@ import (
 // MaxOutage is how long a transfer waits for the network to come back.
 const MaxOutage = 90 * time.Second
 
-// MaxTimePerMiB is for time limits on whole transfers. It allows a link of 1 Mbit/s that's down half the time.
+// MaxTimePerMiB is the basis for timeouts on whole transfers. It allows for a 1 Mbit/s link that's down half the time.
 const MaxTimePerMiB = 20 * time.Second
 
 const (
-	window = 4 << 20 // unread bytes per direction; enough for 80 MB/s at a round trip of 50ms
+	// window limits the unread bytes in each direction. It's enough for 80 MB/s at a round-trip time of 50ms.
+	window = 4 << 20
 	// lingerTime limits how long a server's closed Conn keeps sending, in case the peer never confirms the close.
 	lingerTime = 10 * MaxOutage
 )
 
-// ErrGone means that waiting for the peer is pointless.
+// ErrGone means that the connection is lost for good, so there's no point in waiting for the peer.
 var ErrGone = errors.New("connection lost")
 
 // Config configures one end of a Conn. All fields are optional.
 type Config struct {
-	// Limit is this end's bandwidth limit. PeerLimit is set to the peer's, so that data waits here and not in the network.
+	// Limit is this end's bandwidth limit. PeerLimit is updated to match the peer's, so that data queues up here rather
+	// than in the network.
 	Limit, PeerLimit *bandwidth.Limit
 	// Timeout enables pings, and replaces a carrier that's silent for this long. Both ends need the same value.
 	Timeout time.Duration
@@ -39,19 +42,22 @@ type Config struct {
 
 // Conn is a connection that outlives its carriers, the network connections that it runs on.
 type Conn struct {
-	net.Conn          // the user's end of a pipe, which provides deadlines
+	net.Conn          // the application's end of a pipe, which provides deadlines
 	pipe     net.Conn // the other end
 	config   Config
 	isClient bool
-	ctx      context.Context // ends when the Conn has failed, or has nothing left to do
+	ctx      context.Context // done when the Conn has failed or finished
 	abort    context.CancelCauseFunc
 
-	mu                 sync.Mutex
-	changed            *sync.Cond
-	out                queue // written here, and not yet read by the peer's user
-	in                 queue // received, and not yet read
+	mu      sync.Mutex
+	changed *sync.Cond
+	// out holds the bytes that were written here, until the application at the other end has read them.
+	out queue
+	// in holds the bytes that were received but not yet read.
+	in                 queue
 	closed, peerClosed bool
-	outComplete        bool // out has everything that was written before Close
+	// outComplete is set once everything that was written before Close has been added to out.
+	outComplete bool
 }
 
 func newConn(ctx context.Context, config Config, isClient bool) *Conn {
@@ -64,6 +70,7 @@ func newConn(ctx context.Context, config Config, isClient bool) *Conn {
 	return c
 }
 
+// update calls change under the lock, and wakes every goroutine that's blocked in await.
 func (c *Conn) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +78,7 @@ func (c *Conn) update(change func()) {
 	c.changed.Broadcast()
 }
 
-// await calls isReady under the lock until it returns true. The result is false if ctx has ended.
+// await blocks until isReady, which it calls under the lock, returns true. It returns false if ctx is done.
 func (c *Conn) await(ctx context.Context, isReady func() bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,6 +102,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 func (c *Conn) Close() error {
 	err := c.Conn.Close()
 	c.update(func() { c.closed = true })
+
 	limit := lingerTime
 	if c.isClient {
 		limit = MaxOutage
@@ -104,10 +112,10 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// Done is closed when the connection has failed, or both ends know that it's closed.
+// Done returns a channel that is closed when the connection has failed, or both ends know that it's closed.
 func (c *Conn) Done() <-chan struct{} { return c.ctx.Done() }
 
-// run uses one carrier after another until the Conn ends. next waits for a new one.
+// run uses one carrier after another, starting on wire, until the Conn is done. It calls next to wait for a new wire.
 func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadWriteCloser, error)) {
 	var delivery sync.WaitGroup
 	delivery.Go(c.deliver)
@@ -115,7 +123,9 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 	for deadline := time.Now().Add(MaxOutage); ; {
 		k := &carrier{conn: c, wire: wire}
 		k.run()
-		if c.peerClosed { // only the carrier writes this
+
+		// Only the carrier writes peerClosed, so it's safe to read without the lock.
+		if c.peerClosed {
 			if c.isClient { // a server has no use for the rest of a canceled request
 				delivery.Wait()
 			}
@@ -123,6 +133,7 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 			return
 		}
 
+		// The outage clock restarts only if this carrier actually reached the peer.
 		if k.greeted {
 			deadline = time.Now().Add(MaxOutage)
 		}
@@ -138,9 +149,10 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 	}
 }
 
-// collect queues what the user writes.
+// collect queues what the application writes.
 func (c *Conn) collect() {
 	defer c.update(func() { c.outComplete = true })
+
 	buffer := make([]byte, blockSize)
 	for c.await(c.ctx, func() bool { return c.out.size() <= window-blockSize || c.closed || c.peerClosed }) {
 		n, err := c.pipe.Read(buffer)
@@ -155,9 +167,10 @@ func (c *Conn) collect() {
 	}
 }
 
-// deliver passes received bytes to the user.
+// deliver passes received bytes to the application.
 func (c *Conn) deliver() {
 	defer c.pipe.Close()
+
 	var data []byte
 	hasNews := func() bool {
 		data = c.config.Limit.Burst(c.in.at(c.in.start))

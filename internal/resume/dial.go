@@ -13,21 +13,23 @@ import (
 	"berth/internal/retry"
 )
 
-// A carrier is an upgraded HTTP request. One of the two headers has the Conn's ID.
+// A carrier is an upgraded HTTP request. It passes the Conn's ID in openHeader the first time, and in resumeHeader
+// when it reconnects.
 const (
 	protocol     = "berth-resume"
 	openHeader   = "X-Berth-Open"
 	resumeHeader = "X-Berth-Resume"
 )
 
-// Shared by the CLI and the API.
+// These are shared by the CLI and the API.
 const (
 	APIPath    = "/transfer"
-	APITimeout = 6 * time.Second // see Config.Timeout
+	APITimeout = 6 * time.Second // the Config.Timeout for both ends
 	BulkHeader = "X-Berth-Bulk"  // marks uploads and downloads, for a worker that forwards them
 )
 
-// RedialPause is the time between attempts to reconnect. It doesn't grow, or it would waste the time that a link is up.
+// RedialPause is the delay between attempts to reconnect. It doesn't back off, because that would waste the periods
+// when a flapping link is up.
 const RedialPause = 250 * time.Millisecond
 
 // ErrRefused means that the server, or a proxy in front of it, doesn't accept the Conn. A plain request may still work.
@@ -36,19 +38,22 @@ var ErrRefused = errors.New("resumable connection refused")
 // Dialer opens connections to a Server.
 type Dialer struct {
 	Config
-	Transport http.RoundTripper // returns ErrGone to end the wait for a reconnect
+	// Transport sends the upgrade requests. It can return ErrGone to stop further attempts to reconnect.
+	Transport http.RoundTripper
 	URL       string
 	Header    http.Header
-	OnOutage  func() // optional
+	// OnOutage, if set, is called when the Dialer starts reconnecting.
+	OnOutage func()
 }
 
-// Dial makes one attempt to connect, within ctx. The connection is aborted when lifetime ends.
+// Dial makes one attempt to connect, bounded by ctx. The connection is aborted when lifetime is done.
 func (d *Dialer) Dial(ctx, lifetime context.Context) (*Conn, error) {
 	id := rand.Text()
 	wire, err := d.upgrade(ctx, openHeader, id)
 	if err != nil {
 		return nil, err
 	}
+
 	c := newConn(lifetime, d.Config, true)
 	go c.run(wire, func(ctx context.Context) (io.ReadWriteCloser, error) { return d.redial(ctx, id) })
 	return c, nil

@@ -10,21 +10,22 @@ import (
 	"berth/internal/retry"
 )
 
-// Progress decides whether a transfer that consists of repeatable requests waits out a network error. The zero value is
-// ready for concurrent use.
+// Progress decides whether a transfer made of retryable requests should wait out a network error. The zero value is
+// ready to use, and it's safe for concurrent use.
 type Progress struct{ last atomic.Pointer[time.Time] }
 
 // Note records that the transfer has advanced.
 func (p *Progress) Note() { p.last.Store(new(time.Now())) }
 
-// AwaitRetry pauses and returns true if the transfer has advanced within MaxOutage. So a wrong address fails right away.
+// AwaitRetry pauses and returns true if the transfer has advanced within MaxOutage. A transfer that has never advanced
+// isn't retried, so a wrong address fails right away.
 func (p *Progress) AwaitRetry(ctx context.Context) bool {
 	last := p.last.Load()
 	return last != nil && time.Since(*last) < MaxOutage && retry.Sleep(ctx, time.Second, nil)
 }
 
-// deadTime is how long a host may not acknowledge packets. Left alone, TCP backs off so far that it misses the times when
-// a flapping link is up.
+// deadTime is how long packets can go unacknowledged before the connection fails. Left alone, TCP backs off so far that
+// it misses the periods when a flapping link is up.
 const deadTime = 10 * time.Second
 
 // DialExternal connects to a registry or an object store. The connection counts toward bandwidth.Node, and fails soon

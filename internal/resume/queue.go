@@ -2,7 +2,8 @@ package resume
 
 const (
 	blockSize = 64 << 10
-	// maxSpareBlocks are kept for reuse. Otherwise, garbage collection takes a seventh of a transfer's CPU time.
+	// maxSpareBlocks is how many blocks a queue keeps for reuse. Without reuse, garbage collection takes a seventh of a
+	// transfer's CPU time.
 	maxSpareBlocks = 16
 )
 
@@ -44,6 +45,7 @@ func (q *queue) at(offset int64) []byte {
 	return rest[:min(int64(len(rest)), q.end-offset)]
 }
 
+// dropBefore discards the bytes before offset, and keeps some of the freed blocks for reuse.
 func (q *queue) dropBefore(offset int64) {
 	n := offset/blockSize - q.start/blockSize
 	q.spare = append(q.spare, q.blocks[:min(int(n), maxSpareBlocks-len(q.spare))]...)

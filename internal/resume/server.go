@@ -15,7 +15,7 @@ const maxIDLength = 64
 // Server accepts connections from Dialers. It's safe for concurrent use.
 type Server struct {
 	Config
-	// MaxConns and MaxConnsPerOwner bound the memory: a Conn holds up to 8 MiB.
+	// MaxConns and MaxConnsPerOwner bound memory use, because each Conn buffers up to 8 MiB.
 	MaxConns, MaxConnsPerOwner int
 
 	mu    sync.Mutex
@@ -24,14 +24,15 @@ type Server struct {
 
 type connKey struct{ owner, id string }
 
+// accepted is the server's end of a Conn.
 type accepted struct {
 	*Conn
 	wires   chan io.ReadWriteCloser
 	current io.Closer // guarded by Conn.mu
 }
 
-// Accept answers a Dialer's request. The caller has authenticated owner, and only the same owner can resume a connection.
-// The result is nil unless the request opens a new one, which is aborted when lifetime ends.
+// Accept handles a Dialer's request. The caller must have authenticated owner, and only the same owner can resume a
+// connection. Accept returns nil unless the request opens a new connection, which is aborted when lifetime is done.
 func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http.Request, owner string) *Conn {
 	key := connKey{owner, cmp.Or(r.Header.Get(openHeader), r.Header.Get(resumeHeader))}
 	isNew := r.Header.Get(openHeader) != ""
@@ -60,7 +61,7 @@ func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http
 	return c.Conn
 }
 
-// add returns nil at a limit.
+// add registers a new connection. It returns nil if a limit has been reached or the key is already in use.
 func (s *Server) add(lifetime context.Context, key connKey) *accepted {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,8 @@ func (s *Server) resume(w http.ResponseWriter, key connKey) {
 	}
 }
 
-// switchTo upgrades a request, or returns nil. It closes the previous wire, whose loss this end may not have noticed.
+// switchTo upgrades a request to a wire, or returns nil if it can't. It closes the previous wire, because this end may
+// not have noticed that it's dead.
 func (c *accepted) switchTo(w http.ResponseWriter) io.ReadWriteCloser {
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set("Upgrade", protocol)
@@ -141,15 +143,15 @@ func (c *accepted) awaitWire(ctx context.Context) (io.ReadWriteCloser, error) {
 	}
 }
 
-// Serve answers the connection's requests with a new server, and returns when the connection has ended. Requests get the
-// values of the connection's lifetime context.
+// Serve handles the connection's requests with server, which must be new, and returns when the connection is done.
+// Requests inherit the values of the connection's lifetime context.
 func (c *Conn) Serve(server *http.Server) {
 	server.BaseContext = func(net.Listener) context.Context { return c.ctx }
-	_ = server.Serve(&listener{conn: c}) // fails at the second Accept, and keeps serving
+	_ = server.Serve(&listener{conn: c}) // returns at the second Accept, while the connection is still being served
 	<-c.ctx.Done()
 }
 
-// listener has a single connection.
+// listener is a net.Listener that yields a single connection.
 type listener struct {
 	conn     net.Conn
 	accepted bool

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitRetransmission applies deadTime while data is in flight, when TCP sends no keep-alive probes.
+// limitRetransmission enforces deadTime while data is in flight, which is when TCP sends no keep-alive probes.
+// It ignores errors, because the connection also works without the option.
 func limitRetransmission(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
