@@ -69,12 +69,11 @@ func (k *carrier) run() {
 	// A failure in either direction only ends this carrier. The Conn continues on the next one.
 	var sender sync.WaitGroup
 	sender.Go(func() {
-		if k.send(ctx, greeting) != nil {
+		if err := k.send(ctx, greeting); err != nil {
 			cancel()
 		}
 	})
-
-	if k.receive() != nil {
+	if err := k.receive(); err != nil {
 		cancel()
 	}
 	sender.Wait()
@@ -102,6 +101,11 @@ func (k *carrier) newHeader() header {
 func (k *carrier) send(ctx context.Context, h header) error {
 	var frame, data []byte
 	compressed := make([]byte, maxFrame)
+	takeNextFrame := func() (due bool) {
+		h, data, due = k.nextFrame()
+		return due
+	}
+
 	for {
 		k.conn.config.Limit.WaitToSend(ctx, len(data))
 		k.conn.config.PeerLimit.WaitToSend(ctx, len(data))
@@ -114,10 +118,14 @@ func (k *carrier) send(ctx context.Context, h header) error {
 		h.Length = uint32(len(data))
 		frame, _ = binary.Append(frame[:0], binary.BigEndian, h) // header has a fixed size
 		frame = append(frame, data...)
-		if _, err := k.wire.Write(frame); err != nil || h.IsLast {
+		if _, err := k.wire.Write(frame); err != nil {
 			return err
 		}
-		if !k.conn.await(ctx, func() (due bool) { h, data, due = k.nextFrame(); return due }) {
+		if h.IsLast {
+			return nil
+		}
+
+		if !k.conn.await(ctx, takeNextFrame) {
 			return ctx.Err()
 		}
 	}
@@ -130,11 +138,19 @@ func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 		return h, nil, false
 	}
 
-	isLast := c.peerClosed || c.isClient && c.closed || c.outComplete && k.sent == c.out.end
+	// A client drops its unsent data when it's closed, but a server sends all of it first.
+	clientClosed := c.isClient && c.closed
+	allSent := c.outComplete && k.sent == c.out.end
+	isLast := c.peerClosed || clientClosed || allSent
 	if !isLast {
-		data = c.config.PeerLimit.Burst(c.config.Limit.Burst(c.out.at(k.sent)))
+		data = c.out.at(k.sent)
+		data = c.config.Limit.Burst(data)
+		data = c.config.PeerLimit.Burst(data)
 	}
-	if len(data) == 0 && !isLast && !k.pingDue && c.in.start-k.acknowledged < ackBytes {
+
+	ackDue := c.in.start-k.acknowledged >= ackBytes
+	due = len(data) > 0 || isLast || k.pingDue || ackDue
+	if !due {
 		return h, nil, false
 	}
 
@@ -173,8 +189,11 @@ func (k *carrier) receive() error {
 
 // readFrame reads and decompresses a frame. buffer must hold maxFrame+blockSize bytes.
 func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
-	if err := binary.Read(r, binary.BigEndian, &h); err != nil || h.Length == 0 {
+	if err := binary.Read(r, binary.BigEndian, &h); err != nil {
 		return h, nil, err
+	}
+	if h.Length == 0 {
+		return h, nil, nil
 	}
 	if h.Length > uint32(maxFrame) {
 		return h, nil, errProtocol
@@ -188,7 +207,8 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 	if n, err := s2.DecodedLen(compressed); err != nil || n > blockSize {
 		return h, nil, errProtocol
 	}
-	if data, err = s2.Decode(buffer[maxFrame:], compressed); err != nil {
+	data, err = s2.Decode(buffer[maxFrame:], compressed)
+	if err != nil {
 		return h, nil, errProtocol
 	}
 	return h, data, nil
@@ -201,7 +221,10 @@ func (k *carrier) apply(h header, data []byte) error {
 	if !k.greeted {
 		sent = h.Received // the greeting says where to continue
 	}
-	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
+
+	offsetsValid := c.out.start <= h.Read && h.Read <= sent && sent <= c.out.end
+	fitsWindow := c.in.size()+int64(len(data)) <= window
+	if !offsetsValid || !fitsWindow {
 		return errProtocol
 	}
 

@@ -4,7 +4,6 @@
 package resume
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -61,12 +60,20 @@ type Conn struct {
 }
 
 func newConn(ctx context.Context, config Config, isClient bool) *Conn {
-	config.Limit, config.PeerLimit = cmp.Or(config.Limit, &bandwidth.Limit{}), cmp.Or(config.PeerLimit, &bandwidth.Limit{})
+	if config.Limit == nil {
+		config.Limit = &bandwidth.Limit{}
+	}
+	if config.PeerLimit == nil {
+		config.PeerLimit = &bandwidth.Limit{}
+	}
+
 	c := &Conn{config: config, isClient: isClient}
 	c.changed = sync.NewCond(&c.mu)
 	c.Conn, c.pipe = net.Pipe()
 	c.ctx, c.abort = context.WithCancelCause(ctx)
-	context.AfterFunc(c.ctx, func() { c.update(func() { c.pipe.Close() }) })
+	context.AfterFunc(c.ctx, func() {
+		c.update(func() { c.pipe.Close() })
+	})
 	return c
 }
 
@@ -92,7 +99,9 @@ func (c *Conn) await(ctx context.Context, isReady func() bool) bool {
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = cmp.Or(context.Cause(c.ctx), err)
+		if cause := context.Cause(c.ctx); cause != nil {
+			return n, cause
+		}
 	}
 	return n, err
 }
@@ -120,7 +129,9 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 	var delivery sync.WaitGroup
 	delivery.Go(c.deliver)
 	go c.collect()
-	for deadline := time.Now().Add(MaxOutage); ; {
+
+	deadline := time.Now().Add(MaxOutage)
+	for {
 		k := &carrier{conn: c, wire: wire}
 		k.run()
 
@@ -154,7 +165,8 @@ func (c *Conn) collect() {
 	defer c.update(func() { c.outComplete = true })
 
 	buffer := make([]byte, blockSize)
-	for c.await(c.ctx, func() bool { return c.out.size() <= window-blockSize || c.closed || c.peerClosed }) {
+	canRead := func() bool { return c.out.size() <= window-blockSize || c.closed || c.peerClosed }
+	for c.await(c.ctx, canRead) {
 		n, err := c.pipe.Read(buffer)
 		if err != nil {
 			return
@@ -172,12 +184,16 @@ func (c *Conn) deliver() {
 	defer c.pipe.Close()
 
 	var data []byte
-	hasNews := func() bool {
+	takeData := func() bool {
 		data = c.config.Limit.Burst(c.in.at(c.in.start))
 		return len(data) > 0 || c.peerClosed
 	}
 
-	for c.await(c.ctx, hasNews) && len(data) > 0 {
+	for c.await(c.ctx, takeData) {
+		if len(data) == 0 {
+			return // the peer has closed, and everything has been delivered
+		}
+
 		c.config.Limit.WaitToReceive(c.ctx, len(data))
 		if _, err := c.pipe.Write(data); err != nil {
 			return

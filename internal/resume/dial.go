@@ -97,7 +97,8 @@ func (d *Dialer) upgrade(ctx context.Context, idHeader, id string) (io.ReadWrite
 	}
 
 	res.Body.Close()
-	if idHeader == resumeHeader && res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
+	retryable := res.StatusCode >= http.StatusInternalServerError || res.StatusCode == http.StatusTooManyRequests
+	if idHeader == resumeHeader && !retryable {
 		return nil, ErrGone
 	}
 	return nil, fmt.Errorf("%w (HTTP %d)", ErrRefused, res.StatusCode)

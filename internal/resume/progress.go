@@ -21,7 +21,10 @@ func (p *Progress) Note() { p.last.Store(new(time.Now())) }
 // isn't retried, so a wrong address fails right away.
 func (p *Progress) AwaitRetry(ctx context.Context) bool {
 	last := p.last.Load()
-	return last != nil && time.Since(*last) < MaxOutage && retry.Sleep(ctx, time.Second, nil)
+	if last == nil || time.Since(*last) >= MaxOutage {
+		return false
+	}
+	return retry.Sleep(ctx, time.Second, nil)
 }
 
 // deadTime is how long packets can go unacknowledged before the connection fails. Left alone, TCP backs off so far that

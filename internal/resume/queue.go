@@ -23,16 +23,19 @@ func (q *queue) add(p []byte) {
 		}
 		n := copy(q.blocks[len(q.blocks)-1][q.end%blockSize:], p)
 		p = p[n:]
-		q.end = q.end + int64(n)
+		q.end += int64(n)
 	}
 }
 
-func (q *queue) takeBlock() (block *[blockSize]byte) {
+func (q *queue) takeBlock() *[blockSize]byte {
 	last := len(q.spare) - 1
 	if last < 0 {
 		return new([blockSize]byte)
 	}
-	block, q.spare[last], q.spare = q.spare[last], nil, q.spare[:last]
+
+	block := q.spare[last]
+	q.spare[last] = nil
+	q.spare = q.spare[:last]
 	return block
 }
 
@@ -41,14 +44,17 @@ func (q *queue) at(offset int64) []byte {
 	if offset == q.end {
 		return nil
 	}
-	rest := q.blocks[offset/blockSize-q.start/blockSize][offset%blockSize:]
+	block := q.blocks[offset/blockSize-q.start/blockSize]
+	rest := block[offset%blockSize:]
 	return rest[:min(int64(len(rest)), q.end-offset)]
 }
 
 // dropBefore discards the bytes before offset, and keeps some of the freed blocks for reuse.
 func (q *queue) dropBefore(offset int64) {
 	n := offset/blockSize - q.start/blockSize
-	q.spare = append(q.spare, q.blocks[:min(int(n), maxSpareBlocks-len(q.spare))]...)
+	reused := min(int(n), maxSpareBlocks-len(q.spare))
+	q.spare = append(q.spare, q.blocks[:reused]...)
+
 	clear(q.blocks[:n])
 	q.start = offset
 	q.blocks = q.blocks[n:]

@@ -34,8 +34,9 @@ type accepted struct {
 // Accept handles a Dialer's request. The caller must have authenticated owner, and only the same owner can resume a
 // connection. Accept returns nil unless the request opens a new connection, which is aborted when lifetime is done.
 func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http.Request, owner string) *Conn {
-	key := connKey{owner, cmp.Or(r.Header.Get(openHeader), r.Header.Get(resumeHeader))}
-	isNew := r.Header.Get(openHeader) != ""
+	newID := r.Header.Get(openHeader)
+	isNew := newID != ""
+	key := connKey{owner: owner, id: cmp.Or(newID, r.Header.Get(resumeHeader))}
 	if r.Header.Get("Upgrade") != protocol || len(key.id) > maxIDLength {
 		w.WriteHeader(http.StatusBadRequest)
 		return nil
@@ -101,14 +102,17 @@ func (s *Server) resume(w http.ResponseWriter, key connKey) {
 		return
 	}
 
-	if wire := c.switchTo(w); wire != nil {
-		select {
-		case c.wires <- wire:
-		case <-c.ctx.Done():
-			wire.Close()
-		case <-time.After(MaxOutage): // a later request has won
-			wire.Close()
-		}
+	wire := c.switchTo(w)
+	if wire == nil {
+		return
+	}
+
+	select {
+	case c.wires <- wire:
+	case <-c.ctx.Done():
+		wire.Close()
+	case <-time.After(MaxOutage): // a later request has taken over
+		wire.Close()
 	}
 }
 
@@ -124,14 +128,20 @@ func (c *accepted) switchTo(w http.ResponseWriter) io.ReadWriteCloser {
 	}
 
 	var previous io.Closer
-	if c.update(func() { previous, c.current = c.current, conn }); previous != nil {
+	c.update(func() {
+		previous = c.current
+		c.current = conn
+	})
+	if previous != nil {
 		go previous.Close() // can block on a dead link
 	}
 
+	// Start with any bytes that the HTTP server has already read from the connection.
+	readAhead := io.LimitReader(buffered, int64(buffered.Reader.Buffered()))
 	return struct {
 		io.Reader
 		io.WriteCloser
-	}{io.MultiReader(io.LimitReader(buffered, int64(buffered.Reader.Buffered())), conn), conn}
+	}{io.MultiReader(readAhead, conn), conn}
 }
 
 func (c *accepted) awaitWire(ctx context.Context) (io.ReadWriteCloser, error) {
