@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// Limits of Backoff.
+// These are the shortest and longest delays that Backoff returns.
 const (
 	MinBackoff = 200 * time.Millisecond
 	MaxBackoff = 5 * time.Second
 )
 
-// Backoff returns the delay after the n-th failure in a row, counted from 1.
+// Backoff returns the delay after the nth consecutive failure, counting from 1.
 func Backoff(n int) time.Duration {
 	d := MinBackoff
 	for ; n > 1 && d < MaxBackoff; n-- {
@@ -23,7 +23,8 @@ func Backoff(n int) time.Duration {
 	return min(d, MaxBackoff)
 }
 
-// Sleep returns after d, when wake receives, or when ctx ends. wake may be nil. The result is false if ctx has ended.
+// Sleep waits until d has passed, wake receives a value, or ctx is done. wake may be nil. It returns false if ctx is
+// done.
 func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
@@ -33,8 +34,8 @@ func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
-// Poll calls isDone at once and then at each interval, until isDone returns true. The result is false if the
-// timeout is over or ctx has ended before.
+// Poll calls isDone right away and then after each interval, until it returns true. Poll returns false if the timeout
+// expires or ctx is done first.
 func Poll(ctx context.Context, interval, timeout time.Duration, isDone func() bool) bool {
 	for end := time.Now().Add(timeout); !isDone(); {
 		if !Sleep(ctx, interval, nil) || time.Now().After(end) {
@@ -44,7 +45,7 @@ func Poll(ctx context.Context, interval, timeout time.Duration, isDone func() bo
 	return true
 }
 
-// Notify sends to a channel of capacity one without blocking.
+// Notify signals wake, which should have a capacity of one. It doesn't block if a signal is already pending.
 func Notify(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -52,7 +53,7 @@ func Notify(wake chan<- struct{}) {
 	}
 }
 
-// Warn logs a failure that will be retried, unless the cause of the failure is the end of the daemon.
+// Warn logs a failure that will be retried. It ignores context.Canceled, which means that the daemon is shutting down.
 func Warn(log *slog.Logger, message string, err error, args ...any) {
 	if !errors.Is(err, context.Canceled) {
 		log.Warn(message, append(args, "error", err)...)
