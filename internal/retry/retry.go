@@ -37,8 +37,9 @@ func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 // Poll calls isDone right away and then after each interval, until it returns true. Poll returns false if the timeout
 // expires or ctx is done first.
 func Poll(ctx context.Context, interval, timeout time.Duration, isDone func() bool) bool {
-	for end := time.Now().Add(timeout); !isDone(); {
-		if !Sleep(ctx, interval, nil) || time.Now().After(end) {
+	deadline := time.Now().Add(timeout)
+	for !isDone() {
+		if !Sleep(ctx, interval, nil) || time.Now().After(deadline) {
 			return false
 		}
 	}
