@@ -17,8 +17,8 @@ import (
 // minBytes is the length of the shortest value that is searched for.
 const minBytes = 8
 
-// Forms returns the texts that reveal a value: the value and the tokens in it, each plain and in common encodings. A
-// trivial value has no forms, because it is in any set of files.
+// Forms returns the strings that would reveal a value: the value itself and the tokens in it, both plain and in common
+// encodings. A trivial value has no forms, because it would be found in almost any set of files.
 func Forms(value string) (forms []string) {
 	value = strings.TrimSpace(value)
 	for _, part := range append(tokensIn(value), value) {
@@ -36,6 +36,7 @@ var (
 	randomText   = regexp.MustCompile(`[a-z].*[A-Z].*[a-z].*[A-Z]|[0-9a-f]{24}`)
 )
 
+// isTrivial reports whether a value is too short, repetitive or ordinary to search for.
 func isTrivial(value string) bool {
 	const minDistinct = 4
 	distinct := []byte(value)
@@ -43,16 +44,18 @@ func isTrivial(value string) bool {
 	return len(value) < minBytes || len(slices.Compact(distinct)) < minDistinct || wordOrNumber.MatchString(value)
 }
 
-// tokensIn returns the random parts of a value such as a URL with a password, which programs may store alone.
+// tokensIn returns the random-looking parts of a value, such as the password in a URL. Programs may store those
+// separately.
 func tokensIn(value string) []string {
 	const maxTokens = 8
-	if strings.Contains(value, "-----BEGIN ") { // all keys of a type begin alike
+	if strings.Contains(value, "-----BEGIN ") { // PEM keys of the same type all start alike
 		return nil
 	}
 	tokens := slices.DeleteFunc(longWord.FindAllString(value, -1), func(word string) bool { return !randomText.MatchString(word) })
 	return tokens[:min(len(tokens), maxTokens)]
 }
 
+// encodings returns plain as it would appear verbatim, and in hex, JSON, URLs and base64.
 func encodings(plain string) []string {
 	quoted, _ := json.Marshal(plain) // a string can always be encoded
 	inJSON := string(quoted[1 : len(quoted)-1])
@@ -64,8 +67,8 @@ func encodings(plain string) []string {
 		inQuery, inURL, strings.ReplaceAll(inURL, "%2F", "/"), url.PathEscape(plain), url.User(plain).String(),
 	}
 
-	// In the base64 of "user:password", the value begins at any of three offsets. Its first and last characters
-	// depend on its neighbors.
+	// In the base64 encoding of "user:password", the value can start at any of three offsets in a 3-byte group. Leave
+	// out the first and last characters, which also depend on the surrounding bytes.
 	for offset, skipped := range []int{0, 2, 3} {
 		shifted := append(make([]byte, offset), plain...)
 		for _, alphabet := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// MaxTime limits the search of one image or volume.
+// MaxTime limits how long the scan of one image or volume can take.
 const MaxTime = time.Hour
 
 const (
@@ -29,7 +29,7 @@ type Scanner struct {
 	findings []Finding
 }
 
-// NewScanner returns a Scanner without findings.
+// NewScanner returns a Scanner that looks for the fingerprints in search.
 func NewScanner(search Search) *Scanner {
 	s := &Scanner{search: search, byTail: map[uint16][]Fingerprint{}}
 	for _, f := range search.Fingerprints {
@@ -39,10 +39,10 @@ func NewScanner(search Search) *Scanner {
 	return s
 }
 
-// Findings returns the first findings, each once.
+// Findings returns the first few distinct findings.
 func (s *Scanner) Findings() []Finding { return s.findings }
 
-// Add records a finding.
+// Add records a finding, truncating long names. It ignores duplicates, and anything beyond the first maxFindings.
 func (s *Scanner) Add(f Finding) {
 	f.Secret = fmt.Sprintf("%.100s", f.Secret)
 	f.File = fmt.Sprintf("%.200s", f.File)
@@ -73,7 +73,7 @@ func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) erro
 	return context.Cause(ctx)
 }
 
-// ScanTar searches the entries of a tar archive, with the targets of links and the extended attributes.
+// ScanTar searches the entries of a tar archive, including link targets and extended attributes.
 func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 	for entries := tar.NewReader(archive); ; {
 		entry, err := entries.Next()
@@ -94,7 +94,7 @@ func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 	}
 }
 
-// match calls found for each form that ends after the first skipped bytes of text.
+// match calls found for each secret in text, ignoring matches that end within the first skipped bytes.
 func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
 	salt := s.search.Salt
 	for end := max(skipped+1, minBytes); end <= len(text); end++ {

@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// maxBytes limits the part of a long form that is compared.
+// maxBytes is how much of a long form is compared.
 const maxBytes = 96
 
-// Search says what to look for, without the values. The zero value finds nothing.
+// Search describes the secrets to look for, without revealing their values. The zero value finds nothing.
 type Search struct {
 	Salt         uint64        `json:"salt"`
 	Fingerprints []Fingerprint `json:"fingerprints"`
@@ -19,23 +19,26 @@ type Search struct {
 
 // Fingerprint recognizes one form of a secret.
 type Fingerprint struct {
-	Secret string `json:"secret"` // name
+	// Secret is the name of the secret.
+	Secret string `json:"secret"`
 	Size   int    `json:"size"`
-	Tail   uint16 `json:"tail"` // a fast hash of the last minBytes, which selects the places at which Sum is worth computing
-	Sum    []byte `json:"sum"`
+	// Tail is a fast hash of the last minBytes bytes. It selects the positions where Sum is worth computing.
+	Tail uint16 `json:"tail"`
+	Sum  []byte `json:"sum"`
 }
 
-// Finding says where a secret is. It never has the value.
+// Finding says where a secret was found. It never contains the value.
 type Finding struct {
 	Secret string `json:"secret"`
 	File   string `json:"file"`
 }
 
-// NewSearch returns the search for values, whose keys are the names of the secrets.
+// NewSearch returns a Search for values, which is keyed by secret name.
 func NewSearch(values map[string][]string) Search {
 	var salt [8]byte
 	_, _ = rand.Read(salt[:]) // never fails
 	s := Search{Salt: binary.LittleEndian.Uint64(salt[:])}
+
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		for _, value := range values[name] {
 			for _, form := range Forms(value) {
@@ -58,6 +61,7 @@ func (s Search) sum(text []byte) [sha256.Size]byte {
 	return sha256.Sum256(salted[:8+copy(salted[8:], text)])
 }
 
+// tailHash hashes 8 bytes to 16 bits with Fibonacci hashing.
 func tailHash(tail []byte, salt uint64) uint16 {
 	return uint16((binary.LittleEndian.Uint64(tail) ^ salt) * 0x9e3779b97f4a7c15 >> 48)
 }
