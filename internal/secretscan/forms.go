@@ -39,9 +39,10 @@ var (
 // isTrivial reports whether a value is too short, repetitive or ordinary to search for.
 func isTrivial(value string) bool {
 	const minDistinct = 4
-	distinct := []byte(value)
-	slices.Sort(distinct)
-	return len(value) < minBytes || len(slices.Compact(distinct)) < minDistinct || wordOrNumber.MatchString(value)
+	sorted := []byte(value)
+	slices.Sort(sorted)
+	distinct := len(slices.Compact(sorted))
+	return len(value) < minBytes || distinct < minDistinct || wordOrNumber.MatchString(value)
 }
 
 // tokensIn returns the random-looking parts of a value, such as the password in a URL. Programs may store those
@@ -51,7 +52,9 @@ func tokensIn(value string) []string {
 	if strings.Contains(value, "-----BEGIN ") { // PEM keys of the same type all start alike
 		return nil
 	}
-	tokens := slices.DeleteFunc(longWord.FindAllString(value, -1), func(word string) bool { return !randomText.MatchString(word) })
+
+	words := longWord.FindAllString(value, -1)
+	tokens := slices.DeleteFunc(words, func(word string) bool { return !randomText.MatchString(word) })
 	return tokens[:min(len(tokens), maxTokens)]
 }
 
@@ -71,8 +74,9 @@ func encodings(plain string) []string {
 	// out the first and last characters, which also depend on the surrounding bytes.
 	for offset, skipped := range []int{0, 2, 3} {
 		shifted := append(make([]byte, offset), plain...)
+		end := len(shifted) * 4 / 3
 		for _, alphabet := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {
-			forms = append(forms, alphabet.EncodeToString(shifted)[skipped:len(shifted)*4/3])
+			forms = append(forms, alphabet.EncodeToString(shifted)[skipped:end])
 		}
 	}
 	return forms

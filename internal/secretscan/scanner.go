@@ -55,31 +55,38 @@ func (s *Scanner) Add(f Finding) {
 func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) error {
 	s.match([]byte(name), 0, func(secret string) {
 		name = "a file whose name contains a secret"
-		s.Add(Finding{secret, name})
+		s.Add(Finding{Secret: secret, File: name})
 	})
 
-	found := func(secret string) { s.Add(Finding{secret, name}) }
-	for kept := 0; ctx.Err() == nil; {
+	found := func(secret string) { s.Add(Finding{Secret: secret, File: name}) }
+	kept := 0
+	for ctx.Err() == nil {
 		n, err := content.Read(s.buffer[kept:])
 		text := s.buffer[:kept+n]
 		s.match(text, kept, found)
 		if errors.Is(err, io.EOF) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
-		kept = copy(s.buffer[:], text[max(0, len(text)-maxBytes):]) // a value may end in the next read
+
+		// Keep the end of the text, because a value may span two reads.
+		overlap := min(len(text), maxBytes)
+		kept = copy(s.buffer[:], text[len(text)-overlap:])
 	}
 	return context.Cause(ctx)
 }
 
 // ScanTar searches the entries of a tar archive, including link targets and extended attributes.
 func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
-	for entries := tar.NewReader(archive); ; {
+	entries := tar.NewReader(archive)
+	for {
 		entry, err := entries.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 
@@ -107,7 +114,8 @@ func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
 			if f.Size > end {
 				continue
 			}
-			if sum := s.search.sum(text[end-f.Size : end]); bytes.Equal(sum[:], f.Sum) {
+			sum := s.search.sum(text[end-f.Size : end])
+			if bytes.Equal(sum[:], f.Sum) {
 				found(f.Secret)
 			}
 		}

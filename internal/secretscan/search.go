@@ -42,14 +42,29 @@ func NewSearch(values map[string][]string) Search {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		for _, value := range values[name] {
 			for _, form := range Forms(value) {
-				// Keys and JSON files begin and end alike, so the middle counts.
-				part := []byte(form[max(0, len(form)-maxBytes)/2:][:min(len(form), maxBytes)])
-				sum := s.sum(part)
-				s.Fingerprints = append(s.Fingerprints, Fingerprint{name, len(part), tailHash(part[len(part)-minBytes:], s.Salt), sum[:]})
+				s.Fingerprints = append(s.Fingerprints, s.fingerprint(name, form))
 			}
 		}
 	}
 	return s
+}
+
+// fingerprint returns the fingerprint for one form of the named secret.
+func (s Search) fingerprint(name, form string) Fingerprint {
+	// Use the middle of a long form, because keys and JSON files all start and end alike.
+	if len(form) > maxBytes {
+		start := (len(form) - maxBytes) / 2
+		form = form[start : start+maxBytes]
+	}
+
+	part := []byte(form)
+	sum := s.sum(part)
+	return Fingerprint{
+		Secret: name,
+		Size:   len(part),
+		Tail:   tailHash(part[len(part)-minBytes:], s.Salt),
+		Sum:    sum[:],
+	}
 }
 
 // IsEmpty reports whether there is nothing to look for.
@@ -58,10 +73,13 @@ func (s Search) IsEmpty() bool { return len(s.Fingerprints) == 0 }
 func (s Search) sum(text []byte) [sha256.Size]byte {
 	var salted [8 + maxBytes]byte
 	binary.LittleEndian.PutUint64(salted[:], s.Salt)
-	return sha256.Sum256(salted[:8+copy(salted[8:], text)])
+	n := copy(salted[8:], text)
+	return sha256.Sum256(salted[:8+n])
 }
 
 // tailHash hashes 8 bytes to 16 bits with Fibonacci hashing.
 func tailHash(tail []byte, salt uint64) uint16 {
-	return uint16((binary.LittleEndian.Uint64(tail) ^ salt) * 0x9e3779b97f4a7c15 >> 48)
+	const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
+	salted := binary.LittleEndian.Uint64(tail) ^ salt
+	return uint16((salted * goldenRatio) >> 48)
 }
