@@ -4,7 +4,7 @@ package spelling
 import "strings"
 
 // Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
-// Upper case, blanks, hyphens and underscores make no difference, and two letters may be wrong.
+// It ignores case, spaces, hyphens and underscores, and tolerates up to two wrong letters.
 func Nearest(name string, known []string) string {
 	best := ""
 	least := 3
@@ -20,7 +20,7 @@ func Nearest(name string, known []string) string {
 			distance = min(distance, 2)
 		}
 
-		// At most half of the letters may differ: otherwise all very short names would be similar.
+		// At most half of the letters may differ. Otherwise, all very short names would be similar.
 		if distance < least && distance < len(long)/2+1 {
 			best = k
 			least = distance
@@ -33,7 +33,7 @@ func plainLetters(name string) string {
 	return strings.NewReplacer(" ", "", "-", "", "_", "").Replace(strings.ToLower(name))
 }
 
-// editDistance returns how many letters must be added, removed or replaced to make b from a.
+// editDistance returns the Levenshtein distance: how many letters must be added, removed or replaced to turn a into b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
