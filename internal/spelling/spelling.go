@@ -6,8 +6,10 @@ import "strings"
 // Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
 // It ignores case, spaces, hyphens and underscores, and tolerates up to two wrong letters.
 func Nearest(name string, known []string) string {
+	const maxDistance = 2
+
 	best := ""
-	least := 3
+	bestDistance := maxDistance + 1
 	for _, k := range known {
 		short := plainLetters(name)
 		long := plainLetters(k)
@@ -16,14 +18,15 @@ func Nearest(name string, known []string) string {
 		}
 
 		distance := editDistance(short, long)
-		if len(short) >= 3 && strings.HasPrefix(long, short) { // such as environment and env
-			distance = min(distance, 2)
+		// An abbreviation, such as env for environment, is always close enough.
+		if len(short) >= 3 && strings.HasPrefix(long, short) {
+			distance = min(distance, maxDistance)
 		}
 
 		// At most half of the letters may differ. Otherwise, all very short names would be similar.
-		if distance < least && distance < len(long)/2+1 {
+		if distance < bestDistance && distance <= len(long)/2 {
 			best = k
-			least = distance
+			bestDistance = distance
 		}
 	}
 	return best
