@@ -22,6 +22,8 @@ func Serve(channels <-chan ssh.NewChannel, requests <-chan *ssh.Request, onChann
 			if !ok {
 				return
 			}
+
+			// Any request that arrived before this channel is already queued.
 			for range len(requests) {
 				onRequest(<-requests)
 			}
