@@ -9,7 +9,10 @@ import "golang.org/x/crypto/ssh"
 
 // Serve passes a connection's requests and new channels to the handlers, one at a time, until the connection ends.
 // By the time onChannel is called, onRequest has returned for every request that arrived before that channel.
-func Serve(channels <-chan ssh.NewChannel, requests <-chan *ssh.Request, onChannel func(ssh.NewChannel), onRequest func(*ssh.Request)) {
+func Serve(
+	channels <-chan ssh.NewChannel, requests <-chan *ssh.Request,
+	onChannel func(ssh.NewChannel), onRequest func(*ssh.Request),
+) {
 	for {
 		select {
 		case request, ok := <-requests:
