@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// The values of flags are for the commands that berth proposes. The values have no blanks and aren't rounded, so
-// cmd/berth/quantity reads the same number again.
+// These functions format flag values for the commands that berth suggests. The values contain no spaces and aren't
+// rounded, so cmd/berth/quantity parses them back to the same number.
 
-// FlagSize returns MiB in the largest unit that needs no fraction, such as "13GiB".
+// FlagSize formats a size in MiB using the largest unit that needs no fraction, such as "13GiB".
 func FlagSize(mib int64) string {
 	switch {
 	case mib == 0 || mib%(1<<10) != 0:
@@ -19,10 +19,10 @@ func FlagSize(mib int64) string {
 	return fmt.Sprintf("%dTiB", mib>>20)
 }
 
-// FlagMoney returns micro-USD such as "80" or "12.50".
+// FlagMoney formats micro-USD as a flag value, such as "80" or "12.50".
 func FlagMoney(micro int64) string { return strings.TrimSuffix(DecimalMoney(micro), ".00") }
 
-// DecimalMoney is ExactMoney as a number for CSV and JSON, such as "1250.50".
+// DecimalMoney is like ExactMoney, but returns a plain number for CSV and JSON, such as "1250.50".
 func DecimalMoney(micro int64) string {
 	return strings.ReplaceAll(strings.Replace(ExactMoney(micro), "$", "", 1), ",", "")
 }

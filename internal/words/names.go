@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// unitOfField has the endings of names of fields that stand for a unit, with the function for the unit.
+// unitOfField lists the field name suffixes that indicate a unit, and the function that formats each unit.
 var unitOfField = []struct {
 	suffix string
 	format func(int64) string
@@ -18,7 +18,7 @@ var unitOfField = []struct {
 	{"_micro_usd_per_million_tokens", ExactMoney},
 }
 
-// Amount returns a number of a field of the API in the unit that the name of the field ends with.
+// Amount formats the value of an API field in the unit that the field's name ends with.
 func Amount(field string, n int64) string {
 	for _, unit := range unitOfField {
 		if strings.HasSuffix(field, unit.suffix) {
@@ -28,23 +28,24 @@ func Amount(field string, n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// OutOfRange says that a number of a field of the API is below least or above most.
+// OutOfRange returns the message for an API field whose value n isn't between least and most.
 func OutOfRange(field string, n, least, most int64) string {
 	value := Amount(field, n)
 	from := Amount(field, least)
 	to := Amount(field, most)
 	if value == to && strings.HasSuffix(field, "_mib") {
-		value, to = Sizes(n, most)
+		value, to = Sizes(n, most) // rounding made them look equal
 	}
 	return "must be between " + from + " and " + to + " (got " + value + ")"
 }
 
-// Field returns the name of a field of the API for people: "GPU memory" for resources.gpu_memory_mib. A path with a part
-// that a user has named, such as a variable or a port, stays as it is.
+// Field returns the display name of an API field, such as "GPU memory" for resources.gpu_memory_mib. A path that
+// includes a user-chosen name, such as that of a variable or port, is returned unchanged.
 func Field(path string) string {
 	if strings.Contains(path, "variables.") || strings.Contains(path, "ports.") || strings.HasPrefix(path, "env") {
 		return path
 	}
+
 	name := strings.TrimPrefix(strings.TrimPrefix(path, "resources."), "limits.")
 	for _, unit := range unitOfField {
 		name = strings.TrimSuffix(name, unit.suffix)
@@ -52,15 +53,16 @@ func Field(path string) string {
 	return spell(strings.ReplaceAll(name, ".", "_"))
 }
 
-// Reason returns the code of a reason or of an error for people: "waiting for GPU" for waiting_for_gpu.
+// Reason returns the display text for a reason or error code, such as "waiting for GPU" for waiting_for_gpu.
 func Reason(code string) string {
-	if code == "MAX_CONCURRENT_RUNS_EXCEEDED" { // a published API has named this code, which also stands for the limits on GPUs
+	// This code's name comes from a published API, but berth uses it for GPU limits too.
+	if code == "MAX_CONCURRENT_RUNS_EXCEEDED" {
 		return "run or GPU limit"
 	}
 	return spell(strings.ToLower(code))
 }
 
-// spellings has the parts of names and codes that people write in another way.
+// spellings maps words in field names and codes to the way they're displayed.
 var spellings = map[string]string{
 	"gpu":     "GPU",
 	"gpus":    "GPUs",
@@ -83,6 +85,7 @@ var spellings = map[string]string{
 	"inforom": "InfoROM",
 }
 
+// spell converts a snake_case name to words.
 func spell(name string) string {
 	parts := strings.Split(strings.Replace(name, "oom_killed", "oom", 1), "_")
 	for i, part := range parts {

@@ -20,5 +20,5 @@ func Sanitize(text string) string {
 	}, text)
 }
 
-// IsControl reports whether a terminal obeys a character instead of showing it.
+// IsControl reports whether a terminal would interpret c instead of displaying it.
 func IsControl(c rune) bool { return unicode.IsControl(c) || unicode.Is(unicode.Bidi_Control, c) }

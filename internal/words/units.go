@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// Size returns MiB with at most one decimal, such as "512 MiB" or "1.5 GiB".
+// Size formats a size in MiB with at most one decimal, such as "512 MiB" or "1.5 GiB".
 func Size(mib int64) string { return sizeWith(mib, 1) }
 
-// Sizes returns two sizes that a message compares. Different sizes get as many decimals as are needed to differ.
+// Sizes formats two sizes that a message compares, adding decimals as needed to make different sizes look different.
 func Sizes(a, b int64) (string, string) {
 	decimals := 1
 	for a != b && decimals < 7 && sizeWith(a, decimals) == sizeWith(b, decimals) {
@@ -28,14 +28,14 @@ func sizeWith(mib int64, decimals int) string {
 	return rounded(float64(mib)*bytesPerMiB/bytes, decimals) + " " + unit
 }
 
-// Bytes is Size for a number of bytes, such as "12 B" or "1.5 KiB".
+// Bytes is like Size, but takes bytes. It returns strings such as "12 B" or "1.5 KiB".
 func Bytes[N int | int64 | uint64](n N) string {
 	unit, bytes := unitOf(float64(n))
 	return rounded(float64(n)/bytes, 1) + " " + unit
 }
 
-// PartOfSize returns two sizes in MiB for a table, both in the unit of the whole, such as "15.5/16 GiB". A whole below 10 TiB
-// is in GiB at most, because 40 GiB of free memory must not be "0/1 TiB".
+// PartOfSize formats two sizes in MiB for a table, both in the unit of whole, such as "15.5/16 GiB". It doesn't use TiB
+// below 10 TiB, so that 40 GiB of free memory isn't shown as "0/1 TiB".
 func PartOfSize(part, whole int64) string {
 	unit, bytes := unitOf(float64(whole) * bytesPerMiB)
 	if unit == "TiB" && whole < 10<<20 {
@@ -47,7 +47,7 @@ func PartOfSize(part, whole int64) string {
 
 const bytesPerMiB = 1 << 20
 
-// unitOf returns the largest unit that isn't larger than a size in bytes.
+// unitOf returns the name and length of the largest unit that doesn't exceed size, which is in bytes.
 func unitOf(size float64) (unit string, bytes float64) {
 	unit = "B"
 	bytes = 1
@@ -60,16 +60,16 @@ func unitOf(size float64) (unit string, bytes float64) {
 	return unit, bytes
 }
 
-// rounded returns a number with at most so many decimals.
+// rounded formats x with at most the given number of decimals.
 func rounded(x float64, decimals int) string {
 	scale := math.Pow10(decimals)
 	return strconv.FormatFloat(math.Round(x*scale)/scale, 'f', -1, 64)
 }
 
-// Number returns a number without a unit.
+// Number formats a number without a unit.
 func Number(n int64) string { return strconv.FormatInt(n, 10) }
 
-// Count returns a number with a noun whose plural ends in s, such as "1 node" or "2 nodes".
+// Count formats a number with a noun whose plural adds an s, such as "1 node" or "2 nodes".
 func Count[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -77,10 +77,10 @@ func Count[N int | int64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Cores returns thousandths of a CPU, such as "1 CPU" or "1.5 CPUs".
+// Cores formats thousandths of a CPU, such as "1 CPU" or "1.5 CPUs".
 func Cores(milli int64) string { return thousandths(milli, "CPU") }
 
-// GPUs returns thousandths of a GPU, such as "2 GPUs" or "25% of a GPU".
+// GPUs formats thousandths of a GPU, such as "2 GPUs" or "25% of a GPU".
 func GPUs(milli int64) string {
 	if milli > 0 && milli < 1000 {
 		return Percent(milli) + " of a GPU"
@@ -95,15 +95,15 @@ func thousandths(milli int64, noun string) string {
 	return Milli(milli) + " " + noun + "s"
 }
 
-// Milli returns thousandths as a number without a unit, such as "1.5".
+// Milli formats thousandths as a number without a unit, such as "1.5".
 func Milli(milli int64) string { return rounded(float64(milli)/1000, 3) }
 
-// Percent returns thousandths as a percentage: 250 is "25%".
+// Percent formats thousandths as a percentage: 250 is "25%".
 func Percent(milli int64) string {
 	return strconv.FormatFloat(float64(milli)/10, 'f', -1, 64) + "%"
 }
 
-// Seconds returns a duration without rounding, such as "45s", "2h18m" or "30d". Flags accept the same notation.
+// Seconds formats a duration without rounding, such as "45s", "2h18m" or "30d". Flags accept the same notation.
 func Seconds(seconds int64) string {
 	if seconds < 60 {
 		return fmt.Sprintf("%ds", seconds)
@@ -127,7 +127,7 @@ func Seconds(seconds int64) string {
 	return text
 }
 
-// Duration returns a measured time in at most two units, such as "1.5s", "3m20s" or "2h18m".
+// Duration formats an elapsed time in at most two units, such as "1.5s", "3m20s" or "2h18m".
 func Duration(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -144,10 +144,10 @@ func Duration(d time.Duration) string {
 	return Seconds(int64(d.Round(time.Second) / time.Second))
 }
 
-// Millis is Duration for milliseconds.
+// Millis is like Duration, but takes milliseconds.
 func Millis(ms int64) string { return Duration(time.Duration(ms) * time.Millisecond) }
 
-// RoughDuration returns a time in one unit, such as "90s" or "3h", for ages and remaining times in tables.
+// RoughDuration formats a duration in one unit, such as "90s" or "3h", for ages and remaining times in tables.
 func RoughDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch d = max(d, 0); {
@@ -161,7 +161,8 @@ func RoughDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd", d.Round(day)/day)
 }
 
-// Hours returns a sum of times in milliseconds. Prices are for an hour, so there are no days: "2h18m", "1250h".
+// Hours formats a total time in milliseconds, such as "2h18m" or "1250h". It never uses days, because prices are
+// hourly.
 func Hours(ms int64) string {
 	const hour = 3_600_000
 	if ms < 10*hour {
@@ -170,7 +171,8 @@ func Hours(ms int64) string {
 	return fmt.Sprintf("%dh", (ms+hour/2)/hour)
 }
 
-// Money returns micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two digits: "$0.0047".
+// Money formats micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two significant digits,
+// as in "$0.0047".
 func Money(micro int64) string {
 	for _, step := range []struct{ from, size int64 }{{10_000, 10_000}, {1000, 100}, {100, 10}} {
 		if micro >= step.from {
@@ -180,13 +182,15 @@ func Money(micro int64) string {
 	return ExactMoney(micro)
 }
 
-// ExactMoney returns micro-USD with two to six decimals, such as "$0.125". ExactMoney is for prices and limits that
-// somebody has set, and for amounts that a message compares with such a value.
+// ExactMoney formats micro-USD with two to six decimals, such as "$0.125". Use it for prices and limits that someone
+// has set, and for amounts that a message compares with them.
 func ExactMoney(micro int64) string {
+	// Pad with zeros so that there's at least one digit before the six decimals.
 	digits, isNegative := strings.CutPrefix(fmt.Sprintf("%+08d", micro), "-")
 	digits = strings.TrimPrefix(digits, "+")
 	whole := digits[:len(digits)-6]
 	decimals := digits[len(digits)-6:]
+
 	for i := len(whole) - 3; i > 0; i -= 3 {
 		whole = whole[:i] + "," + whole[i:]
 	}
@@ -198,7 +202,7 @@ func ExactMoney(micro int64) string {
 	return text
 }
 
-// BitRate returns the speed of a network, such as "940 Mbit/s" or "2.5 Gbit/s".
+// BitRate formats a network speed, such as "940 Mbit/s" or "2.5 Gbit/s".
 func BitRate(bitsPerSecond int64) string {
 	value := float64(bitsPerSecond) / 1e6
 	unit := " Mbit/s"
