@@ -24,5 +24,6 @@ func FlagMoney(micro int64) string { return strings.TrimSuffix(DecimalMoney(micr
 
 // DecimalMoney is like ExactMoney, but returns a plain number for CSV and JSON, such as "1250.50".
 func DecimalMoney(micro int64) string {
-	return strings.ReplaceAll(strings.Replace(ExactMoney(micro), "$", "", 1), ",", "")
+	number := strings.Replace(ExactMoney(micro), "$", "", 1)
+	return strings.ReplaceAll(number, ",", "")
 }

@@ -37,12 +37,15 @@ func Bytes[N int | int64 | uint64](n N) string {
 // PartOfSize formats two sizes in MiB for a table, both in the unit of whole, such as "15.5/16 GiB". It doesn't use TiB
 // below 10 TiB, so that 40 GiB of free memory isn't shown as "0/1 TiB".
 func PartOfSize(part, whole int64) string {
+	const tenTiB = 10 << 20 // in MiB
 	unit, bytes := unitOf(float64(whole) * bytesPerMiB)
-	if unit == "TiB" && whole < 10<<20 {
+	if unit == "TiB" && whole < tenTiB {
 		unit = "GiB"
 		bytes = 1 << 30
 	}
-	return rounded(float64(part)*bytesPerMiB/bytes, 1) + "/" + rounded(float64(whole)*bytesPerMiB/bytes, 1) + " " + unit
+
+	inUnit := func(mib int64) string { return rounded(float64(mib)*bytesPerMiB/bytes, 1) }
+	return inUnit(part) + "/" + inUnit(whole) + " " + unit
 }
 
 const bytesPerMiB = 1 << 20
@@ -54,7 +57,7 @@ func unitOf(size float64) (unit string, bytes float64) {
 	for _, next := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
 		if math.Abs(size) >= 1024*bytes {
 			unit = next
-			bytes = 1024 * bytes
+			bytes *= 1024
 		}
 	}
 	return unit, bytes
@@ -105,23 +108,29 @@ func Percent(milli int64) string {
 
 // Seconds formats a duration without rounding, such as "45s", "2h18m" or "30d". Flags accept the same notation.
 func Seconds(seconds int64) string {
-	if seconds < 60 {
+	const (
+		minute = 60
+		hour   = 60 * minute
+		day    = 24 * hour
+	)
+	if seconds < minute {
 		return fmt.Sprintf("%ds", seconds)
 	}
 
 	var text string
-	if seconds >= 48*3600 {
-		text = fmt.Sprintf("%dd", seconds/86400)
-		seconds = seconds % 86400
+	if seconds >= 2*day {
+		text = fmt.Sprintf("%dd", seconds/day)
+		seconds %= day
 	}
 
-	for _, unit := range []struct {
+	units := []struct {
 		seconds int64
 		name    string
-	}{{3600, "h"}, {60, "m"}, {1, "s"}} {
+	}{{hour, "h"}, {minute, "m"}, {1, "s"}}
+	for _, unit := range units {
 		if seconds >= unit.seconds {
 			text = fmt.Sprintf("%s%d%s", text, seconds/unit.seconds, unit.name)
-			seconds = seconds % unit.seconds
+			seconds %= unit.seconds
 		}
 	}
 	return text
@@ -150,7 +159,8 @@ func Millis(ms int64) string { return Duration(time.Duration(ms) * time.Millisec
 // RoughDuration formats a duration in one unit, such as "90s" or "3h", for ages and remaining times in tables.
 func RoughDuration(d time.Duration) string {
 	const day = 24 * time.Hour
-	switch d = max(d, 0); {
+	d = max(d, 0)
+	switch {
 	case d < 100*time.Second:
 		return fmt.Sprintf("%ds", d.Round(time.Second)/time.Second)
 	case d < 100*time.Minute:
@@ -174,9 +184,16 @@ func Hours(ms int64) string {
 // Money formats micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two significant digits,
 // as in "$0.0047".
 func Money(micro int64) string {
-	for _, step := range []struct{ from, size int64 }{{10_000, 10_000}, {1000, 100}, {100, 10}} {
+	steps := []struct{ from, size int64 }{
+		{from: 10_000, size: 10_000},
+		{from: 1000, size: 100},
+		{from: 100, size: 10},
+	}
+	for _, step := range steps {
 		if micro >= step.from {
-			return ExactMoney((micro-step.size/2)/step.size*step.size + step.size)
+			// Round half up. Subtracting first keeps the division's input from overflowing.
+			below := (micro - step.size/2) / step.size * step.size
+			return ExactMoney(below + step.size)
 		}
 	}
 	return ExactMoney(micro)
@@ -207,7 +224,7 @@ func BitRate(bitsPerSecond int64) string {
 	value := float64(bitsPerSecond) / 1e6
 	unit := " Mbit/s"
 	if value >= 1000 {
-		value = value / 1000
+		value /= 1000
 		unit = " Gbit/s"
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
