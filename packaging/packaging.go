@@ -9,8 +9,7 @@ import (
 //go:embed templates/*.json
 var templateFiles embed.FS
 
-// Templates returns the built-in templates. Each file is a model.Template in the JSON form of
-// the native API.
+// Templates returns the built-in templates. Each file is a model.Template, in the JSON format of the native API.
 func Templates() fs.FS {
 	sub, err := fs.Sub(templateFiles, "templates")
 	if err != nil {
