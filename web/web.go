@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// BasePath is the path of the page. All files of the page are below this path.
+// BasePath is the URL path that the web UI and all its files are served under.
 const BasePath = "/ui/"
 
 //go:embed all:dist
 var embedded embed.FS
 
-// Handler serves the page below BasePath. Paths without a file extension are client-side routes of the
-// single-page application, so Handler answers these paths with index.html.
+// Handler serves the web UI under BasePath. Paths without a file extension are client-side routes, so they get
+// index.html.
 func Handler() http.Handler {
 	files, err := fs.Sub(embedded, "dist")
 	if err != nil {
@@ -54,8 +54,7 @@ func handler(files fs.FS) http.Handler {
 	})
 }
 
-// setCacheHeaders lets browsers keep all files except index.html forever, because the names of these
-// files contain a hash of the content.
+// setCacheHeaders lets browsers cache every file but index.html forever, because their names contain a content hash.
 func setCacheHeaders(h http.Header, name string) {
 	h.Set("Content-Type", mime.TypeByExtension(path.Ext(name)))
 	h.Set("Vary", "Accept-Encoding")
