@@ -36,17 +36,18 @@ func handler(files fs.FS) http.Handler {
 		}
 
 		content, err := fs.ReadFile(files, name)
-		switch {
-		case err != nil && name == "index.html":
-			http.Error(w, "This berthd was built without the web UI. To include it, run: make build", http.StatusNotFound)
-			return
-		case err != nil:
-			http.Error(w, "File not found. berthd may have been upgraded, so try reloading the page.", http.StatusNotFound)
+		if err != nil {
+			problem := "File not found. berthd may have been upgraded, so try reloading the page."
+			if name == "index.html" {
+				problem = "This berthd was built without the web UI. To include it, run: make build"
+			}
+			http.Error(w, problem, http.StatusNotFound)
 			return
 		}
 
 		setCacheHeaders(w.Header(), name)
-		if compressed, err := fs.ReadFile(files, name+".gz"); err == nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		acceptsGzip := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
+		if compressed, err := fs.ReadFile(files, name+".gz"); err == nil && acceptsGzip {
 			w.Header().Set("Content-Encoding", "gzip")
 			content = compressed
 		}
