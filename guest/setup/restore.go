@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -45,7 +44,11 @@ func (l layout) restore() error {
 		err = r.restoreAll(&last, &built)
 	}
 	if err == nil && last.ID != built.ID {
-		err = cmp.Or(durablefile.SyncFilesystem(l.workDir), writeJSON(record, built))
+		// The record says that the files are restored, so write it only once they're safely on disk.
+		err = durablefile.SyncFilesystem(l.workDir)
+		if err == nil {
+			err = writeJSON(record, built)
+		}
 	}
 	if err != nil {
 		err = fmt.Errorf("can't restore the files that the setup built: %w", err)

@@ -191,3 +191,21 @@ func TestChangedHome(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreIsNotRecordedAfterFailedSync(t *testing.T) {
+	root := t.TempDir()
+	// Syncing fails because the working directory is missing. A manifest without outputs doesn't need it otherwise.
+	l := newLayout(root, filepath.Join(t.TempDir(), "missing"))
+	must(t, os.MkdirAll(filepath.Dir(l.manifest), 0o755))
+	must(t, writeJSON(l.manifest, manifest{ID: "new"}))
+
+	// A record from the first attempt would make the second one skip the sync and succeed.
+	for attempt := 1; attempt <= 2; attempt++ {
+		if err := l.restore(); err == nil {
+			t.Errorf("attempt %d succeeded without a sync", attempt)
+		}
+		if exists(filepath.Join(l.dataDir(), ".berth-setup.json")) {
+			t.Errorf("attempt %d was recorded without a sync", attempt)
+		}
+	}
+}
