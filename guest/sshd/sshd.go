@@ -195,7 +195,7 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 
 	// Disconnect the client as soon as its key is no longer valid.
 	go func() {
-		s.waitForEndOfKey(ctx, client)
+		s.waitUntilKeyInvalid(ctx, client)
 		cancel()
 	}()
 	s.serveClient(ctx, client, channels, requests)
@@ -204,8 +204,8 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 // loginKey is the map key under which ssh.Permissions.ExtraData stores the client's public key.
 type loginKey struct{}
 
-// waitForEndOfKey blocks until the client's key expires or is deleted, or ctx is done.
-func (s *sshServer) waitForEndOfKey(ctx context.Context, client *ssh.ServerConn) {
+// waitUntilKeyInvalid blocks until the client's key expires or is deleted, or ctx is done.
+func (s *sshServer) waitUntilKeyInvalid(ctx context.Context, client *ssh.ServerConn) {
 	key, _ := client.Permissions.ExtraData[loginKey{}].(ssh.PublicKey)
 	ticks := time.Tick(keyCheckInterval)
 	for {
