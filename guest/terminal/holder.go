@@ -192,7 +192,7 @@ func (h *holder) attach(conn net.Conn, size []byte) {
 	h.client = conn
 
 	h.send(h.output.modeSequences(), h.output.text, Mark("replayed"))
-	if h.output.isCut {
+	if h.output.truncated {
 		h.resize(size, 1) // changing the size makes a full-screen program redraw
 	}
 	h.resize(size, 0)

@@ -15,8 +15,8 @@ const maxScrollback = 1 << 20
 // scrollback holds a terminal's most recent output.
 type scrollback struct {
 	text []byte
-	// isCut is set once older output has been dropped.
-	isCut bool
+	// truncated is set once older output has been dropped.
+	truncated bool
 	// modes records which lastingModes the dropped output set ('h') or reset ('l').
 	modes map[string]byte
 }
@@ -45,7 +45,7 @@ func (s *scrollback) add(output []byte) {
 
 		s.rememberModes(s.text[:cut])
 		s.text = slices.Delete(s.text, 0, cut)
-		s.isCut = true
+		s.truncated = true
 	}
 	s.text = append(s.text, output...)
 }
