@@ -116,7 +116,7 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 		needed = 0 // the pool already counts the connection
 	}
 
-	replaced, ok = to.makeRoom(clients, needed)
+	replaced, ok = to.freeSlots(clients, needed)
 	if !ok {
 		return nil, false
 	}
@@ -158,9 +158,9 @@ func (p *pool) count(clients []string, number int) {
 	}
 }
 
-// makeRoom frees up needed slots for a client. If it has to evict an idle connection, it returns it as replaced, and
+// freeSlots frees up needed slots for a client. If it has to evict an idle connection, it returns it as replaced, and
 // the caller must close it. ok is false if every connection that could be evicted is busy.
-func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
+func (p *pool) freeSlots(clients []string, needed int) (replaced *Conn, ok bool) {
 	if p.max == 0 {
 		return nil, true
 	}
