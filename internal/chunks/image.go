@@ -56,7 +56,7 @@ func (m *Image) Close() error { return m.file.Close() }
 // Read reads the chunk at index. The buffer must be page-aligned, as the result of make([]byte, Size) is.
 func (m *Image) Read(index int64, buffer []byte) error {
 	_, err := m.file.ReadAt(buffer[:Size], index*Size)
-	return unexpectedEnd(err)
+	return noEOF(err)
 }
 
 // List reads the whole image and returns the hashes of its chunks.

@@ -98,7 +98,7 @@ func (e entry) write(w io.Writer) error { return binary.Write(w, binary.BigEndia
 
 func readEntry(r io.Reader, chunks int64) (e entry, err error) {
 	if err := binary.Read(r, binary.BigEndian, &e); err != nil {
-		return e, unexpectedEnd(err)
+		return e, noEOF(err)
 	}
 	if e.Index < endIndex || e.Index >= chunks {
 		return e, fmt.Errorf("chunk %d is out of range (volume has %d): %w", e.Index, chunks, ErrInvalid)
@@ -106,7 +106,7 @@ func readEntry(r io.Reader, chunks int64) (e entry, err error) {
 	return e, nil
 }
 
-func unexpectedEnd(err error) error {
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

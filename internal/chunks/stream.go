@@ -73,7 +73,7 @@ type Reader struct {
 func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 	r := &Reader{from: from, list: base}
 	if err := binary.Read(from, binary.BigEndian, &r.Chunks); err != nil {
-		return nil, unexpectedEnd(err)
+		return nil, noEOF(err)
 	}
 	if r.Chunks < 1 || r.Chunks > maxChunks {
 		return nil, fmt.Errorf("volume has %d chunks (max %d): %w", r.Chunks, maxChunks, ErrInvalid)
@@ -104,7 +104,7 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 
 	if e.Sum != (Sum{}) {
 		if _, err := io.ReadFull(r.from, buffer[:Size]); err != nil {
-			return 0, sum, unexpectedEnd(err)
+			return 0, sum, noEOF(err)
 		}
 		if SumOf(buffer[:Size]) != e.Sum {
 			return 0, sum, fmt.Errorf("checksum mismatch in chunk %d: %w", e.Index, ErrInvalid)
