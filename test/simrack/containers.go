@@ -15,19 +15,20 @@ import (
 	"berth/test/support/tier"
 )
 
-// Program is the command of a simulated container, and returns the exit code. ctx ends when the container has ended in
-// another way.
+// Program stands in for the command of a simulated container and returns its exit code. ctx is canceled if the
+// container exits some other way.
 type Program func(ctx context.Context, spec runtime.Spec) int
 
-// Containers is the runtime of a host. The test fails when a container starts with a GPU of a running container.
+// Containers is a host's container runtime. It fails the test if a container starts with a GPU that a running
+// container holds, unless sharing is on.
 type Containers struct {
 	*runtimetest.Fake
 	t        *testing.T
 	programs map[string]Program
-	sharing  string // see Config
+	sharing  string // copied from Config.Sharing
 
 	mu         sync.Mutex
-	specs      map[string]runtime.Spec // by id
+	specs      map[string]runtime.Spec // keyed by container ID
 	started    []runtime.Spec
 	checkStart func(runtime.Spec) error
 }
@@ -51,6 +52,7 @@ func (c *Containers) Create(ctx context.Context, spec runtime.Spec) (runtime.Cre
 	if err != nil {
 		return created, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.specs[spec.ID] = spec
@@ -96,6 +98,7 @@ func (c *Containers) Start(ctx context.Context, id string) (runtime.Process, err
 	return process, nil
 }
 
+// checkHolders fails the test if another running container holds one of spec's GPUs. The caller holds c.mu.
 func (c *Containers) checkHolders(spec runtime.Spec) {
 	if c.sharing != "" {
 		return
@@ -114,20 +117,21 @@ func (c *Containers) runProgram(spec runtime.Spec, pid int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
-		_, _ = c.Wait(ctx, spec.ID) // fails if the container is deleted already
+		_, _ = c.Wait(ctx, spec.ID) // fails only if the container was already deleted
 	}()
 	c.ExitProcess(pid, c.programs[spec.Args[0]](ctx, spec))
 }
 
-// Started returns all containers that have ever started, in their order. The id of a run's container is the id of the run.
+// Started returns every container that has ever started, oldest first. A run's container has the same ID as the run.
 func (c *Containers) Started() []runtime.Spec {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.started)
 }
 
+// sleep is the Program for "sleep SECONDS".
 func sleep(ctx context.Context, spec runtime.Spec) int {
-	seconds, err := strconv.ParseFloat(spec.Args[len(spec.Args)-1], 64) // also "infinity"
+	seconds, err := strconv.ParseFloat(spec.Args[len(spec.Args)-1], 64) // also accepts "infinity"
 	if err != nil {
 		return 1
 	}
@@ -138,7 +142,7 @@ func sleep(ctx context.Context, spec runtime.Spec) int {
 	return 0
 }
 
-// Getenv returns a variable of a container, or "".
+// Getenv returns the value of a container's environment variable, or "" if it isn't set.
 func (c *Containers) Getenv(id, name string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,13 +19,14 @@ import (
 // BucketURL is a bucket in Rack.Bucket, for berth admin cluster set --bucket. Other buckets and prefixes work too.
 const BucketURL = "https://s3.example.com/lab"
 
-// SnapshotDelay is the longest time until a change is in a stored snapshot.
+// SnapshotDelay is the longest it takes for a change to reach a stored snapshot.
 const SnapshotDelay = 31 * time.Second
 
-// newBucket returns the server that gets all requests to buckets during a test.
+// newBucket returns a fake server that receives all bucket requests for the duration of the test.
 func newBucket(t *testing.T) *membucket.Server {
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
 	server := &membucket.Server{}
 	old := backupstore.BucketTransport
 	backupstore.BucketTransport = server
@@ -40,10 +41,11 @@ func (h *Host) Key() []byte {
 	return key
 }
 
-// BackupsDir returns the store of a backup node.
+// BackupsDir returns the directory where a backup node stores backups.
 func (h *Host) BackupsDir() string { return agent.BackupsDir(h.Dir) }
 
-// TryRestore does what berthd restore does on a stopped host. It adds the host and the store to the options.
+// TryRestore runs the equivalent of berthd restore on a stopped host. It fills in the options that identify the host
+// and the store.
 func (h *Host) TryRestore(store string, o recovery.Options) (err error) {
 	h.connect()
 	o.Dir, o.BackupsDir, o.Name, o.Log = h.Dir, h.BackupsDir(), h.Name, h.log
@@ -53,12 +55,14 @@ func (h *Host) TryRestore(store string, o recovery.Options) (err error) {
 	return err
 }
 
-// Restore runs berthd restore, starts berthd, and waits until the host is ready. By default, other nodes get a second.
+// Restore runs berthd restore, starts berthd, and waits until the host is ready. Unless o.Wait is set, it also waits
+// until the recovery stops waiting for the other nodes, which get one second.
 func (h *Host) Restore(store string, o recovery.Options) {
 	h.rack.t.Helper()
 	h.Stop()
 	h.rack.Must(h.TryRestore(store, o))
 	h.Start()
+
 	h.rack.Within(time.Minute, h.checkReady(h))
 	h.rack.Within(time.Minute, func(context.Context) error {
 		if o.Wait == 0 && h.process.current.Load().Server.View().Cluster().Recovery.WaitSeconds > 0 {
@@ -68,7 +72,7 @@ func (h *Host) Restore(store string, o recovery.Options) {
 	})
 }
 
-// Connect does what berthd connect does.
+// Connect runs the equivalent of berthd connect.
 func (h *Host) Connect(server *Host) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {
@@ -77,8 +81,8 @@ func (h *Host) Connect(server *Host) {
 	})
 }
 
-// LoseAllNodes powers off all hosts, and returns a new host on which the cluster was restored from BucketURL. Changes from
-// the last SnapshotDelay may be missing.
+// LoseAllNodes powers off all hosts, restores the cluster from BucketURL on a new host, and returns that host. Changes
+// made during the last SnapshotDelay may be missing.
 func (r *Rack) LoseAllNodes() *Host {
 	r.t.Helper()
 	key := r.Leader().Key()
@@ -88,5 +92,5 @@ func (r *Rack) LoseAllNodes() *Host {
 	return h
 }
 
-// At returns the same person, who uses another host. It isn't for root.
+// At returns a User that sends the same person's requests to h. It doesn't work for root.
 func (u *User) At(h *Host) *User { return h.newUser(apiPort, u.options.Token) }

@@ -19,8 +19,8 @@ import (
 	"berth/runtime/runtimetest"
 )
 
-// HostPath returns where a file of a container is on the host. It panics if the file is on no mount, because simulated
-// containers have no other files.
+// HostPath maps a path in a container to the path on the host. It panics if the path isn't under a mount, because
+// simulated containers have no other files.
 func HostPath(spec runtime.Spec, path string) string {
 	for _, mount := range slices.Backward(spec.Mounts) {
 		if rest, err := filepath.Rel(mount.Target, path); err == nil && filepath.IsLocal(rest) {
@@ -73,7 +73,7 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	return 0
 }
 
-// unpack accepts a compressed upload, and the plain archive of berth cp.
+// unpack extracts an archive into dir. Uploads are compressed, while berth cp sends a plain archive.
 func unpack(from io.Reader, dir string) (err error) {
 	buffered := bufio.NewReader(from)
 	from = buffered

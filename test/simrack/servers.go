@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// Join adds stopped hosts to the cluster of a server, starts them, waits until they are ready, and accepts the hardware of
-// workers.
+// Join adds stopped hosts to server's cluster, starts them, and waits until they are ready. For workers, it also
+// accepts the hardware that they offer.
 func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 	r.t.Helper()
 	if len(hosts) == 0 {
@@ -21,6 +21,7 @@ func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 
 	token, err := server.Client().CreateJoinToken(r.t.Context(), model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	r.Must(err)
+
 	for _, h := range hosts {
 		h.connect()
 		_, err := cluster.Join(r.t.Context(), h.joinConfig(token.Address, token.Token))
@@ -40,14 +41,14 @@ func (h *Host) joinConfig(server, token string) cluster.JoinConfig {
 	return cluster.JoinConfig{Dir: h.Dir, Server: server, Token: token, Name: h.Name, Listen: h.Address()}
 }
 
-// Rejoin does what berthd rejoin does on a stopped host. The address of the server may be empty.
+// Rejoin runs the equivalent of berthd rejoin on a stopped host. The server address may be empty.
 func (h *Host) Rejoin(server string) error {
 	h.connect()
 	_, err := cluster.Rejoin(h.rack.t.Context(), h.joinConfig(server, ""))
 	return err
 }
 
-// Recover does what berthd recover does on a stopped server.
+// Recover runs the equivalent of berthd recover on a stopped server.
 func (h *Host) Recover() error {
 	h.connect()
 	recovery, err := cluster.OpenRecovery(h.Dir, "", h.log)
@@ -71,7 +72,7 @@ func (h *Host) checkReady(node *Host) func(context.Context) error {
 	}
 }
 
-// AwaitVoters waits until this host reports a number of healthy voters.
+// AwaitVoters waits until this host reports exactly want healthy voters.
 func (h *Host) AwaitVoters(want int) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {

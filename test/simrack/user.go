@@ -33,7 +33,8 @@ func (h *Host) newUser(port uint16, key string) *User {
 	return h.userAt(key, func(ctx context.Context) (net.Conn, error) { return h.rack.Net.Dial(ctx, "", h.addressOf(port)) })
 }
 
-// Inside returns the CLI in the container of a run with API access. It has its own, empty working directory.
+// Inside returns a User that acts from inside the container of a run with API access. It gets its own empty working
+// directory.
 func (h *Host) Inside(run string) *User {
 	u := h.userAt(h.Containers.Getenv(run, "BERTH_TOKEN"), func(ctx context.Context) (net.Conn, error) { return h.Networks.Dial(ctx, run, model.InsidePort) })
 	u.env = &local.Env{Dir: h.rack.t.TempDir(), Vars: []string{"HOME=" + h.rack.t.TempDir()}}
@@ -47,7 +48,7 @@ func (h *Host) userAt(key string, dial func(context.Context) (net.Conn, error)) 
 	return &User{rack: h.rack, env: &h.rack.env, options: options, client: c}
 }
 
-// AddMember adds a person to the default workspace. The person has an API key, and uses this host.
+// AddMember adds a person to the default workspace and returns a User that sends requests to h with their API key.
 func (h *Host) AddMember(name string) *User {
 	h.rack.t.Helper()
 	return h.AddMemberTo("default", name)
@@ -58,19 +59,20 @@ func (h *Host) AddMemberTo(workspace, name string) *User {
 	h.rack.t.Helper()
 	_, err := h.client.Members(workspace).Create(h.rack.t.Context(), model.AddMemberRequest{User: name, Role: model.RoleMember})
 	h.rack.Must(err)
+
 	key, err := h.client.CreateKey(h.rack.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: name})
 	h.rack.Must(err)
 	return h.newUser(apiPort, key.Secret)
 }
 
-// Client returns the person's client of the native API.
+// Client returns the person's client for the native API.
 func (u *User) Client() *client.Client { return u.client }
 
-// PolicyClient returns root's client of the policy API.
+// PolicyClient returns root's client for the policy API.
 func (h *Host) PolicyClient() *policyapi.Client { return h.policy }
 
-// TryBerth runs a command of berth without input. It returns standard output and standard error together, and an error with
-// the same text if the exit code isn't 0. The command is interrupted after five minutes.
+// TryBerth runs a berth command with no input and returns its combined stdout and stderr. If the exit code isn't 0, it
+// also returns an error that includes the output. The command is interrupted after five minutes.
 func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
@@ -95,7 +97,7 @@ func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// Berth is TryBerth for a command that must succeed.
+// Berth is like TryBerth, but fails the test if the command fails.
 func (u *User) Berth(args ...string) string {
 	u.rack.t.Helper()
 	text, err := u.TryBerth(u.rack.t.Context(), args...)
@@ -103,8 +105,8 @@ func (u *User) Berth(args ...string) string {
 	return text
 }
 
-// Await repeats a command for at most a minute, until it succeeds and its output matches a regular expression. In the
-// output, each sequence of white space counts as one space.
+// Await repeats a command for up to a minute, until it succeeds and its output matches the regular expression pattern.
+// Consecutive whitespace in the output is collapsed to one space before matching.
 func (u *User) Await(pattern string, args ...string) {
 	u.rack.t.Helper()
 	wanted := regexp.MustCompile(pattern)
@@ -126,8 +128,8 @@ func (u *User) LatestRun(ctx context.Context, instance string) (*model.Run, erro
 	return u.client.Runs.Get(ctx, inst.Run)
 }
 
-// AwaitRunning waits for at most a minute until an instance is running with the given number of its run, which begins at 1.
-// It returns the run, and the host on which the container runs.
+// AwaitRunning waits up to a minute until the given attempt of an instance is running. Attempts count from 1.
+// It returns the run and the host that its container is on.
 func (u *User) AwaitRunning(instance string, attempt int) (run *model.Run, host *Host) {
 	u.rack.t.Helper()
 	u.rack.Within(time.Minute, func(ctx context.Context) (err error) {
