@@ -38,9 +38,9 @@ func newContainers(t *testing.T, config Config) *Containers {
 		Fake:     runtimetest.New(Image),
 		t:        t,
 		programs: map[string]Program{"sleep": sleep},
+		sharing:  config.Sharing,
 		specs:    map[string]runtime.Spec{},
 	}
-	c.sharing = config.Sharing
 	maps.Copy(c.programs, config.Programs)
 	c.OnExec(runtime.HelperPath, c.runHelper)
 	return c
@@ -119,7 +119,10 @@ func (c *Containers) runProgram(spec runtime.Spec, pid int) {
 		defer cancel()
 		_, _ = c.Wait(ctx, spec.ID) // fails only if the container was already deleted
 	}()
-	c.ExitProcess(pid, c.programs[spec.Args[0]](ctx, spec))
+
+	program := c.programs[spec.Args[0]]
+	exitCode := program(ctx, spec)
+	c.ExitProcess(pid, exitCode)
 }
 
 // Started returns every container that has ever started, oldest first. A run's container has the same ID as the run.
@@ -135,8 +138,11 @@ func sleep(ctx context.Context, spec runtime.Spec) int {
 	if err != nil {
 		return 1
 	}
+
+	const maxSeconds = 1e9 // keeps the duration from overflowing
+	duration := time.Duration(min(seconds, maxSeconds) * float64(time.Second))
 	select {
-	case <-time.After(time.Duration(min(seconds, 1e9) * float64(time.Second))):
+	case <-time.After(duration):
 	case <-ctx.Done():
 	}
 	return 0

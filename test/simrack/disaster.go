@@ -46,12 +46,19 @@ func (h *Host) BackupsDir() string { return agent.BackupsDir(h.Dir) }
 
 // TryRestore runs the equivalent of berthd restore on a stopped host. It fills in the options that identify the host
 // and the store.
-func (h *Host) TryRestore(store string, o recovery.Options) (err error) {
+func (h *Host) TryRestore(store string, o recovery.Options) error {
 	h.connect()
-	o.Dir, o.BackupsDir, o.Name, o.Log = h.Dir, h.BackupsDir(), h.Name, h.log
-	if o.Source, err = recovery.OpenSource(store); err == nil {
-		_, err = recovery.Restore(h.rack.t.Context(), o)
+	source, err := recovery.OpenSource(store)
+	if err != nil {
+		return err
 	}
+
+	o.Dir = h.Dir
+	o.BackupsDir = h.BackupsDir()
+	o.Name = h.Name
+	o.Log = h.log
+	o.Source = source
+	_, err = recovery.Restore(h.rack.t.Context(), o)
 	return err
 }
 
@@ -86,7 +93,10 @@ func (h *Host) Connect(server *Host) {
 func (r *Rack) LoseAllNodes() *Host {
 	r.t.Helper()
 	key := r.Leader().Key()
-	r.PowerOff(slices.DeleteFunc(slices.Clone(r.Hosts), func(h *Host) bool { return !h.isOn })...)
+
+	poweredOn := slices.DeleteFunc(slices.Clone(r.Hosts), func(h *Host) bool { return !h.isOn })
+	r.PowerOff(poweredOn...)
+
 	h := r.AddHost()
 	h.Restore(BucketURL, recovery.Options{Key: key, TakeOver: true, TrustBackups: true})
 	return h

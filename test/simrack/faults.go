@@ -27,7 +27,8 @@ func (r *Rack) crash(state memnet.State, hosts []*Host) {
 	}
 
 	for _, h := range hosts {
-		if h.interrupt(state); state == memnet.Off {
+		h.interrupt(state)
+		if state == memnet.Off {
 			h.halt()
 		}
 	}
@@ -52,7 +53,10 @@ func (h *Host) interrupt(state memnet.State) {
 func (h *Host) SaveData() (restore func()) {
 	saved := filepath.Join(h.rack.t.TempDir(), "data")
 	h.rack.Must(exec.Command("cp", "-a", h.Dir, saved).Run())
-	return func() { h.rack.Must(errors.Join(os.RemoveAll(h.Dir), exec.Command("cp", "-a", saved, h.Dir).Run())) }
+	return func() {
+		h.rack.Must(os.RemoveAll(h.Dir))
+		h.rack.Must(exec.Command("cp", "-a", saved, h.Dir).Run())
+	}
 }
 
 // CutOff drops all packets between hosts and the rest of the rack until Net.Heal. Clients can still reach every host.

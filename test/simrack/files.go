@@ -34,9 +34,14 @@ func HostPath(spec runtime.Spec, path string) string {
 // overlay on spec.Code.
 func createMountSources(spec runtime.Spec) (err error) {
 	for _, mount := range spec.Mounts {
-		if _, missing := os.Stat(mount.Source); mount.FromImage && missing != nil && spec.Code != "" {
+		if !mount.FromImage {
+			continue
+		}
+
+		_, statErr := os.Stat(mount.Source)
+		if statErr != nil && spec.Code != "" {
 			err = errors.Join(err, os.CopyFS(mount.Source, os.DirFS(spec.Code)))
-		} else if mount.FromImage {
+		} else {
 			err = errors.Join(err, os.MkdirAll(mount.Source, 0o700))
 		}
 	}
@@ -50,11 +55,12 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	args := call.Spec.Command[1:]
 	c.mu.Unlock()
 
-	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
+	var err error
 	switch args[0] {
 	case "list":
 		var files *listing.Listing
-		if files, err = listdir.Read(HostPath(spec, args[1])); err == nil {
+		files, err = listdir.Read(HostPath(spec, args[1]))
+		if err == nil {
 			err = json.NewEncoder(call.Stdout).Encode(files)
 		}
 	case "tar-in":
@@ -64,6 +70,8 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		source := archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1]), ContainerPath: args[1]}
 		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, source)
 		err = errors.Join(err, readErr)
+	default:
+		err = fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	}
 
 	if err != nil {
@@ -74,14 +82,20 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 }
 
 // unpack extracts an archive into dir. Uploads are compressed, while berth cp sends a plain archive.
-func unpack(from io.Reader, dir string) (err error) {
+func unpack(from io.Reader, dir string) error {
 	buffered := bufio.NewReader(from)
 	from = buffered
-	if start, _ := buffered.Peek(2); string(start) == "\x1f\x8b" {
-		from, err = gzip.NewReader(buffered)
+
+	const gzipMagic = "\x1f\x8b"
+	start, _ := buffered.Peek(len(gzipMagic)) // input that's too short isn't compressed
+	if string(start) == gzipMagic {
+		decompressed, err := gzip.NewReader(buffered)
+		if err != nil {
+			return err
+		}
+		from = decompressed
 	}
-	if err == nil {
-		_, err = archive.Unpack(from, dir, archive.Options{Trusted: true})
-	}
+
+	_, err := archive.Unpack(from, dir, archive.Options{Trusted: true})
 	return err
 }

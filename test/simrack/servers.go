@@ -19,7 +19,8 @@ func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 		return
 	}
 
-	token, err := server.Client().CreateJoinToken(r.t.Context(), model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
+	request := model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)}
+	token, err := server.Client().CreateJoinToken(r.t.Context(), request)
 	r.Must(err)
 
 	for _, h := range hosts {
@@ -55,9 +56,11 @@ func (h *Host) Recover() error {
 	if err != nil {
 		return err
 	}
-	if err = recovery.CheckOthersStopped(h.rack.t.Context()); err == nil {
-		err = recovery.Recover(time.Now())
+
+	if err := recovery.CheckOthersStopped(h.rack.t.Context()); err != nil {
+		return errors.Join(err, recovery.Close())
 	}
+	err = recovery.Recover(time.Now())
 	return errors.Join(err, recovery.Close())
 }
 
@@ -65,10 +68,13 @@ func (h *Host) Recover() error {
 func (h *Host) checkReady(node *Host) func(context.Context) error {
 	return func(ctx context.Context) error {
 		n, err := h.Client().Nodes.Get(ctx, node.Name)
-		if err == nil && !n.Ready {
-			err = fmt.Errorf("%s isn't ready: %s", node.Name, n.Message)
+		if err != nil {
+			return err
 		}
-		return err
+		if !n.Ready {
+			return fmt.Errorf("%s isn't ready: %s", node.Name, n.Message)
+		}
+		return nil
 	}
 }
 
@@ -77,10 +83,14 @@ func (h *Host) AwaitVoters(want int) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {
 		all, err := h.Client().Servers(ctx)
-		voters := slices.DeleteFunc(slices.Clone(all), func(s model.Server) bool { return !s.Voter || !s.Healthy })
-		if err == nil && len(voters) != want {
-			err = fmt.Errorf("want %d healthy voters: %+v", want, all)
+		if err != nil {
+			return err
 		}
-		return err
+
+		voters := slices.DeleteFunc(slices.Clone(all), func(s model.Server) bool { return !s.Voter || !s.Healthy })
+		if len(voters) != want {
+			return fmt.Errorf("want %d healthy voters: %+v", want, all)
+		}
+		return nil
 	})
 }

@@ -2,7 +2,6 @@ package simrack
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -30,13 +29,18 @@ type User struct {
 }
 
 func (h *Host) newUser(port uint16, key string) *User {
-	return h.userAt(key, func(ctx context.Context) (net.Conn, error) { return h.rack.Net.Dial(ctx, "", h.addressOf(port)) })
+	return h.userAt(key, func(ctx context.Context) (net.Conn, error) {
+		return h.rack.Net.Dial(ctx, "", h.addressOf(port))
+	})
 }
 
 // Inside returns a User that acts from inside the container of a run with API access. It gets its own empty working
 // directory.
 func (h *Host) Inside(run string) *User {
-	u := h.userAt(h.Containers.Getenv(run, "BERTH_TOKEN"), func(ctx context.Context) (net.Conn, error) { return h.Networks.Dial(ctx, run, model.InsidePort) })
+	token := h.Containers.Getenv(run, "BERTH_TOKEN")
+	u := h.userAt(token, func(ctx context.Context) (net.Conn, error) {
+		return h.Networks.Dial(ctx, run, model.InsidePort)
+	})
 	u.env = &local.Env{Dir: h.rack.t.TempDir(), Vars: []string{"HOME=" + h.rack.t.TempDir()}}
 	return u
 }
@@ -57,7 +61,8 @@ func (h *Host) AddMember(name string) *User {
 // AddMemberTo is like AddMember, for any workspace.
 func (h *Host) AddMemberTo(workspace, name string) *User {
 	h.rack.t.Helper()
-	_, err := h.client.Members(workspace).Create(h.rack.t.Context(), model.AddMemberRequest{User: name, Role: model.RoleMember})
+	request := model.AddMemberRequest{User: name, Role: model.RoleMember}
+	_, err := h.client.Members(workspace).Create(h.rack.t.Context(), request)
 	h.rack.Must(err)
 
 	key, err := h.client.CreateKey(h.rack.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: name})
@@ -77,18 +82,23 @@ func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 
-	input, inputErr := os.Open(os.DevNull)
-	output, outputErr := os.CreateTemp(u.rack.t.TempDir(), "")
-	if err := errors.Join(inputErr, outputErr); err != nil {
+	input, err := os.Open(os.DevNull)
+	if err != nil {
 		return "", err
 	}
 	defer input.Close()
+
+	output, err := os.CreateTemp(u.rack.t.TempDir(), "")
+	if err != nil {
+		return "", err
+	}
 	defer output.Close()
 
-	code := cli.ExecuteContext(ctx, *u.env, func(a *cli.App) *cobra.Command {
+	newRoot := func(a *cli.App) *cobra.Command {
 		a.FixedOptions = &u.options
 		return commands.NewRoot(a, version)
-	}, args, input, output, output)
+	}
+	code := cli.ExecuteContext(ctx, *u.env, newRoot, args, input, output, output)
 
 	text, err := os.ReadFile(output.Name())
 	if code != 0 {
@@ -112,10 +122,15 @@ func (u *User) Await(pattern string, args ...string) {
 	wanted := regexp.MustCompile(pattern)
 	u.rack.Within(time.Minute, func(ctx context.Context) error {
 		text, err := u.TryBerth(ctx, args...)
-		if err == nil && !wanted.MatchString(strings.Join(strings.Fields(text), " ")) {
-			err = fmt.Errorf("berth %s doesn't print %q:\n%s", strings.Join(args, " "), pattern, text)
+		if err != nil {
+			return err
 		}
-		return err
+
+		collapsed := strings.Join(strings.Fields(text), " ")
+		if !wanted.MatchString(collapsed) {
+			return fmt.Errorf("berth %s doesn't print %q:\n%s", strings.Join(args, " "), pattern, text)
+		}
+		return nil
 	})
 }
 
@@ -136,12 +151,15 @@ func (u *User) AwaitRunning(instance string, attempt int) (run *model.Run, host 
 		if run, err = u.LatestRun(ctx, instance); err != nil {
 			return err
 		}
+
+		running := run.Attempt == attempt && run.Phase == model.PhaseRunning
 		for _, host = range u.rack.Hosts {
-			if run.Attempt == attempt && run.Phase == model.PhaseRunning && slices.Contains(host.Containers.Running(), run.ID) {
+			if running && slices.Contains(host.Containers.Running(), run.ID) {
 				return nil
 			}
 		}
-		return fmt.Errorf("want a container of run %d of %s; run %d is %s (%s): %s", attempt, instance, run.Attempt, run.Phase, run.Reason, run.Message)
+		return fmt.Errorf("want a container of run %d of %s; run %d is %s (%s): %s",
+			attempt, instance, run.Attempt, run.Phase, run.Reason, run.Message)
 	})
 	return run, host
 }
