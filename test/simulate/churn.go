@@ -10,15 +10,15 @@ import (
 	"berth/gpu"
 )
 
-// Accepted is the share of the demand that was placed at once, from 0 to 1.
+// Accepted is the fraction of the demand that was placed immediately, from 0 to 1.
 type Accepted struct {
-	GPU      float64 // of the requested GPUs
-	MultiGPU float64 // of the requests for several GPUs
+	GPU      float64 // fraction of the requested GPUs
+	MultiGPU float64 // fraction of the requests for more than one GPU
 }
 
-// Churn sends random requests of a trace to a cluster on which runs start and end. On average,
-// the runs ask for load times the GPUs of the cluster. Requests that don't fit at once are
-// dropped. The first tenth of the requests fills the cluster and isn't counted.
+// Churn sends random requests from a trace to a cluster while earlier runs finish. On average, the
+// demand is load times the cluster's GPU count. Requests that don't fit immediately are dropped.
+// The first tenth of the requests fills the cluster and isn't counted.
 func Churn(ctx context.Context, nodes []Node, trace []Request, load float64, seed uint64, arrivals int) (Accepted, error) {
 	c, err := NewCluster(nodes)
 	if err != nil {
@@ -53,7 +53,7 @@ type arrivalProcess struct {
 	seed     uint64
 }
 
-// run calls arrive for each request, and end when a placed request ends.
+// run calls arrive for each request, and calls end when a placed request finishes.
 func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *rand.Rand) (placed bool, err error), end func(i int)) error {
 	random := rand.New(rand.NewPCG(s.seed, 0))
 	var ends endQueue
@@ -80,7 +80,7 @@ func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *ran
 	return nil
 }
 
-// isMeasured reports whether a request counts. The first tenth fills the cluster.
+// isMeasured reports whether request i counts toward the result. The first tenth only fills the cluster.
 func (s *arrivalProcess) isMeasured(i int) bool { return i >= s.arrivals/10 }
 
 // meanInterval returns the mean time between two arrivals, in mean lifetimes.
@@ -101,6 +101,7 @@ func meanInterval(nodes []Node, trace []Request, load float64) (float64, error) 
 	return float64(asked) / float64(len(trace)) / float64(has) / load, nil
 }
 
+// tally counts how much of the demand was accepted.
 type tally struct{ accepted, all int }
 
 func (t *tally) add(n int, accepted bool) {
@@ -112,11 +113,13 @@ func (t *tally) add(n int, accepted bool) {
 
 func (t *tally) ratio() float64 { return float64(t.accepted) / float64(max(1, t.all)) }
 
-// runEnd is the time at which a request ends.
+// runEnd records when a placed request finishes.
 type runEnd struct {
 	at      float64
 	request int
 }
+
+// endQueue is a heap of run ends, earliest first.
 type endQueue []runEnd
 
 func (e endQueue) Len() int           { return len(e) }

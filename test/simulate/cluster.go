@@ -12,32 +12,33 @@ import (
 	"berth/state/fit"
 )
 
-// Node describes a host. Runs can use all its resources, and can share its GPUs.
+// Node describes a simulated node. Runs can use all its resources and can share its GPUs.
 type Node struct {
 	Name      string `json:"node"`
 	CPUMilli  int64  `json:"cpu_milli"`
 	MemoryMiB int64  `json:"memory_mib"`
 	GPUs      int    `json:"gpus"`
 	Model     string `json:"model"`
-	Links     []Link `json:"links,omitempty"` // empty: all GPUs are linked equally
+	Links     []Link `json:"links,omitempty"` // if empty, all GPUs are linked equally well
 }
 
+// Request describes the resources that a run asks for.
 type Request struct {
 	CPUMilli  int64  `json:"cpu_milli"`
 	MemoryMiB int64  `json:"memory_mib"`
 	NumGPU    int    `json:"num_gpu"`
 	GPUMilli  int    `json:"gpu_milli"` // thousandths of each GPU; less than 1000 only for a single GPU
-	GPUSpec   string `json:"gpu_spec"`  // accepted models, as "A|B"; empty: all
+	GPUSpec   string `json:"gpu_spec"`  // accepted models, as in "A|B", or empty to accept any
 }
 
 // Place is the node and the GPUs that a request got. The zero value means that the request
 // doesn't fit.
 type Place struct {
 	Node string
-	GPUs []int // indexes
+	GPUs []int // indexes on the node
 }
 
-// Cluster is a set of described nodes with the runs on them. It isn't safe for concurrent use.
+// Cluster is a set of simulated nodes and the runs on them. It isn't safe for concurrent use.
 type Cluster struct {
 	fleet *scheduler.Fleet
 	runs  map[string]run
@@ -49,11 +50,10 @@ type run struct {
 	devices []int
 }
 
-// maxGPUs is the largest number of GPUs of a node. The limit prevents that a typing error takes
-// all memory.
+// maxGPUs is the most GPUs that a node can have. The limit keeps a typo from using up all memory.
 const maxGPUs = 256
 
-// NewCluster returns an idle cluster. An error names the index of the invalid node.
+// NewCluster returns an idle cluster. If a node is invalid, the error gives its index.
 func NewCluster(nodes []Node) (*Cluster, error) {
 	all := make([]*scheduler.NodeInfo, len(nodes))
 	names := make(map[string]bool, len(nodes))
@@ -145,7 +145,7 @@ func (r *Request) Check() error {
 	}
 }
 
-// fieldError is an invalid value of a field or a column.
+// fieldError reports an invalid value in a field or CSV column.
 type fieldError struct {
 	field string
 	err   error
@@ -193,7 +193,7 @@ func (c *Cluster) Place(id string, r Request) (Place, error) {
 	return Place{Node: node.ID, GPUs: devices}, nil
 }
 
-// Release ends a run. It returns false if there is no run with that id.
+// Release frees a run's resources. It returns false if there is no run with that ID.
 func (c *Cluster) Release(id string) bool {
 	on, ok := c.runs[id]
 	if !ok {

@@ -14,9 +14,9 @@ import (
 	"berth/internal/spelling"
 )
 
-// csvReader reads a CSV file. Files of spreadsheets may have a byte order mark, and semicolons or tabs
-// between the columns. The first row names the columns, in any order; csvReader ignores unknown columns,
-// because published traces have more columns than needed. Errors name file, line and column.
+// csvReader reads a CSV file. It accepts what spreadsheets export: a byte order mark, and semicolons or
+// tabs as separators. The first row names the columns, in any order. Unknown columns are ignored, because
+// published traces have more columns than we need. Errors give the file, line and column.
 type csvReader struct {
 	name    string
 	csv     *csv.Reader
@@ -50,7 +50,7 @@ const byteOrderMark = "\uFEFF"
 
 // separatorOf returns the separator that is most frequent in the first line.
 func separatorOf(text *bufio.Reader) rune {
-	start, _ := text.Peek(text.Size()) // an error means a shorter file
+	start, _ := text.Peek(text.Size()) // the file may be shorter than the buffer
 	line, _, _ := strings.Cut(string(start), "\n")
 	best := ','
 	for _, c := range ";\t" {
@@ -73,6 +73,7 @@ func (t *csvReader) next() bool {
 	if t.err != nil {
 		return false
 	}
+
 	record, err := t.csv.Read()
 	if errors.Is(err, io.EOF) {
 		return false
@@ -92,7 +93,7 @@ func (t *csvReader) withPosition(err error) error {
 	return nil
 }
 
-// text returns the value of a column; empty: the file doesn't have the column.
+// text returns a column's value in the current row, or "" if the file has no such column.
 func (t *csvReader) text(column string) string {
 	if i, ok := t.columns[column]; ok {
 		return t.record[i]
@@ -100,6 +101,7 @@ func (t *csvReader) text(column string) string {
 	return ""
 }
 
+// number returns a column's value in the current row as an integer. It records any error in t.err.
 func (t *csvReader) number(column string) int64 {
 	if _, ok := t.columns[column]; !ok {
 		hint := "it has " + strings.Join(slices.Sorted(maps.Keys(t.columns)), ", ")
@@ -117,11 +119,12 @@ func (t *csvReader) number(column string) int64 {
 	return n
 }
 
-// fail records an error in a column of the present row.
+// fail records an error in a column of the current row, unless there is already an error.
 func (t *csvReader) fail(column string, err error) {
 	if t.err != nil {
 		return
 	}
+
 	line := 1
 	at := 1
 	if i, ok := t.columns[column]; ok {

@@ -12,11 +12,11 @@ import (
 	"berth/model"
 )
 
-// DescribeNodes describes the nodes of a real cluster, without missing and unusable devices. A
-// node with GPUs of several types becomes one node for each type, with a proportional part of
-// cores and memory.
+// DescribeNodes converts the nodes of a real cluster to simulated ones, leaving out missing and
+// unusable devices. A node with several GPU types becomes one node per type, each with a
+// proportional share of the cores and memory.
 func DescribeNodes(nodes []model.Node, devices []gpu.Device) []Node {
-	types := map[string][]string{} // of all devices, by node
+	types := map[string][]string{} // one entry per device, keyed by node ID
 	for _, d := range allocatable(devices) {
 		types[d.Node] = append(types[d.Node], modelLabel(d))
 	}
@@ -27,7 +27,7 @@ func DescribeNodes(nodes []model.Node, devices []gpu.Device) []Node {
 		n := &nodes[i]
 		whole := Node{Name: n.Name, CPUMilli: n.Facts.CPUMilli, MemoryMiB: n.Facts.MemoryMiB}
 		if names[n.Name] {
-			whole.Name = n.ID // another host has the same name
+			whole.Name = n.ID // another node has the same name
 		}
 		names[n.Name] = true
 		out = append(out, whole.splitByType(types[n.ID])...)
@@ -60,8 +60,8 @@ func (n Node) splitByType(types []string) (parts []Node) {
 	return parts
 }
 
-// allocatable returns the devices that runs can get. A device with MIG slices is left out, its
-// slices are included.
+// allocatable returns the devices that runs can get. A GPU that is divided into MIG slices is
+// represented by its slices only.
 func allocatable(devices []gpu.Device) (out []*gpu.Device) {
 	cut := map[string]bool{}
 	for i := range devices {
@@ -73,8 +73,8 @@ func allocatable(devices []gpu.Device) (out []*gpu.Device) {
 	return slices.DeleteFunc(out, func(d *gpu.Device) bool { return cut[d.UUID] })
 }
 
-// modelLabel returns the model name of a device in simulations. Simulated devices are whole
-// GPUs, and a request with "MIG" in the type accepts slices only.
+// modelLabel returns the model name to use for a device in simulations. It avoids "MIG", because a
+// request for such a type accepts only slices, and simulated devices are whole GPUs.
 func modelLabel(d *gpu.Device) string { return strings.ReplaceAll(d.Type, "MIG", "SLICE") }
 
 // DescribeRuns describes the requests of pending and active runs. Each request lists the
@@ -102,7 +102,7 @@ func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 	return out
 }
 
-// specOf lists the accepted types; empty: all types.
+// specOf returns the GPU types that r accepts, in the form "A|B", or "" if it accepts all of them.
 func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
 	var types []string
 	for name, d := range kinds {
@@ -122,7 +122,7 @@ func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
 	return strings.Join(types, "|")
 }
 
-// WriteNodes writes the format of ReadNodes.
+// WriteNodes writes nodes in the format that ReadNodes reads.
 func WriteNodes(w io.Writer, nodes []Node) error {
 	rows := [][]string{{"node", "cpu_milli", "memory_mib", "gpus", "model"}}
 	for i := range nodes {
@@ -132,7 +132,7 @@ func WriteNodes(w io.Writer, nodes []Node) error {
 	return writeRows(w, rows)
 }
 
-// WriteRequests writes the format of ReadRequests.
+// WriteRequests writes requests in the format that ReadRequests reads.
 func WriteRequests(w io.Writer, requests []Request) error {
 	rows := [][]string{{"cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec"}}
 	for i := range requests {

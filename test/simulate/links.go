@@ -10,13 +10,13 @@ import (
 
 // Link describes the connection between two GPUs of a node.
 type Link struct {
-	A      int          `json:"a"` // indexes of the GPUs
+	A      int          `json:"a"` // A and B are GPU indexes
 	B      int          `json:"b"`
 	NVLink int          `json:"nvlink"` // number of NVLinks
 	PCIe   gpu.PCIeLink `json:"pcie"`
 }
 
-// scoreOfNVLink is the score of one NVLink. The scores of PCIe are smaller ([gpu.Link.Score]).
+// scoreOfNVLink is the score of one NVLink. [gpu.Link.Score] gives every PCIe link a lower score.
 const scoreOfNVLink = 100
 
 func (l *Link) score() int { return gpu.Link{NVLink: l.NVLink, PCIe: l.PCIe}.Score() }
@@ -36,7 +36,7 @@ func (l *Link) check(gpus int) error {
 	}
 }
 
-// add adds the score of one row: 100 for each NVLink, and 10 to 60 for PCIe.
+// add adds the connections that one CSV row's score stands for: 100 for each NVLink, and 10 to 60 for PCIe.
 func (l *Link) add(score int64) error {
 	if score < 0 || score > maxGPUs*scoreOfNVLink {
 		return fieldErrorf("score", "%d is outside 0…%d", score, maxGPUs*scoreOfNVLink)
@@ -60,8 +60,8 @@ func (l *Link) add(score int64) error {
 	return fieldErrorf("score", "%d is no sum of NVLinks (100 each) and a PCIe link (10, 20 … 60)", score)
 }
 
-// ReadLinks reads the GPUs and links of nodes from CSV with the columns node, a and b (indexes
-// of GPUs) and score. Several rows of one pair are added. name is the file name for errors.
+// ReadLinks reads the nodes' GPUs and links from a CSV file with the columns node, a, b and score,
+// where a and b are GPU indexes. Rows for the same pair add up. name is the file name to use in errors.
 func ReadLinks(name string, r io.Reader) ([]Node, error) {
 	t := newCSVReader(name, r)
 	var nodes []Node
@@ -82,6 +82,7 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 		n := &nodes[i]
 		n.GPUs = max(n.GPUs, l.B+1)
 		t.failOn(n.check())
+
 		at := slices.IndexFunc(n.Links, func(o Link) bool { return o.A == l.A && o.B == l.B })
 		if at < 0 {
 			at = len(n.Links)

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// Published has the published results of other policies for a trace: the share of the GPUs that
-// was held, in percent. The results are means over the seeds 42 to 51, with requests for Load
-// times the GPUs of the cluster.
+// Published holds the published results of other policies on a trace, as the percentage of GPUs
+// allocated. Each is the mean over seeds 42 to 51, with a demand of Load times the cluster's GPU
+// count. FGD is the policy from USENIX ATC'23. FirstFit tries the nodes in random order.
 type Published struct {
 	Load                   float64
-	BestFit, FGD, FirstFit float64 // FGD: USENIX ATC'23; FirstFit: nodes in random order
+	BestFit, FGD, FirstFit float64
 }
 
 var published = map[string]Published{
@@ -21,7 +21,7 @@ var published = map[string]Published{
 	"multigpu20": {1.3, 93.93, 95.65, 95.11},
 }
 
-// TraceName returns the name of a trace in tables: NAME for a file openb_pod_list_NAME.csv.
+// TraceName returns a trace's short name for tables, such as NAME for openb_pod_list_NAME.csv.
 func TraceName(file string) string {
 	return strings.TrimPrefix(strings.TrimSuffix(filepath.Base(file), ".csv"), "openb_pod_list_")
 }

@@ -14,7 +14,7 @@ import (
 type Server struct {
 	mu      sync.Mutex
 	cluster *Cluster
-	refused map[int64]bool // their release is no error
+	refused map[int64]bool // requests that didn't fit, which may be released without an error
 }
 
 // NewServer returns a Server with an empty cluster.
@@ -26,7 +26,7 @@ func NewServer() *Server {
 	return s
 }
 
-// maxBody is the largest request in bytes: enough for 100 000 nodes.
+// maxBody is the size limit for a request body, in bytes. It's enough for 100,000 nodes.
 const maxBody = 32 << 20
 
 // Handler serves POST /reset, /place and /release.
@@ -42,6 +42,7 @@ func (s *Server) Handler() http.Handler {
 	}))
 
 	mux.HandleFunc("POST /place", handleJSON(func(body placeRequest) (any, error) { return s.place(&body) }))
+
 	mux.HandleFunc("POST /release", handleJSON(func(body struct {
 		Seq *int64 `json:"seq"`
 	}) (any, error) {
@@ -62,7 +63,7 @@ type placeRequest struct {
 
 type placeResponse struct {
 	Seq  int64  `json:"seq"`
-	Node string `json:"node"` // empty: the request doesn't fit
+	Node string `json:"node"` // empty if the request doesn't fit
 	GPUs []int  `json:"gpus"`
 }
 
@@ -71,6 +72,7 @@ func (s *Server) reset(nodes []Node) error {
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cluster = c
@@ -111,8 +113,8 @@ func (s *Server) release(seq int64) error {
 
 func runID(seq int64) string { return "seq " + strconv.FormatInt(seq, 10) }
 
-// handleJSON calls do with the JSON body and writes the result as JSON. Errors of do get status
-// 400.
+// handleJSON returns a handler that decodes the JSON body, calls do, and writes the result as JSON.
+// Errors are reported with status 400.
 func handleJSON[T any](do func(body T) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var body T

@@ -11,13 +11,12 @@ import (
 	"berth/gpu"
 )
 
-// LinkQuality tells how well the GPUs of runs with 2 and 4 GPUs were linked: their link score
-// divided by the best score of as many GPUs on the idle node. It is a mean, from 0 to 1.
+// LinkQuality measures how well connected the GPUs of 2-GPU and 4-GPU runs were. Each value is the
+// mean, from 0 to 1, of a run's link score divided by the best score possible on the idle node.
 type LinkQuality struct{ Two, Four float64 }
 
-// requestSizes are the numbers of GPUs that requests ask for, each with the same probability.
-// With these sizes and with meanLifetime, NVIDIA's best-effort rule reaches its published
-// results.
+// requestSizes are the GPU counts that requests draw from uniformly. With these sizes and
+// meanLifetime, NVIDIA's best-effort rule reproduces its published results.
 var requestSizes = []int{1, 1, 1, 1, 1, 2, 4}
 
 // meanLifetime is the mean lifetime of a run, in requests.
@@ -48,7 +47,7 @@ type placer interface {
 
 func measure(ctx context.Context, w *linkScores, to placer, seed uint64, requests int) (LinkQuality, error) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	var sum, placed [5]float64 // by number of GPUs
+	var sum, placed [5]float64 // indexed by GPU count
 	var running []string
 	for i := range requests {
 		if err := ctx.Err(); err != nil {
@@ -72,11 +71,11 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 	return LinkQuality{sum[2] / max(1, placed[2]), sum[4] / max(1, placed[4])}, nil
 }
 
-// linkScores has the link scores of all pairs of GPUs of a node.
+// linkScores holds the link score of every pair of GPUs on a node.
 type linkScores struct {
 	gpus   int
-	scores map[[2]int]int // by pair, smaller index first
-	most   map[int]int    // cache of maxScore
+	scores map[[2]int]int // keyed by GPU pair, smaller index first
+	most   map[int]int    // caches the results of maxScore
 }
 
 func newLinkScores(n *Node) *linkScores {
@@ -111,6 +110,7 @@ func (w *linkScores) maxScore(n int) int {
 	return w.most[n]
 }
 
+// maxScoreWith returns the highest score reachable by extending set to n GPUs with indexes of at least from.
 func (w *linkScores) maxScoreWith(set []int, from, n int) (most int) {
 	if len(set) == n {
 		return w.scoreOf(set)
@@ -127,10 +127,10 @@ func (w *linkScores) maxScoreWith(set []int, from, n int) (most int) {
 // free GPU in an unspecified order; bestEffort takes a random GPU.
 type bestEffort struct {
 	*linkScores
-	free       uint
-	runs       map[string]uint
+	free       uint            // bit mask of the free GPUs
+	runs       map[string]uint // bit mask of each run's GPUs
 	random     *rand.Rand
-	chosenSets map[[2]uint]uint // by free GPUs and requested number
+	chosenSets map[[2]uint]uint // caches divide's choice, keyed by free GPUs and requested count
 }
 
 func newBestEffort(w *linkScores, seed uint64) *bestEffort {
@@ -177,10 +177,11 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 		return b.scoreOf(indexesOf(free)), 0
 	}
 
+	// Try every subset that contains the lowest free GPU, and divide the rest recursively.
 	most = -1
 	first := free & -free
 	for set := free; set > 0; set = (set - 1) & free {
-		// If n doesn't divide the number of free GPUs, one set has the remainder.
+		// If n doesn't divide the number of free GPUs, one set holds the remainder.
 		if k := bits.OnesCount(set); set&first == 0 || k != n && k != size%n {
 			continue
 		}
@@ -200,6 +201,7 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 	return most, chosen
 }
 
+// indexesOf returns the indexes of the bits that are set, in ascending order.
 func indexesOf(set uint) (all []int) {
 	for ; set > 0; set &= set - 1 {
 		all = append(all, bits.TrailingZeros(set))

@@ -12,12 +12,13 @@ import (
 	"berth/gpu"
 )
 
-// ReadNodes reads nodes from CSV with the columns node (or sn), cpu_milli, memory_mib, gpus (or
-// gpu) and model. name is the file name for errors.
+// ReadNodes reads nodes from a CSV file with the columns node (or sn), cpu_milli, memory_mib, gpus
+// (or gpu) and model. name is the file name to use in errors.
 func ReadNodes(name string, r io.Reader) ([]Node, error) {
 	t := newCSVReader(name, r)
 	t.alias("sn", "node")
 	t.alias("gpu", "gpus")
+
 	var nodes []Node
 	for t.next() {
 		n := Node{
@@ -33,8 +34,8 @@ func ReadNodes(name string, r io.Reader) ([]Node, error) {
 	return nodes, t.err
 }
 
-// ReadRequests reads requests from CSV with the columns cpu_milli, memory_mib, num_gpu,
-// gpu_milli and, optionally, gpu_spec. name is the file name for errors.
+// ReadRequests reads requests from a CSV file with the columns cpu_milli, memory_mib, num_gpu,
+// gpu_milli and, optionally, gpu_spec. name is the file name to use in errors.
 func ReadRequests(name string, r io.Reader) ([]Request, error) {
 	t := newCSVReader(name, r)
 	var requests []Request
@@ -52,18 +53,18 @@ func ReadRequests(name string, r io.Reader) ([]Request, error) {
 	return requests, t.err
 }
 
-// failOn records the error of a check of the present row.
+// failOn records err against the current row if it's a fieldError.
 func (t *csvReader) failOn(err error) {
 	if value := (*fieldError)(nil); errors.As(err, &value) {
 		t.fail(value.field, value.err)
 	}
 }
 
-// Milli returns the requested thousandths of all GPUs together.
+// Milli returns the total amount of GPU requested, in thousandths of a GPU.
 func (r *Request) Milli() int { return r.NumGPU * r.GPUMilli }
 
-// Inflate returns the requests of a trace in random order, followed by random requests of the
-// trace, until all of them ask for milli thousandths of GPUs.
+// Inflate shuffles a trace and then appends random requests from it. It stops just before the total
+// demand would exceed milli, which is in thousandths of a GPU.
 func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 	if !slices.ContainsFunc(trace, func(r Request) bool { return r.Milli() > 0 }) {
 		return nil, fmt.Errorf("no request of the trace asks for GPUs")
@@ -72,6 +73,7 @@ func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	arrivals := slices.Clone(trace)
 	random.Shuffle(len(arrivals), func(i, j int) { arrivals[i], arrivals[j] = arrivals[j], arrivals[i] })
+
 	for i := 0; ; i++ {
 		if i == len(arrivals) {
 			arrivals = append(arrivals, trace[random.IntN(len(trace))])
@@ -82,9 +84,9 @@ func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 	}
 }
 
-// Replay sends a trace to an idle cluster until its requests have asked for load times the GPUs
-// of the cluster. No run ends, and requests that don't fit are dropped. The result is the share
-// of the GPUs that is held at the end, from 0 to 1.
+// Replay sends a trace to an idle cluster until the total demand reaches load times the cluster's
+// GPU count. Runs never finish, and requests that don't fit are dropped. It returns the fraction
+// of the GPUs that are allocated at the end, from 0 to 1.
 func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, seed uint64) (float64, error) {
 	c, err := NewCluster(nodes)
 	if err != nil {
@@ -96,7 +98,6 @@ func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, se
 	for i := range nodes {
 		capacity += nodes[i].GPUs * gpu.MilliPerDevice
 	}
-
 	if capacity == 0 {
 		return 0, fmt.Errorf("no node has GPUs")
 	}

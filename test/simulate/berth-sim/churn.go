@@ -49,13 +49,16 @@ placed.
 		Args:              cli.Args(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	flags.addTo(c)
 	c.Flags().Lookup("load").Usage = "GPUs requested at a time, as a multiple of the GPUs that exist (default 1)"
 	c.Flags().IntVar(&arrivals, "requests", 20_000, "number of requests for each seed")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if arrivals < 1 {
 			return cli.Usagef("--requests %d: must be at least 1", arrivals)
 		}
+
 		var all []churnResult
 		err := flags.forEachTrace(func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
 			r := churnResult{Trace: trace, Load: cmp.Or(flags.load, 1), Seeds: len(seeds)}

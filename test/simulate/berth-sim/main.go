@@ -15,7 +15,7 @@ var version = "dev"
 
 func main() { os.Exit(run()) }
 
-// run carries out the command line and returns the exit code.
+// run executes the command line and returns the exit code.
 func run() int {
 	return cli.Execute(newRootCommand, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 }

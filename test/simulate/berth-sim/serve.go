@@ -34,6 +34,7 @@ loopback address.`,
 		Args:              cli.Args(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:8099", "address and port")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		l, err := net.Listen("tcp", listen)
@@ -41,9 +42,11 @@ loopback address.`,
 			return fmt.Errorf("--listen %s: %w", listen, err)
 		}
 		a.PrintNote("listening on http://%s", l.Addr())
+
 		s := &http.Server{Handler: simulate.NewServer().Handler(), ReadHeaderTimeout: 10 * time.Second}
-		stop := context.AfterFunc(c.Context(), func() { _ = s.Close() })
+		stop := context.AfterFunc(c.Context(), func() { _ = s.Close() }) // the process is exiting anyway
 		defer stop()
+
 		if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("serve on %s: %w", l.Addr(), err)
 		}

@@ -11,7 +11,7 @@ import (
 	"berth/test/simulate"
 )
 
-// snapshotResult is the summary of berth-sim snapshot.
+// snapshotResult is the summary that berth-sim snapshot prints.
 type snapshotResult struct {
 	Nodes int `json:"nodes"`
 	GPUs  int `json:"gpus"`
@@ -40,6 +40,7 @@ are replaced.`,
 			if nodeFile == "" || podFile == "" {
 				return cli.Usagef("name the files to write with --nodes and --pods")
 			}
+
 			nodes, err := cli.ListAll(c.Context(), cl.Nodes, client.ListOptions{})
 			if err != nil {
 				return err
@@ -60,10 +61,12 @@ are replaced.`,
 			if err := durablefile.WriteFrom(podFile, func(w io.Writer) error { return simulate.WriteRequests(w, requests) }); err != nil {
 				return err
 			}
+
 			sum := snapshotResult{Nodes: len(nodes), Runs: len(requests)}
 			for i := range hosts {
 				sum.GPUs += hosts[i].GPUs
 			}
+
 			if a.IsMachineReadable() {
 				return a.WriteDocument(sum)
 			}
@@ -72,6 +75,7 @@ are replaced.`,
 			return nil
 		}),
 	}
+
 	a.AddConnectionFlags(c)
 	c.Flags().StringVar(&nodeFile, "nodes", "", "CSV file for the nodes")
 	c.Flags().StringVar(&podFile, "pods", "", "CSV file for the requests of runs")

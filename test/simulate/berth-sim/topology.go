@@ -60,10 +60,12 @@ are added. docs/examples/links.csv describes a DGX-1V.`,
 		Args:              cli.Args(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	f := c.Flags()
 	f.StringVar(&file, "links", "", "CSV file of the links")
 	f.StringVar(&seedRange, "seeds", "42-51", "random seeds, as a range or a single number")
 	f.IntVar(&requests, "requests", 20_000, "number of requests for each seed")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if file == "" {
 			return cli.Usagef("name the file to read with --links: see --help")
@@ -75,10 +77,12 @@ are added. docs/examples/links.csv describes a DGX-1V.`,
 		if err != nil {
 			return err
 		}
+
 		nodes, err := readFile(file, simulate.ReadLinks)
 		if err != nil {
 			return err
 		}
+
 		var all []topologyResult
 		for _, n := range nodes {
 			r, err := measureLinks(c.Context(), n, seeds, requests)
@@ -92,6 +96,7 @@ are added. docs/examples/links.csv describes a DGX-1V.`,
 	return c
 }
 
+// measureLinks returns a node's link quality, averaged over the seeds.
 func measureLinks(ctx context.Context, n simulate.Node, seeds []uint64, requests int) (topologyResult, error) {
 	published := simulate.PublishedLinkQuality(n.Name)
 	r := topologyResult{

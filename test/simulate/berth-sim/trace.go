@@ -20,7 +20,7 @@ type traceResult struct {
 	Trace     string  `json:"trace"`
 	Load      float64 `json:"load"`
 	Seeds     int     `json:"seeds"`
-	Allocated float64 `json:"allocated"` // percent
+	Allocated float64 `json:"allocated"` // in percent
 	BestFit   float64 `json:"best_fit,omitempty"`
 	FGD       float64 `json:"fgd,omitempty"`
 	FirstFit  float64 `json:"first_fit,omitempty"`
@@ -40,6 +40,7 @@ var traceView = output.View[traceResult]{
 	Name: func(r *traceResult) string { return r.Trace },
 }
 
+// percent formats a percentage for a table cell, and leaves the cell blank for zero.
 func percent(p float64) string {
 	if p == 0 {
 		return ""
@@ -55,7 +56,7 @@ type traceFlags struct {
 	load  float64
 }
 
-// traceFilesText describes the files of --nodes and --pods.
+// traceFilesText is the help text for the files that --nodes and --pods name.
 const traceFilesText = `The files are CSV; the first row names the columns. Nodes: sn, cpu_milli, memory_mib, gpu
 (number of GPUs) and model. Pods: cpu_milli, memory_mib, num_gpu, gpu_milli (thousandths
 of each GPU; less than 1000 only for a single GPU) and gpu_spec ("A|B": allowed models).`
@@ -102,7 +103,7 @@ func (t *traceFlags) forEachTrace(simulateTrace func(trace string, nodes []simul
 	return nil
 }
 
-// parseSeeds reads "42-51" or "42".
+// parseSeeds parses a range such as "42-51", or a single seed such as "42".
 func parseSeeds(text string) (seeds []uint64, err error) {
 	from, to, isRange := strings.Cut(text, "-")
 	if !isRange {
@@ -147,7 +148,9 @@ GPU clusters.
 		Args:              cli.Args(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	flags.addTo(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var replays []traceResult
 		err := flags.forEachTrace(func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
@@ -158,6 +161,7 @@ GPU clusters.
 				r.FGD = p.FGD
 				r.FirstFit = p.FirstFit
 			}
+
 			for _, seed := range seeds {
 				held, err := simulate.Replay(c.Context(), nodes, requests, r.Load, seed)
 				if err != nil {

@@ -11,8 +11,8 @@ import (
 	"berth/state"
 )
 
-// episodes are the rare things. Each happens once in the first week, and later on random days. An episode draws all its
-// random numbers when it begins.
+// episodes lists the rare events. Each happens once in the first week, and on random days after that. An episode draws
+// all its random numbers up front.
 var episodes = []struct {
 	firstDay, everyDays int
 	hour                time.Duration
@@ -34,7 +34,7 @@ var episodes = []struct {
 	{2, 20, 11, (*lab).submitAgainAndAgain},
 }
 
-// urgentJobAmongNotebooks lets a job with the highest priority wait for a host on which notebooks overlap for two days.
+// urgentJobAmongNotebooks makes a top-priority job wait for a node that overlapping notebooks keep busy for two days.
 func (l *lab) urgentJobAmongNotebooks() {
 	h := pick(l, l.hosts...)
 	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
@@ -55,13 +55,14 @@ func (l *lab) urgentJobAmongNotebooks() {
 	l.after(time.Hour, func() { l.submit(j) })
 }
 
+// notebookBesideOwnSweep has a person with a GPU limit open a notebook while their own sweep is running.
 func (l *lab) notebookBesideOwnSweep() {
 	p := l.memberOf(classWorkspace)
 	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: 30 * time.Minute, arraySize: 30})
 	l.after(2*time.Hour, func() { l.openNotebook(newNotebook(p, 2*time.Hour), false, false) })
 }
 
-// ownersReturn lets the workspace with the guarantee ask for GPUs after large and small jobs have filled the cluster.
+// ownersReturn fills the cluster with large and small jobs, and then has the workspace with a guarantee ask for GPUs.
 func (l *lab) ownersReturn() {
 	l.submit(&job{
 		kind:     "job with 8 GPUs",
@@ -86,7 +87,7 @@ func (l *lab) reserveSomeGPUs() {
 	l.reserve(pick(l, 4, 8), l.between(3*time.Hour, 2*day), l.between(2*time.Hour, 8*time.Hour))
 }
 
-// reserveAllGPUs reserves a week ahead, but in the first week only two days ahead.
+// reserveAllGPUs reserves the whole cluster a week ahead, or two days ahead during the first week.
 func (l *lab) reserveAllGPUs() {
 	ahead := week
 	if l.now.Sub(firstDay) < week {
@@ -97,7 +98,7 @@ func (l *lab) reserveAllGPUs() {
 
 const reservedWork = "job in its reservation"
 
-// reserve makes a reservation, whose holder fills it with jobs when it begins.
+// reserve creates a reservation. When it starts, its holder fills it with jobs.
 func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	p := l.memberOf(openWorkspace)
 	from := l.now.Add(ahead)
@@ -137,7 +138,7 @@ func (l *lab) drainHost() {
 	})
 }
 
-// breakGPU breaks a GPU, if possible one that a job uses, until it is repaired.
+// breakGPU breaks a GPU, preferably one that a job is using, and schedules its repair.
 func (l *lab) breakGPU() {
 	h := pick(l, l.hosts...)
 	uuid := pick(l, h.gpus...)
@@ -155,6 +156,7 @@ func (l *lab) breakGPU() {
 	l.after(l.between(2*time.Hour, 2*day), func() { l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy}) })
 }
 
+// setHealth reports a GPU's health. While the node is down, it retries every hour.
 func (l *lab) setHealth(h *host, health model.DeviceHealth) {
 	if h.down {
 		l.after(time.Hour, func() { l.setHealth(h, health) })
@@ -213,7 +215,7 @@ func (l *lab) flood() {
 	}
 }
 
-// seriesOfLargeJobs keeps a job for a whole host waiting for three days: each start submits the next job.
+// seriesOfLargeJobs keeps a whole-node job in the queue for three days, by submitting another whenever one starts.
 func (l *lab) seriesOfLargeJobs() {
 	template := l.greedyJob(gpusPerHost, 6*time.Hour)
 	end := l.now.Add(3 * day)
@@ -225,19 +227,21 @@ func (l *lab) seriesOfLargeJobs() {
 	l.submit(new(*template))
 }
 
-// hugeJobBehindOwnRun tries to keep a host empty with one cheap run and a job that waits for that host.
+// hugeJobBehindOwnRun tries to keep a node empty by running one cheap job on it and queuing a whole-node job behind it.
 func (l *lab) hugeJobBehindOwnRun() {
 	cheap := l.greedyJob(1, 20*time.Hour)
 	cheap.host = pick(l, l.hosts...).name
 	cheap.maxDuration = 21 * time.Hour
+
 	huge := *cheap
 	huge.gpus = gpusPerHost
 	huge.duration = 10 * time.Minute
+
 	cheap.onStart = func() { l.submit(&huge) }
 	l.submit(cheap)
 }
 
-// falseMaxDuration promises to end within an hour, and asks for more time shortly before each end.
+// falseMaxDuration submits jobs that promise to finish within an hour, and extends each shortly before every deadline.
 func (l *lab) falseMaxDuration() {
 	for range 4 {
 		j := l.greedyJob(2, 7*time.Hour)
@@ -256,7 +260,7 @@ func (l *lab) falseMaxDuration() {
 	}
 }
 
-// submitAgainAndAgain replaces a large waiting job each hour for a day.
+// submitAgainAndAgain deletes and resubmits a large queued job every hour for a day.
 func (l *lab) submitAgainAndAgain() {
 	template := l.greedyJob(gpusPerHost, 3*time.Hour)
 	j := new(*template)

@@ -11,7 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// The names of sizes besides the rows of tables.
+// Keys in Week.Sizes, other than the row counts of tables.
 const (
 	snapshotSize = "snapshot KiB"
 	heapSize     = "heap KiB"
@@ -19,17 +19,19 @@ const (
 	logCount     = "logs"
 )
 
-// dailySums are the books of the cluster, which stay. They may gain one row a day for each person, each workspace and the
-// cluster, whatever the number of jobs is.
+// dailySums names the accounting tables, which are kept forever. They may gain one row a day for each person, each
+// workspace and the cluster, no matter how many jobs run.
 var dailySums = []string{"rows of usage", "rows of days"}
 
 // measureSizes measures everything that must stop growing.
 func (l *lab) measureSizes(w *Week) {
+	// Forget deleted jobs first, so that the lab's own records don't count as heap growth.
 	maps.DeleteFunc(l.jobs, func(id string, _ *job) bool { return l.View().Instance(id) == nil })
 	goruntime.GC()
 	var memory goruntime.MemStats
 	goruntime.ReadMemStats(&memory)
 	w.Sizes = map[string]int64{heapSize: int64(memory.HeapAlloc >> 10)} // #nosec G115 -- small
+
 	for _, h := range l.hosts {
 		w.Sizes[logCount] += int64(len(h.logs))
 		for _, d := range h.disks {
@@ -42,7 +44,7 @@ func (l *lab) measureSizes(w *Week) {
 	w.Sizes[snapshotSize] = int64(snapshot.Len() >> 10)
 }
 
-// countRows reads the number of rows of each table from a snapshot file (state/memdb/snapshot.go).
+// countRows adds each table's row count to sizes. The snapshot format is defined in state/memdb/snapshot.go.
 func countRows(snapshot []byte, sizes map[string]int64) error {
 	rest := bytes.TrimPrefix(snapshot, []byte("berth-snapshot"))
 	_, versionSize := binary.Uvarint(rest)
@@ -66,8 +68,8 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 	}
 }
 
-// checkGrowth compares the mean sizes of the last quarter with those of the quarter before. Ended jobs are kept for a
-// quarter, so the check needs a whole year. A size that grows steadily from zero gains 40 %.
+// checkGrowth compares the mean sizes in the last quarter with those in the quarter before. Finished jobs are kept for
+// a quarter, so the check needs a whole year. A size that grows steadily from zero gains 40% between the two.
 func (l *lab) checkGrowth() {
 	const quarter, allowedPercent, noise = 13, 20, 1000
 	weeks := l.result.Weeks

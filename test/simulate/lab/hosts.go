@@ -15,7 +15,8 @@ import (
 
 const gpusPerHost = 8
 
-// host obeys the state as an agent does. Its processes start at once, and end at once after SIGTERM.
+// host simulates a node, and follows the state as an agent would. Its processes start instantly and exit instantly
+// on SIGTERM.
 type host struct {
 	name           string
 	gpus           []string // UUIDs
@@ -23,25 +24,27 @@ type host struct {
 	bootedAt       time.Time
 	down, draining bool
 	brokenGPUs     map[string]bool
-	runs           []*model.Run // that hold GPUs according to the state, also while the host is down
+	runs           []*model.Run // runs that hold GPUs according to the state, even while the node is down
 	containers     []*container
-	disks          map[string]*disk // by file
-	logs           map[string]*job  // by run
-	beatAt         time.Time        // of the latest heartbeat
+	disks          map[string]*disk // keyed by file ID
+	logs           map[string]*job  // keyed by run ID
+	beatAt         time.Time        // when the latest heartbeat was sent
 }
 
 type disk struct {
 	job      *job
 	volume   string
 	mib      int64
-	hasMoved bool // the volume has moved to another host
+	hasMoved bool // the volume has moved to another node
 }
 
 type container struct {
-	run       *model.Run
-	task      *task
-	startedAt time.Time // zero: it waits for a disk
-	paidUntil time.Time // SIGTERM for the end of the lease; zero: the lease ends nothing
+	run  *model.Run
+	task *task
+	// startedAt is zero while the container waits for a disk.
+	startedAt time.Time
+	// paidUntil is when the container gets SIGTERM for its expiring lease, or zero if the lease isn't enforced.
+	paidUntil time.Time
 	// prepaid is the part of the first lease that was reserved for the day of the placement. That day's budget pays for
 	// it, even if the process starts late and uses some of it after midnight.
 	prepaid time.Duration
@@ -85,6 +88,7 @@ func (l *lab) boot(h *host) {
 	h.boots = h.boots + 1
 	h.bootedAt = l.now
 	h.down = false
+
 	devices := &gpu.Inventory{Source: "simulated"}
 	for i, uuid := range h.gpus {
 		devices.Devices = append(devices.Devices, gpu.Info{
@@ -109,16 +113,17 @@ func (l *lab) boot(h *host) {
 	l.report(h, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
 }
 
-// crash ends all processes of a host, which is silent until its next boot.
+// crash kills all of a node's processes. The node stays silent until it boots again.
 func (l *lab) crash(h *host) {
 	if !h.down {
-		l.sendHeartbeat(h, true) // a real host has listed all its runs seconds ago
+		l.sendHeartbeat(h, true) // a real node would have listed all its runs seconds ago
 	}
 	for len(h.containers) > 0 {
 		l.removeContainer(h, h.containers[0], "host_lost")
 	}
+
 	h.down = true
-	l.after(time.Minute, func() {}) // the leader notices the silence
+	l.after(time.Minute, func() {}) // forces a step, in which the leader notices the silence
 }
 
 func (l *lab) stamp(h *host) model.BootTimestamp {
@@ -133,7 +138,7 @@ func (l *lab) report(h *host, r *model.Report) {
 	l.must(state.Caller{Role: model.RoleNode, Principal: h.name}, &state.Report{Report: *r})
 }
 
-// syncHosts lets all hosts act, and reports whether one has released GPUs.
+// syncHosts syncs every node, and reports whether any of them released GPUs.
 func (l *lab) syncHosts() (hasReleased bool) {
 	l.endMoves()
 	for _, h := range l.hosts {
@@ -142,7 +147,8 @@ func (l *lab) syncHosts() (hasReleased bool) {
 	return hasReleased
 }
 
-// syncHost starts and ends the containers of a host, and sends the changes to the state.
+// syncHost starts and stops a node's containers and sends the changes to the state. It reports whether the node
+// released GPUs.
 func (l *lab) syncHost(h *host) (hasReleased bool) {
 	var r model.Report
 	h.runs = h.runs[:0]
@@ -174,7 +180,7 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 	return len(r.Released) > 0
 }
 
-// syncRun adds the news about a run to a report, and reports whether the run still needs its GPUs.
+// syncRun adds any change in a run's status to r, and reports whether the run still needs its GPUs.
 func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 	at := slices.IndexFunc(h.containers, func(c *container) bool { return c.run.ID == run.ID })
 	if run.Phase.IsTerminal() {
@@ -185,6 +191,7 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 	}
 
 	if at < 0 {
+		// The run was just placed, so create its container.
 		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
 		untilMidnight := (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
 		at, h.containers = len(h.containers), append(h.containers, &container{
@@ -228,6 +235,7 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 	return true
 }
 
+// readLease updates c.paidUntil if the run's lease is enforced as a deadline.
 func (l *lab) readLease(h *host, c *container) {
 	if lease := l.View().Meter(c.run.ID).Lease; lease.IsDeadline && lease.End.BootID != "" {
 		c.paidUntil = h.bootedAt.Add(time.Duration(lease.GraceStartMS(c.run.Spec.StopGrace)-1) * time.Millisecond)
@@ -255,10 +263,11 @@ func (l *lab) start(h *host, c *container, r *model.Report) {
 	l.noteStart(c)
 }
 
+// age returns how long the container has been running, or 0 if it hasn't started.
 func (c *container) age(now time.Time) time.Duration { return now.Sub(cmp.Or(c.startedAt, now)) }
 
-// plannedEnd returns when and how a container ends; zero: never. A container lives at least for a minute, so that time
-// goes on even if the scheduler places and stops a run without end.
+// plannedEnd returns when and how a container will exit, or the zero time if it never will. A container lives for at
+// least a minute, so that time advances even if the scheduler keeps placing and stopping a run.
 func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason string) {
 	if c.run.Desired == model.RunDesiredStopped {
 		return c.run.Times.Assigned.Add(time.Minute), model.PhaseStopped, c.run.StopReason
@@ -292,8 +301,8 @@ func (l *lab) removeContainer(h *host, c *container, reason string) {
 	l.noteEnd(c, reason)
 }
 
-// sendHeartbeat tells the leader that a host is alive. Each listed run costs log entries, so a heartbeat lists only the
-// runs whose leases are about to end, unless listsAll is set.
+// sendHeartbeat tells the leader that a node is alive. Each listed run costs log entries, so unless listAll is set, a
+// heartbeat lists only runs with enforced leases: every third tick, and when the lease is about to run out.
 func (l *lab) sendHeartbeat(h *host, listsAll bool) {
 	h.beatAt = l.now
 	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}
@@ -309,11 +318,12 @@ func (l *lab) sendHeartbeat(h *host, listsAll bool) {
 	l.leader.RecordHeartbeat(beat)
 }
 
+// moveTime returns when an incoming volume will have arrived.
 func moveTime(v *model.Volume) time.Time {
 	return v.Incoming.Since.Add(scheduler.TransferTime(v.Incoming.DataMiB))
 }
 
-// endMoves ends the moves of disks whose time is over. A move fails if one of its hosts is down.
+// endMoves completes the disk moves that are due. A move fails if either node is down.
 func (l *lab) endMoves() {
 	for v := range l.View().IncomingVolumes() {
 		if moveTime(v).After(l.now) {
@@ -334,7 +344,7 @@ func (l *lab) endMoves() {
 	}
 }
 
-// followOrders deletes logs and disks as the state says.
+// followOrders deletes the logs and disks that the state tells each node to delete.
 func (l *lab) followOrders() {
 	for _, h := range l.hosts {
 		if h.down {

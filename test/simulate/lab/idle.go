@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// What keeps a GPU idle although a waiting run could use it. The last two are violations.
+// Reasons why a GPU stays idle even though a queued run could use it. The last two are violations.
 const (
 	activeReservation = "active reservation"
 	nearReservation   = "reservation within an hour"
@@ -26,20 +26,20 @@ const (
 	noPromise         = "no promise"
 )
 
-// idleWatch has the GPUs that are idle now although waiting runs could use them.
+// idleWatch tracks the GPUs that are currently idle even though queued runs could use them.
 type idleWatch struct {
-	gpus        map[string]int // by cause
-	needsRounds bool           // the next rounds decide whether idle GPUs are a violation
+	gpus        map[string]int // GPU counts, keyed by cause
+	needsRounds bool           // more scheduler rounds must run before the idle GPUs count as a violation
 }
 
-// idleRoom has the idle GPUs that no waiting run has been put on yet.
+// idleRoom tracks the idle GPUs while watchIdleGPUs hands them out to queued runs.
 type idleRoom struct {
 	free, taken room // outside of active reservations
 	reserved    room // in active reservations
-	promised    int  // GPUs of reserved places that may still explain idle GPUs
+	promised    int  // GPUs in reserved places that can still explain idle GPUs
 }
 
-// watchIdleGPUs puts the waiting runs on the free GPUs, the oldest first, and finds out why each isn't there.
+// watchIdleGPUs tries the queued runs on the free GPUs, oldest first, and works out why those that fit aren't running.
 func (l *lab) watchIdleGPUs() {
 	l.idle = idleWatch{gpus: map[string]int{}}
 	if len(l.queue.runs) == 0 {
@@ -89,8 +89,8 @@ func (l *lab) findIdleRoom() *idleRoom {
 	return idle
 }
 
-// takeIdleGPUs puts a run on idle GPUs, and returns what keeps the run from them; empty: the run doesn't fit. It prefers
-// GPUs that no reservation needs, so that a reservation explains only its own GPUs.
+// takeIdleGPUs puts a run on idle GPUs and returns the reason why it isn't really running there, or "" if it doesn't
+// fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
 func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 	switch {
 	case !l.take(slices.Clone(idle.free), w):
@@ -99,6 +99,7 @@ func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 		}
 		return ""
 	case l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour):
+		// No reservation is in the way.
 	case l.takeUnreserved(idle, w, time.Hour):
 		cause = laterReservation
 	case l.takeUnreserved(idle, w, 0):
@@ -111,8 +112,8 @@ func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 	return cause
 }
 
-// takeUnreserved puts a run on idle GPUs that no reservation of other people needs within a time. It reports whether the
-// run fits there.
+// takeUnreserved puts a run on idle GPUs that nobody else's reservation needs within the given time. It reports whether
+// the run fits.
 func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration) bool {
 	usable := l.findRoom(w.User, l.now.Add(within), nil)
 	for i := range usable {
@@ -131,7 +132,7 @@ func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration
 	return true
 }
 
-// countRunsBehind returns for how many runs a waiting run stands: an array has only its next members in the queue.
+// countRunsBehind returns how many runs a queued run represents. An array keeps only its next few tasks in the queue.
 func (l *lab) countRunsBehind(w *waitingRun) int {
 	if j := w.job; j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
 		return max(1, min(gpusPerHost, (j.arraySize-len(j.tasks))/gpusPerHost))
@@ -139,7 +140,7 @@ func (l *lab) countRunsBehind(w *waitingRun) int {
 	return 1
 }
 
-// findOtherWait returns what a run may wait for, whichever GPUs are idle; empty: nothing.
+// findOtherWait returns a reason for a run to wait no matter which GPUs are idle, or "" if there is none.
 func (l *lab) findOtherWait(w *waitingRun) string {
 	switch code := scheduler.Code(w.Reason); {
 	case code == scheduler.CodeWaitingForVolume:
@@ -154,8 +155,8 @@ func (l *lab) findOtherWait(w *waitingRun) string {
 	return ""
 }
 
-// findPromise returns what keeps a run from idle GPUs that no reservation needs. hasReservedPlaces says that the
-// reserved places of waiting runs may explain more idle GPUs.
+// findPromise returns what keeps a run off idle GPUs that no reservation needs. hasReservedPlaces is true if the places
+// reserved for queued runs can still explain more idle GPUs.
 func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 	anyRun := func(is func(*waitingRun) bool) bool { return slices.ContainsFunc(l.queue.runs, is) }
 	isLarger := func(o *waitingRun) bool { return o.Workspace == w.Workspace && o.gpus() > w.gpus() }
@@ -185,7 +186,7 @@ func (l *lab) isReservationNear() bool {
 	return false
 }
 
-// countGPUHours adds a time in which nothing changes to the sums of used and idle GPUs.
+// countGPUHours adds a period in which nothing changes to the totals of used and idle GPU hours.
 func (l *lab) countGPUHours(hours float64) {
 	r := &l.result
 	w := l.thisWeek()

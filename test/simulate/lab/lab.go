@@ -23,28 +23,28 @@ import (
 	"berth/state"
 )
 
-// Config says what to simulate. Equal values give equal results, except for the size of the heap.
+// Config says what to simulate. The same Config always gives the same result, except for the heap size.
 type Config struct {
-	Days  int    `json:"days"` // on which people submit work
+	Days  int    `json:"days"` // number of days on which people submit work
 	Hosts int    `json:"hosts"`
 	Seed  uint64 `json:"seed"`
 	// Services is a key of ServiceModes, or empty for a lab without services.
 	Services string `json:"services,omitempty"`
-	// Events gets a line for each event of the cluster, to find the cause of a violation; nil: no output.
+	// Events, if not nil, receives a line for each cluster event. It helps to find the cause of a violation.
 	Events io.Writer `json:"-"`
 }
 
-// DefaultHosts is the number of hosts for which the work is written. The daily work grows with the number of hosts.
+// DefaultHosts is the number of nodes that the workload was designed for. The daily work scales with the node count.
 const DefaultHosts = 6
 
 const (
 	day  = 24 * time.Hour
 	week = 7 * day
-	// tick is the longest time between two steps of the leader. People act and programs end at ticks, which saves steps.
+	// tick is the longest time between two leader steps. People act and jobs exit on ticks, which saves steps.
 	tick = 5 * time.Minute
-	// maxOvertime is how long after the last day jobs may go on.
+	// maxOvertime is how long jobs may keep running after the last day.
 	maxOvertime = 3 * week
-	// maxSteps limits the steps of the leader at one point in time.
+	// maxSteps limits the number of leader steps at a single point in time.
 	maxSteps = 100
 )
 
@@ -56,21 +56,21 @@ var admin = state.Caller{Role: model.RoleClusterAdmin, Principal: "root"}
 type lab struct {
 	Config
 	now, end time.Time
-	random   *rand.Rand // only for plans, so that the work doesn't depend on the scheduler
+	random   *rand.Rand // used only for planning, so that the workload doesn't depend on the scheduler
 	agenda   []action   // sorted by time
 	ids      int
-	err      error // of commands that must not fail
+	err      error // collects errors from commands that must not fail
 
 	store   *state.Store
 	leader  *leader.Leader
 	stepper *leader.Stepper
 	tickAt  time.Time
-	hasNews bool // the latest step has changed something that hosts or the next round act on
+	hasNews bool // the latest step changed something that nodes or the next scheduler round will act on
 
 	hosts  []*host
 	people []*person
-	jobs   map[string]*job // by instance
-	open   []*job          // not ended
+	jobs   map[string]*job // keyed by instance ID
+	open   []*job          // jobs that haven't finished
 
 	services []*service
 
@@ -85,8 +85,8 @@ type action struct {
 	do func()
 }
 
-// Run simulates the days, and goes on until all jobs have ended. An error is a fault of the simulation; faults of berth
-// are in Result.Violations.
+// Run simulates the configured days, and then continues until all jobs have finished. An error means that the
+// simulation itself failed. Problems with berth are reported in Result.Violations.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the state makes much garbage
 	l, err := newLab(ctx, c)
@@ -146,6 +146,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	l.addHosts()
 	l.addPeople()
 	l.addServices()
+
 	for d := range c.Days {
 		l.at(firstDay.AddDate(0, 0, d), func() { l.planDay(d) })
 	}
@@ -160,6 +161,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	return l, l.err
 }
 
+// at schedules do for time t, after any actions already scheduled for that time.
 func (l *lab) at(t time.Time, do func()) {
 	l.agenda = slices.Insert(l.agenda, sort.Search(len(l.agenda), func(i int) bool { return l.agenda[i].at.After(t) }), action{t, do})
 }
@@ -168,8 +170,8 @@ func (l *lab) after(d time.Duration, do func()) { l.at(l.now.Add(d), do) }
 
 func (l *lab) every(d time.Duration, do func()) { l.after(d, func() { do(); l.every(d, do) }) }
 
-// nextWakeUp returns when something happens next. While runs wait, the real scheduler has a round every 20 seconds. Here
-// it has one each tick, and one each minute while GPUs are idle without a promise.
+// nextWakeUp returns the time of the next event. While runs are queued, the real scheduler runs a round every 20
+// seconds. Here it runs one per tick, or one per minute while GPUs are idle for no good reason.
 func (l *lab) nextWakeUp() time.Time {
 	next := l.now.Truncate(tick).Add(tick)
 	consider := func(t time.Time) {
@@ -206,7 +208,8 @@ func (l *lab) nextWakeUp() time.Time {
 	for c := range l.containers() {
 		end, _, _ := c.plannedEnd()
 		consider(end)
-		// Real nodes send a heartbeat every few seconds. A short lease isn't due for renewal yet a minute before it ends.
+		// Real nodes send a heartbeat every few seconds, so wake up in time to renew the lease. A short lease isn't
+		// due for renewal yet a minute before it ends.
 		consider(c.paidUntil.Add(-time.Minute))
 		if c.paidUntil.Sub(c.startedAt) <= 2*time.Minute {
 			consider(c.paidUntil.Add(-time.Second))
@@ -215,7 +218,7 @@ func (l *lab) nextWakeUp() time.Time {
 	return next
 }
 
-// advance moves the clock, and adds the time to all sums.
+// advance moves the clock forward and adds the elapsed time to all totals.
 func (l *lab) advance(to time.Time) {
 	l.countMoney(to.Sub(l.now))
 	if l.now.Before(l.end) {
@@ -225,8 +228,8 @@ func (l *lab) advance(to time.Time) {
 	l.now = to
 }
 
-// settle lets the hosts and the leader act in turns. Rounds of the scheduler take most of the time of the simulation, so
-// a further step follows only if it could start a run, or if other work is due.
+// settle alternates between the nodes and the leader until nothing changes. Scheduler rounds take most of the
+// simulation's time, so it takes another step only if that could start a run or other work is due.
 func (l *lab) settle(ctx context.Context) error {
 	l.syncHosts()
 	for range maxSteps {
@@ -263,6 +266,7 @@ func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller
 		})
 		l.checkVictims(c.Placements)
 	}
+
 	_, err = l.apply(by, cmd)
 	return func() error { return err }, nil
 }
@@ -281,19 +285,21 @@ func (l *lab) apply(by state.Caller, cmd state.Command) (result state.Result, er
 	return result, err
 }
 
-// must applies a command whose refusal ends the simulation.
+// must applies a command, and ends the simulation if it's refused.
 func (l *lab) must(by state.Caller, cmd state.Command) {
 	if _, err := l.apply(by, cmd); err != nil {
 		l.err = errors.Join(l.err, fmt.Errorf("%T: %w", cmd, err))
 	}
 }
 
-// request applies a command of a person, and counts a refusal. It returns the code of the refusal; empty: accepted.
+// request applies a person's command. If it's refused, request counts that and returns the error code. Otherwise it
+// returns "".
 func (l *lab) request(what string, by state.Caller, cmd state.Command) model.Code {
 	_, err := l.apply(by, cmd)
 	if err == nil {
 		return ""
 	}
+
 	code := model.CodeOf(err)
 	l.result.Refusals[what+": "+string(code)]++
 	if code == model.CodeInvalid || code == model.CodeInternal {
@@ -302,7 +308,7 @@ func (l *lab) request(what string, by state.Caller, cmd state.Command) model.Cod
 	return code
 }
 
-// newID returns an id that sorts by time, like the ids that the leader makes.
+// newID returns an ID that sorts by time, like those that the leader generates.
 func (l *lab) newID() string {
 	l.ids++
 	ms := l.now.UnixMilli()

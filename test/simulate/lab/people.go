@@ -15,14 +15,14 @@ import (
 type workspace struct {
 	id     string
 	people int
-	// 0 means none. dailyBudget is in USD.
+	// Each of these is 0 if the workspace doesn't set it. dailyBudget is in USD.
 	guarantee, gpus, userGPUs, dailyBudget int64
 }
 
 const (
-	gpuPrice = 2 // USD an hour
+	gpuPrice = 2 // in USD per hour
 	microUSD = 1_000_000
-	// The first people of the open workspace try to get more than their turn.
+	// greedyPeople is how many members of the open workspace try to get more than their fair share.
 	greedyPeople = 3
 )
 
@@ -39,9 +39,9 @@ type person struct {
 	workspace *workspace
 	isGreedy  bool
 	removedAt time.Time
-	lateRunAt time.Time   // the latest time at which a run was active that had waited for a day
-	notebooks []*job      // stopped
-	notices   []time.Time // of the warnings that ended jobs will be deleted
+	lateRunAt time.Time   // the last time the person had an active run that had been queued for a day
+	notebooks []*job      // stopped notebooks, which can be started again
+	notices   []time.Time // when the person was warned that finished jobs would be deleted
 }
 
 func (p *person) caller() state.Caller {
@@ -50,29 +50,29 @@ func (p *person) caller() state.Caller {
 
 // job is what a person submits: a single job, an array, a gang or a notebook.
 type job struct {
-	kind  string // for the tables
+	kind  string // the label in result tables
 	owner *person
-	gpus  int // of each run
-	// duration is the time that the work needs. The tasks of an array need between half and one and a half of it. A
-	// notebook is closed this long after its first start.
+	gpus  int // per run
+	// duration is how long the work takes. Each task of an array takes 50% to 150% of it. A notebook is closed this
+	// long after its first start.
 	duration, maxDuration time.Duration
-	arraySize, arrayLimit int // arrayLimit is %N
+	arraySize, arrayLimit int // arrayLimit caps concurrent tasks, as in "1-100%4"
 	gangSize              int
 	priority              int
-	failures, retries     int // the first attempts fail
+	failures, retries     int // failures is how many attempts fail before one succeeds
 	host                  string
-	dataMiB               int64 // on the disk; 0: no disk
+	dataMiB               int64 // amount of data on the job's disk, or 0 if it has no disk
 	after                 *job
 	onStart               func() // called at the first start
 
 	isNotebook, preemptible, hasCheckpoints bool
-	isService                               bool // isNotebook is set too
+	isService                               bool // implies isNotebook
 
 	id                   string
 	tasks                map[string]*task
 	submittedAt, endedAt time.Time
 	hasStarted           bool
-	deleted              bool // on purpose, by a person
+	deleted              bool // a person deleted it on purpose
 }
 
 // task is the work of one instance, or of one task of an array, over all its attempts.
@@ -80,17 +80,18 @@ type task struct {
 	job         *job
 	needs, done time.Duration
 	failed      int
-	quickStops  int // in a row, each within a tick after the placement
-	loopStops   int // like quickStops, but without the stops for a retry
+	quickStops  int // consecutive stops that each came within a tick of placement
+	loopStops   int // like quickStops, but excluding stops for a retry
 	volume      string
 	hasMadeRoom bool
-	// reservedFrom is from when all GPUs of the latest run were reserved for its owner, as known when the run was placed.
-	// It's zero if some weren't.
+	// reservedFrom is the time from which all of the latest run's GPUs were reserved for its owner, as known at
+	// placement. It's zero if some of them weren't reserved.
 	reservedFrom time.Time
 }
 
 func (l *lab) addPeople() {
 	l.must(admin, &state.SetPrice{Resource: "gpu", GPUType: "*", Amount: gpuPrice * microUSD})
+
 	limit := func(n int64) model.Optional[int64] {
 		if n == 0 {
 			return model.Optional[int64]{Set: true}
@@ -129,7 +130,7 @@ func (l *lab) join(w *workspace, isGreedy bool) *person {
 	return p
 }
 
-// submit creates and starts a job. It returns the code of a refusal.
+// submit creates and starts a job. It returns the error code if the job is refused, and "" otherwise.
 func (l *lab) submit(j *job) model.Code {
 	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.id == "" {
 		return model.CodeDenied
@@ -165,6 +166,7 @@ func (l *lab) noteSubmitted(j *job) {
 	}
 }
 
+// describe returns the command that creates a job.
 func (l *lab) describe(j *job) *state.CreateInstance {
 	c := &state.CreateInstance{
 		ID:        l.newID(),
@@ -206,7 +208,8 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	switch {
 	case j.isNotebook:
 		c.Kind = model.KindInteractive
-	case j.gangSize > 0: // the defaults of the API
+	case j.gangSize > 0:
+		// These are the API's defaults for a gang.
 		c.FailoverAfter = model.GangFailoverAfter
 		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: model.MaxUncountedLosses}
 	case j.arraySize > 0:
@@ -217,7 +220,8 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	return c
 }
 
-// openNotebook starts the notebook that a person has stopped last, or a new one, which replaces the oldest.
+// openNotebook starts the owner's most recently stopped notebook again. If there is none, or if wantsNew is set, it
+// submits j in its place.
 func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	p := j.owner
 	duration := j.duration
@@ -260,7 +264,7 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	}
 }
 
-// ask sends a command about a job for its owner, unless the owner or the job is gone.
+// ask sends a command about a job on behalf of its owner, unless the owner or the job is gone.
 func (l *lab) ask(j *job, what string, cmd state.Command) {
 	if j.owner.removedAt.IsZero() && !j.deleted {
 		l.request(what, j.owner.caller(), cmd)
@@ -272,7 +276,7 @@ func (l *lab) delete(j *job) {
 	j.deleted = true
 }
 
-// reviewJobs notes which jobs have ended. Owners delete the jobs whose dependencies have failed.
+// reviewJobs records which jobs have finished, and has owners delete jobs whose dependencies failed.
 func (l *lab) reviewJobs() {
 	l.open = slices.DeleteFunc(l.open, func(j *job) bool {
 		inst := l.View().Instance(j.id)
@@ -289,11 +293,13 @@ func (l *lab) reviewJobs() {
 
 func (l *lab) jobOf(run *model.Run) *job { return l.jobs[cmp.Or(run.JobID(), run.Instance)] }
 
+// taskOf returns the task that a run works on, creating it on first use.
 func (l *lab) taskOf(run *model.Run) *task {
 	j := l.jobOf(run)
 	if j.tasks[run.Instance] == nil {
 		t := &task{job: j, needs: j.duration}
 		if _, number, isMember := strings.Cut(run.Instance, "_"); isMember {
+			// Vary the duration with a hash rather than l.random, which must not depend on the scheduler.
 			percent := 50 + crc32.ChecksumIEEE([]byte(number))%100
 			t.needs = (j.duration * time.Duration(percent) / 100).Round(tick)
 		}
@@ -302,7 +308,8 @@ func (l *lab) taskOf(run *model.Run) *task {
 	return j.tasks[run.Instance]
 }
 
-// timeToExit returns after which time, and how, the next attempt of a task ends by itself; 0: never.
+// timeToExit returns how long the task's next attempt runs before it exits on its own, and in which phase. The
+// duration is 0 if it never exits.
 func (t *task) timeToExit() (time.Duration, model.Phase) {
 	left := max(t.needs-t.done, tick)
 	switch {
@@ -314,17 +321,18 @@ func (t *task) timeToExit() (time.Duration, model.Phase) {
 	return left, model.PhaseSucceeded
 }
 
-// exit returns the exit code of a process that ends by itself.
+// exit records that a process exited on its own, and returns its exit code.
 func (l *lab) exit(c *container, phase model.Phase) int {
 	if phase == model.PhaseSucceeded {
 		return 0
 	}
+
 	c.task.failed++
 	l.result.Seen["failed attempts"]++
 	return 1
 }
 
-// noteEnd keeps the progress of a task with checkpoints, and counts a stop with the work that it has lost.
+// noteEnd saves the progress of a task with checkpoints. If berth stopped the run, it counts the stop and lost work.
 func (l *lab) noteEnd(c *container, reason string) {
 	t := c.task
 	lost := 0.0

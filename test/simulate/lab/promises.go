@@ -9,18 +9,19 @@ import (
 	"berth/state"
 )
 
-// promiseWatch has what the checks of the four promises (docs/internals/rules) remember.
+// promiseWatch holds the records needed to check berth's four promises (see docs/internals/rules).
 type promiseWatch struct {
-	people map[string]*person
-	told   map[string][]model.Event // by run or volume: the events that tell its owner of a stop or a loss
-	spent  map[model.Day]float64    // by the paid workspace, in USD
+	people map[string]*person // keyed by name
+	// told holds the events that warned an owner of a stop or a loss, keyed by run or volume ID.
+	told  map[string][]model.Event
+	spent map[model.Day]float64 // the paid workspace's spending, in USD
 }
 
 func newPromiseWatch() promiseWatch {
 	return promiseWatch{people: map[string]*person{}, told: map[string][]model.Event{}, spent: map[model.Day]float64{}}
 }
 
-// readEvents gets the events of each log entry.
+// readEvents is called with the events of each log entry.
 func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 	for i := range events {
 		e := &events[i]
@@ -43,7 +44,7 @@ func (l *lab) wasTold(object, event string, is func(model.Event) bool) bool {
 	return slices.ContainsFunc(l.promises.told[object], func(e model.Event) bool { return e.Type == event && (is == nil || is(e)) })
 }
 
-// checkStart checks that a run has the disk of its earlier attempts, a retry left, and an owner.
+// checkStart checks that a starting run still has the disk from its earlier attempts, a retry left, and an owner.
 func (l *lab) checkStart(h *host, c *container) {
 	t := c.task
 	if v := l.View().Volume(c.run.Volume); t.volume != "" && (v == nil || v.ID != t.volume || h.disks[v.FileID()] == nil) {
@@ -61,7 +62,7 @@ func (l *lab) checkStart(h *host, c *container) {
 	}
 }
 
-// checkDeletion checks that the owner has deleted a job, or was warned in time that its files will be deleted.
+// checkDeletion checks that the owner either deleted the job or was warned in time that its files would be deleted.
 func (l *lab) checkDeletion(j *job, what, volume string) {
 	isInTime := func(at time.Time) bool { return at.After(j.endedAt) && l.now.Sub(at) >= model.PurgeWarning }
 	if !j.deleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
@@ -70,10 +71,10 @@ func (l *lab) checkDeletion(j *job, what, volume string) {
 	}
 }
 
-// unforeseeableStops need no warning in advance, but an event.
+// unforeseeableStops are the stop reasons that need an event but no advance warning.
 var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangRankEnded}
 
-// checkWarned checks that the owner knows of a stop before the process gets SIGTERM.
+// checkWarned checks that the owner hears about a stop before the process gets SIGTERM.
 func (l *lab) checkWarned(run *model.Run, reason string) {
 	j := l.jobOf(run)
 	if run.StoppedBy != "" || j.deleted || !j.owner.removedAt.IsZero() {
@@ -117,7 +118,7 @@ func (l *lab) checkQuickStop(c *container) {
 	}
 }
 
-// countMoney adds the cost of the paid workspace's processes for the next stretch of time, which never spans midnight.
+// countMoney adds what the paid workspace's processes cost during the next interval, which never spans midnight.
 func (l *lab) countMoney(elapsed time.Duration) {
 	for c := range l.containers() {
 		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] } // such time is free
@@ -130,7 +131,7 @@ func (l *lab) countMoney(elapsed time.Duration) {
 	}
 }
 
-// spend adds usd to the day of at, and checks that day's budget.
+// spend charges usd to the day that contains at, and checks that day's budget.
 func (l *lab) spend(at time.Time, usd float64) {
 	date := model.DayOf(at)
 	limit := float64(paidWorkspace.dailyBudget) + 0.01
@@ -140,6 +141,7 @@ func (l *lab) spend(at time.Time, usd float64) {
 	}
 }
 
+// checkGone checks that a removed person has no containers left.
 func (l *lab) checkGone(p *person) {
 	for c := range l.containers() {
 		if c.task.job.owner == p {
@@ -148,7 +150,7 @@ func (l *lab) checkGone(p *person) {
 	}
 }
 
-// checkNotebookRefusal checks that a person's own sweeps don't take the room for a notebook.
+// checkNotebookRefusal checks that a notebook wasn't refused because its owner's sweeps used up the GPU limit.
 func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 	var sweeps, others int64
 	for run := range l.View().ActiveRuns(p.workspace.id) {
@@ -170,14 +172,14 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 	}
 }
 
-// checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
-// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations. A better
-// choice is only a near miss if a rival may need that host: a run with an older right, or one that the round places there.
+// checkVictims checks the runs that are about to be preempted for a guarantee. It's a violation if another choice would
+// stop fewer GPUs and lose much less work. Only the simple case is judged: one new run that preempts others on nodes
+// without reservations. A better choice is just a near miss if a rival may need that node, meaning a run with an older
+// claim or one that the same round places there.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
 		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.PreemptReason == model.PreemptForPriority
 	})
-
 	if len(claims) != 1 || claims[0].Suggestion.PreemptReason != model.PreemptForGuarantee {
 		return
 	}
@@ -213,8 +215,8 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 }
 
-// hasCheaperVictims reports whether a run would fit on a host by stopping fewer GPUs and at most half the work. taken
-// is the number of GPUs there that still look free, but that the same round gives to other runs.
+// hasCheaperVictims reports whether a run would fit on a node by stopping fewer GPUs and losing at most half the work.
+// taken is the number of GPUs there that still look free, but that the same round gives to other runs.
 func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
 	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.MustYieldGPUsTo(run.Workspace) })
@@ -234,7 +236,7 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 	return false
 }
 
-// placedGPUs returns how many of a host's free GPUs the placements use.
+// placedGPUs returns how many of a node's free GPUs the placements use.
 func placedGPUs(placements []state.Placement, h *host) (gpus int) {
 	for _, p := range placements {
 		if s := p.Suggestion; s.Node == h.name && s.Kind == state.SuggestPlace {
@@ -244,6 +246,7 @@ func placedGPUs(placements []state.Placement, h *host) (gpus int) {
 	return gpus
 }
 
+// costOfStop returns how many GPUs the runs hold, counting whole gangs, and how much work stopping them would lose.
 func (l *lab) costOfStop(runs []*model.Run) (gpus int, work int64) {
 	for _, r := range runs {
 		gpus, work = gpus+len(r.Devices)*max(1, r.Size), work+r.LostWork(l.now)

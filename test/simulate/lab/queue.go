@@ -11,42 +11,51 @@ import (
 )
 
 const (
-	// overdueAfter is how long a run may be the longest-waiting run of its user until later runs must make room for it.
+	// overdueAfter is how long a run can be its user's oldest queued run before later runs must make way for it.
 	overdueAfter = day
-	// overdueSlack is the time in which these runs are warned and stopped.
+	// overdueSlack is the time allowed for warning and stopping those later runs.
 	overdueSlack = 2 * time.Hour
 	// forecastSlack is how much later than expected a run may start.
 	forecastSlack = 15 * time.Minute
 )
 
-// queueWatch follows the runs that wait. Runs that wait for other jobs aren't among them.
+// queueWatch tracks the queued runs. It leaves out runs that are waiting for other jobs.
 type queueWatch struct {
-	runs       []*waitingRun // the oldest first
+	runs       []*waitingRun // oldest first
 	byID       map[string]*waitingRun
-	waits      map[string][]float64 // hours, by kind of work
-	planner    *scheduler.Planner   // for forecasts
-	forecastAt time.Time            // of the latest forecast
+	waits      map[string][]float64 // in hours, keyed by kind of work
+	planner    *scheduler.Planner   // makes the forecasts
+	forecastAt time.Time            // when the latest forecast was made
 }
 
+// waitingRun is a queued run, along with the lab's own record of its wait.
 type waitingRun struct {
 	*model.Run
 	job           *job
 	since, seenAt time.Time
-	expectedAt    time.Time // zero: nobody has asked, or the start was unknown
-	firstSince    time.Time // from when it is the longest-waiting run of its user
-	heldAt        time.Time // the latest time at which a budget held it back
-	// userFullAt and workspaceFullAt are the latest times at which runs that needn't make room for it filled the GPU limit
-	// of its user or workspace.
+
+	// expectedAt is the forecast start. It's zero if nobody asked or the start was unknown.
+	expectedAt time.Time
+	// firstSince is when the run became its user's oldest queued run.
+	firstSince time.Time
+	// heldAt is the last time a budget held the run back.
+	heldAt time.Time
+	// userFullAt and workspaceFullAt are the last times that the GPU limit of its user or workspace was filled by runs
+	// that don't have to make way for it.
 	userFullAt, workspaceFullAt time.Time
-	overtakenSince              time.Time // from when only later runs are in its way
-	wrongedSince                time.Time // like overtakenSince, but only while no run with an older right waits
-	unservedSince               time.Time // from when it fits on idle GPUs that no promise holds
-	reported                    []string  // kinds of violations and near misses
+	// overtakenSince is the time since which only later runs have been in its way.
+	overtakenSince time.Time
+	// wrongedSince is like overtakenSince, but is reset while a run with an older claim is queued.
+	wrongedSince time.Time
+	// unservedSince is the time since which it has fit on idle GPUs that aren't promised to anyone.
+	unservedSince time.Time
+
+	reported []string // the kinds of violations and near misses already reported
 }
 
 func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
 
-// neededUntil returns the time until which a reservation may keep the run from starting at start.
+// neededUntil returns how far ahead a reservation can begin and still keep the run from starting at start.
 func (w *waitingRun) neededUntil(start time.Time) time.Time {
 	return start.Add(time.Hour + w.job.maxDuration)
 }
@@ -55,7 +64,7 @@ func newQueueWatch() queueWatch {
 	return queueWatch{byID: map[string]*waitingRun{}, waits: map[string][]float64{}, planner: scheduler.NewPlanner()}
 }
 
-// watchQueue notes which runs have entered and left the queue.
+// watchQueue records which runs have entered and left the queue.
 func (l *lab) watchQueue() {
 	q := &l.queue
 	var submitted *waitingRun
@@ -107,7 +116,7 @@ func (l *lab) watchQueue() {
 	}
 }
 
-// noteStart records the wait of a run whose process starts now.
+// noteStart records how long a run waited before its process started.
 func (l *lab) noteStart(c *container) {
 	j := c.task.job
 	since := c.run.Times.Assigned
@@ -118,6 +127,7 @@ func (l *lab) noteStart(c *container) {
 	kind := j.kind
 	switch {
 	case j.owner.isGreedy:
+		// Work of greedy people stays under its own kind.
 	case j.hasStarted && c.run.Attempt > 1:
 		kind = "run after a stop or a failure"
 	case j.arraySize > 0 && j.hasStarted:
@@ -155,7 +165,7 @@ func (l *lab) askForecast(w *waitingRun) {
 	}
 }
 
-// judgeForecast compares the expected start of a run that has left the queue with the present time.
+// judgeForecast compares the current time with the expected start of a run that has just left the queue.
 func (l *lab) judgeForecast(w *waitingRun) {
 	switch f := &l.result.Forecasts; {
 	case w.expectedAt.IsZero():
@@ -168,9 +178,9 @@ func (l *lab) judgeForecast(w *waitingRun) {
 	}
 }
 
-// checkOverdueRuns checks the bound on being passed: once a run is overdue, no run that starts later keeps it waiting. A
-// run with a priority above 0 is overdue at once against lower priorities. A person's next run is overdue a day after
-// the end of the previous one.
+// checkOverdueRuns checks the bound on overtaking: once a run is overdue, no run that starts later may keep it waiting.
+// A run with a priority above 0 is immediately overdue with respect to lower priorities. A person's next run becomes
+// overdue a day after the previous one finishes.
 func (l *lab) checkOverdueRuns() {
 	for c := range l.containers() {
 		if c.run.Times.Assigned.Sub(c.run.Times.Created) >= overdueAfter {
@@ -251,7 +261,7 @@ func (w *waitingRun) startedOutsideFullLimit(run *model.Run) bool {
 }
 
 // startedByReservation reports whether a run got its GPUs ahead of a waiting run because an admin had reserved them for
-// its owner. Such a run goes on after the reservation has ended.
+// its owner. Such a run keeps running after the reservation ends.
 func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 	from := l.taskOf(run).reservedFrom
 	if from.IsZero() {
@@ -267,7 +277,8 @@ func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 	return wasKeptOff && len(run.Devices) >= w.gpus()
 }
 
-// judgeOvertaking reports a run that stays overtaken for too long. Behind a run with an older right, that's a near miss.
+// judgeOvertaking records a violation if a run stays overtaken for too long. If it's queued behind a run with an older
+// claim, that's only a near miss.
 func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 	if !overtaken {
 		w.overtakenSince = time.Time{}
@@ -286,8 +297,9 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 	}
 }
 
-// hasOlderRightWaiting reports whether places may be reserved for a run that goes first: a run with a higher priority,
-// or a run that has a reserved place and was overdue earlier. Backfill in these places doesn't pass the run.
+// hasOlderRightWaiting reports whether the scheduler may be reserving a place for a run that goes before this one:
+// either one with a higher priority, or one that has a reserved place and became overdue earlier. Backfilling such a
+// place doesn't count as overtaking.
 func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
 		wasOverdueEarlier := w.PlaceReserved && !w.OverdueSince.IsZero() && w.OverdueSince.Before(run.OverdueSince)
@@ -295,7 +307,7 @@ func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 	})
 }
 
-// isOvertaken reports whether a run would fit without the later runs, and only without them.
+// isOvertaken reports whether a run doesn't fit now but would fit without the later runs.
 func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
 	soon := w.neededUntil(l.now)
 	return l.take(l.findRoom("", soon, isLater), w) && !l.take(l.findRoom("", soon, nil), w)

@@ -12,11 +12,12 @@ import (
 	"berth/model"
 )
 
-// Tables returns the figures as text, with the first violations of each kind.
+// Tables formats the result as text, listing up to examples violations of each kind.
 func (r *Result) Tables(examples int) string {
 	var text strings.Builder
 	out := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	line := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
+
 	used, idle := r.Percentages()
 	f := &r.Forecasts
 	sizes := r.Weeks[len(r.Weeks)-1].Sizes
@@ -39,6 +40,7 @@ func (r *Result) Tables(examples int) string {
 	addTable(line, "REFUSED\tREQUESTS", r.Refusals, count)
 	addTable(line, "LATER THAN EXPECTED\tRUNS", f.Broken, count)
 	addTable(line, "NEAR MISS\tCASES", r.NearMisses, count)
+
 	kinds := map[string]int{}
 	var first []Violation
 	for _, v := range r.Violations {
@@ -52,7 +54,7 @@ func (r *Result) Tables(examples int) string {
 		line("%s", v)
 	}
 
-	_ = out.Flush() // a strings.Builder has no errors
+	_ = out.Flush() // writing to a strings.Builder can't fail
 	return text.String()
 }
 
@@ -65,7 +67,7 @@ func addTable[T any](line func(string, ...any), titles string, rows map[string]T
 	}
 }
 
-// Plot returns an SVG picture that compares the weeks of two results.
+// Plot returns an SVG chart that compares two results week by week.
 func Plot(before, after *Result) string {
 	const left, width, height, panelHeight = 50, 650, 130, 190
 	var svg strings.Builder
@@ -86,6 +88,7 @@ func Plot(before, after *Result) string {
 			highest = max(highest, panel.value(w))
 		}
 
+		// Draw the title, the axes and their labels.
 		add(`<text x="%d" y="%d" font-weight="bold">%s</text>`, left, top-12, panel.title)
 		add(`<path d="M%d %dv%dh%d" fill="none" stroke="#888"/>`, left, top, height, width)
 		add(`<g text-anchor="end"><text x="%d" y="%d">%.0f</text><text x="%[1]d" y="%[4]d">0</text>`, left-5, top+8, highest, top+height)
@@ -111,6 +114,7 @@ func (l *lab) trace(e *model.Event) {
 	if l.Events == nil {
 		return
 	}
+
 	who := ""
 	if j := l.jobs[cmp.Or(e.Job, e.Instance)]; j != nil {
 		who = fmt.Sprintf(" (%s, %s, %d GPUs)", j.owner.name, j.kind, j.gpus)

@@ -9,18 +9,18 @@ import (
 	"berth/model"
 )
 
-// Result has the figures of a simulation. Sums of GPU hours cover only the days on which people submit work.
+// Result holds the outcome of a simulation. GPU hour totals cover only the days on which people submit work.
 type Result struct {
 	Config
 	Jobs int `json:"jobs"` // counts each task and rank
-	// IdleGPUHours is the time of free GPUs that waiting runs could have used, by the promise that has held them.
+	// IdleGPUHours is the time that GPUs were free while queued runs could have used them, keyed by cause.
 	IdleGPUHours map[string]float64 `json:"idle_gpu_hours"`
-	// ContestedGPUHours were used while people who aren't greedy waited. GreedyGPUHours is the part of the greedy people.
+	// ContestedGPUHours is the time used while non-greedy people waited. GreedyGPUHours is the greedy people's part.
 	ContestedGPUHours float64          `json:"contested_gpu_hours"`
 	GreedyGPUHours    float64          `json:"greedy_gpu_hours"`
-	Waits             map[string]Waits `json:"waits"`    // by kind of work
-	Stops             map[string]Stops `json:"stops"`    // that the owner hasn't asked for, by reason
-	Refusals          map[string]int   `json:"refusals"` // by request and code
+	Waits             map[string]Waits `json:"waits"`    // keyed by kind of work
+	Stops             map[string]Stops `json:"stops"`    // stops that the owner didn't ask for, keyed by reason
+	Refusals          map[string]int   `json:"refusals"` // keyed by request and error code
 	Seen              map[string]int   `json:"seen"`     // how often some features were used
 	NearMisses        map[string]int   `json:"near_misses"`
 	Forecasts         Forecasts        `json:"forecasts"`
@@ -29,7 +29,7 @@ type Result struct {
 	Violations        []Violation      `json:"violations"`
 }
 
-// Waits has the times until the processes of runs have started, in hours.
+// Waits summarizes how long runs waited for their processes to start, in hours.
 type Waits struct {
 	Runs    int     `json:"runs"`
 	Mean    float64 `json:"mean_hours"`
@@ -37,29 +37,29 @@ type Waits struct {
 	Longest float64 `json:"longest_hours"`
 }
 
-// Stops counts stopped runs, and the work that those without checkpoints have lost.
+// Stops counts stopped runs and the work lost by those without checkpoints.
 type Stops struct {
 	Runs         int     `json:"runs"`
 	LostGPUHours float64 `json:"lost_gpu_hours"`
 }
 
-// Forecasts judges the expected starts of a sample of the runs that didn't start at once.
+// Forecasts counts how often the expected start time held, for a sample of the runs that didn't start immediately.
 type Forecasts struct {
 	Kept     int            `json:"kept"`
 	Unknown  int            `json:"unknown"`
-	Broken   map[string]int `json:"broken"` // by kind of work
+	Broken   map[string]int `json:"broken"` // keyed by kind of work
 	Examples []Violation    `json:"broken_starts"`
 }
 
-// Week has the figures of one week. The last week may be shorter.
+// Week holds the figures for one week. The last week may be shorter.
 type Week struct {
 	UsedGPUHours     float64          `json:"used_gpu_hours"`
 	IdleGPUHours     float64          `json:"idle_gpu_hours"`
 	LongestWaitHours float64          `json:"longest_wait_hours"` // age of the oldest run in the queue
-	Sizes            map[string]int64 `json:"sizes"`              // at the end
+	Sizes            map[string]int64 `json:"sizes"`              // measured at the end of the week
 }
 
-// Violation is one case in which berth hasn't kept its word. No seed may have one.
+// Violation is one case in which berth broke a promise. There must be none, whatever the seed.
 type Violation struct {
 	Kind   string    `json:"kind"`
 	At     time.Time `json:"at"`
@@ -87,7 +87,7 @@ func newResult(c Config) Result {
 
 func (l *lab) thisWeek() *Week { return &l.result.Weeks[l.now.Sub(firstDay)/week] }
 
-// newViolation describes a case. run may be nil.
+// newViolation returns a violation at the current time. run may be nil.
 func (l *lab) newViolation(kind string, run *model.Run, format string, args ...any) Violation {
 	v := Violation{Kind: kind, At: l.now, Detail: fmt.Sprintf(format, args...)}
 	if run != nil {
@@ -102,7 +102,7 @@ func (l *lab) violate(kind string, run *model.Run, format string, args ...any) {
 	l.result.Violations = append(l.result.Violations, l.newViolation(kind, run, format, args...))
 }
 
-// violateOnce reports a lasting violation once for each waiting run.
+// violateOnce records an ongoing violation only once per queued run.
 func (l *lab) violateOnce(kind string, w *waitingRun, format string, args ...any) {
 	if w.markReported(kind) {
 		l.violate(kind, w.Run, format, args...)
@@ -115,6 +115,7 @@ func (l *lab) noteNearMissOnce(kind string, w *waitingRun) {
 	}
 }
 
+// markReported notes that kind has been reported for the run, and returns true the first time.
 func (w *waitingRun) markReported(kind string) (isNew bool) {
 	if isNew = !slices.Contains(w.reported, kind); isNew {
 		w.reported = append(w.reported, kind)
@@ -122,7 +123,7 @@ func (w *waitingRun) markReported(kind string) (isNew bool) {
 	return isNew
 }
 
-// conclude does the checks of the whole simulation.
+// conclude summarizes the waits, runs the checks that cover the whole simulation, and returns the result.
 func (l *lab) conclude() *Result {
 	r := &l.result
 	for kind, hours := range l.queue.waits {
@@ -143,7 +144,8 @@ func (l *lab) conclude() *Result {
 	return r
 }
 
-// Percentages returns which part of the cluster's GPU hours was used, and which was idle although a run could have used it.
+// Percentages returns the percentage of the cluster's GPU hours that were used, and the percentage that were idle even
+// though a run could have used them.
 func (r *Result) Percentages() (used, idle float64) {
 	for _, w := range r.Weeks {
 		used, idle = used+r.percentOfCluster(w.UsedGPUHours), idle+r.percentOfCluster(w.IdleGPUHours)
@@ -157,7 +159,7 @@ func (r *Result) percentOfCluster(gpuHours float64) float64 {
 
 func (r *Result) greedyPercent() float64 { return 100 * r.GreedyGPUHours / max(1, r.ContestedGPUHours) }
 
-// KeptPercent returns which part of the known expected starts was kept or bettered.
+// KeptPercent returns the percentage of the known expected starts that were met or beaten.
 func (f *Forecasts) KeptPercent() float64 {
 	return 100 - 100*float64(len(f.Examples))/float64(max(1, f.Kept+len(f.Examples)))
 }

@@ -11,11 +11,11 @@ import (
 // The checks don't ask the scheduler whether a run fits. All GPUs are equal, and cores, memory and storage are never
 // short, so it is enough to count GPUs.
 
-// room has a number of GPUs for each host.
+// room holds a GPU count for each node, in the order of lab.hosts.
 type room []int
 
-// findRoom counts the working GPUs that no run holds. The runs that isGone selects, if it isn't nil, don't count. Nor do
-// the GPUs that are reserved at some time before reservedBy for others than the user.
+// findRoom counts the working GPUs that no run holds. If isGone isn't nil, the runs it selects are treated as finished.
+// GPUs are left out if someone other than user has a reservation for them that starts by reservedBy.
 func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run) bool) room {
 	var reserved []string
 	for r := range state.Reservations(l.View()) {
@@ -48,7 +48,8 @@ func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run
 	return free
 }
 
-// ownReservationStart returns from when all GPUs of a run are reserved for its user, or zero if some aren't.
+// ownReservationStart returns the time from which all of a run's GPUs are reserved for its user, or the zero time if
+// some of them aren't reserved.
 func (l *lab) ownReservationStart(run *model.Run) time.Time {
 	var latest time.Time
 	for _, d := range run.Devices {
@@ -72,8 +73,8 @@ func (l *lab) ownReservationStart(run *model.Run) time.Time {
 	return latest
 }
 
-// take removes the GPUs of a waiting run, or of its whole gang, from the fullest hosts that have enough. It reports
-// whether the run fits; if not, free is unchanged.
+// take subtracts the GPUs of a queued run, or of its whole gang, from the fullest nodes that have enough. It reports
+// whether the run fits. If it doesn't, free is unchanged.
 func (l *lab) take(free room, w *waitingRun) bool {
 	if slices.Max(free) < w.job.gpus {
 		return false
@@ -108,7 +109,7 @@ func (l *lab) hasRoomForWaitingRun() bool {
 	return false
 }
 
-// usage has the GPUs of the active runs, by user and by workspace.
+// usage counts the GPUs that active runs hold. Its keys are both user names and workspace IDs.
 type usage map[string]int64
 
 func (l *lab) findUsage() usage {
@@ -128,8 +129,8 @@ func (u usage) add(run *model.Run, gpus int) {
 	u[run.Workspace] += int64(gpus)
 }
 
-// isHeld reports whether a run couldn't start even on an empty host: because of a limit, a budget, the delay of a retry,
-// or a disk on a host that is down. Only for budgets it believes the reason of the run.
+// isHeld reports whether a run couldn't start even on an empty node, because of a limit, a budget, a retry delay, or a
+// disk on a node that is down. It relies on the run's own reason only for budgets.
 func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	limits, needs := w.job.owner.workspace, int64(w.gpus())
 	switch {

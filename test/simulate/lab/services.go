@@ -10,7 +10,8 @@ import (
 	"berth/state"
 )
 
-// ServiceModes has the values of Config.Services. A seed has the same requests and the same other work in each mode.
+// ServiceModes lists the valid values of Config.Services. A given seed produces the same requests and the same other
+// work in every mode.
 var ServiceModes = map[string]struct {
 	idleTimeout time.Duration
 	priority    int
@@ -33,10 +34,10 @@ var serviceUses = []struct {
 }
 
 const (
-	// requestInterval is shorter than gpu.ShortestIdleTime, so berth counts a whole session as use.
+	// requestInterval is shorter than gpu.ShortestIdleTime, so berth considers the GPU busy for a whole session.
 	requestInterval = 30 * time.Second
 	modelLoadTime   = 2 * time.Minute
-	maxHold         = 270 * time.Second // as in the proxy
+	maxHold         = 270 * time.Second // how long the proxy holds a request
 )
 
 // ServiceUse adds up the GPU time and the requests of all services.
@@ -45,7 +46,7 @@ type ServiceUse struct {
 	UsedGPUHours float64 `json:"used_gpu_hours"`
 	Wakes        int     `json:"wakes"`
 	Requests     int     `json:"requests"`
-	Waited       int     `json:"waited"`  // answered after a start
+	Waited       int     `json:"waited"`  // had to wait for the service to start
 	Refused      int     `json:"refused"` // not answered within maxHold
 }
 
@@ -57,7 +58,7 @@ func (u ServiceUse) percentOfRequests(n int) float64 {
 
 type service struct {
 	*job
-	requests  []time.Time // held and future ones, in order
+	requests  []time.Time // send times of the held and future requests, in order
 	usedUntil time.Time
 }
 
@@ -66,12 +67,14 @@ func (l *lab) addServices() {
 		return
 	}
 
-	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- a second stream leaves the other work unchanged
+	// Draw from a second random stream, so that services don't change the other work.
+	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- repeatable on purpose
 	for _, use := range serviceUses {
 		s := &service{job: newNotebook(l.join(openWorkspace, false), 0)}
 		s.kind = "service"
 		s.isService = true
 		s.priority = ServiceModes[l.Services].priority
+
 		for d := range l.Days {
 			for n := plans.random.ExpFloat64(); n < activityOn(d)*use.sessionsPerDay; n += plans.random.ExpFloat64() {
 				at := firstDay.AddDate(0, 0, d).Add(plans.between(use.from, use.until))
@@ -89,7 +92,7 @@ func (l *lab) addServices() {
 	}
 }
 
-// serverOf returns the container that takes a service's requests, or will once it has loaded the model. It may be nil.
+// serverOf returns a service's running container, or nil if there is none, and when it has finished loading the model.
 func (l *lab) serverOf(s *service) (c *container, readyAt time.Time) {
 	for c := range l.containers() {
 		if c.task.job == s.job && !c.startedAt.IsZero() && c.run.Desired == model.RunDesiredRunning {
@@ -136,7 +139,7 @@ func (l *lab) tendServices() {
 	}
 }
 
-// serveRequests answers or refuses requests until a time before which no container changes.
+// serveRequests answers or refuses requests up to until. No container may start or stop before then.
 func (l *lab) serveRequests(until time.Time) {
 	u := &l.result.ServiceUse
 	for _, s := range l.services {

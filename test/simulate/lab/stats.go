@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 )
 
-// Near misses are cases that a correct scheduler has now and then, so only their rate is limited. Each is the strict
-// form of a violation.
+// Near misses happen now and then even with a correct scheduler, so only their rate is limited. Each is a violation
+// check with a stricter threshold.
 const (
 	quickStops      = "three quick stops in a row"
 	lateReason      = "no reason after a minute"
@@ -98,6 +98,7 @@ func Stats(results []*Result) string {
 	var text strings.Builder
 	out := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	add := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format, args...) }
+
 	add("SEED")
 	for _, r := range results {
 		add("\t%d", r.Seed)
@@ -118,6 +119,6 @@ func Stats(results []*Result) string {
 		add("\t%.2f\t%.2f\n", mean, deviation)
 	}
 
-	_ = out.Flush() // a strings.Builder has no errors
+	_ = out.Flush() // writing to a strings.Builder can't fail
 	return text.String()
 }

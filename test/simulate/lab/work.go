@@ -2,8 +2,8 @@ package lab
 
 import "time"
 
-// dailyWork has the ordinary work, with the mean number of submissions on a working day. Together with the episodes it
-// needs about 70 % of the GPU time.
+// dailyWork lists the ordinary work, with the mean number of submissions on a working day. Together with the episodes,
+// it needs about 70% of the GPU time.
 var dailyWork = []struct {
 	perDay float64
 	plan   func(*lab, *person) (submit func())
@@ -18,7 +18,7 @@ var dailyWork = []struct {
 // activityOn returns how busy a day is compared to a normal working day. Every sixth week has a deadline.
 func activityOn(number int) float64 {
 	factor := 1.0
-	if number%7 >= 5 {
+	if number%7 >= 5 { // the weekend
 		factor *= 0.3
 	}
 	if number/7%6 == 2 {
@@ -27,7 +27,7 @@ func activityOn(number int) float64 {
 	return factor
 }
 
-// planDay draws all that people and hosts will do on a day.
+// planDay draws everything that people and nodes will do on a day.
 func (l *lab) planDay(number int) {
 	factor := activityOn(number) * (float64(l.Hosts) / DefaultHosts)
 	for _, work := range dailyWork {
@@ -35,6 +35,7 @@ func (l *lab) planDay(number int) {
 			l.after(l.between(7*time.Hour, 20*time.Hour), work.plan(l, l.anybody()))
 		}
 	}
+
 	for _, e := range episodes {
 		if isDrawn := l.oneIn(e.everyDays); number == e.firstDay || number >= 7 && isDrawn {
 			l.after(e.hour*time.Hour, func() { e.begin(l) })
@@ -44,14 +45,14 @@ func (l *lab) planDay(number int) {
 
 func (l *lab) oneIn(n int) bool { return l.random.IntN(n) == 0 }
 
-// between returns a random number of ticks.
+// between returns a random duration from least up to most, rounded down to whole ticks.
 func (l *lab) between(least, most time.Duration) time.Duration {
 	return (least + time.Duration(l.random.Int64N(int64(most-least)))).Truncate(tick)
 }
 
 func pick[T any](l *lab, from ...T) T { return from[l.random.IntN(len(from))] }
 
-// anybody returns a person who isn't greedy.
+// anybody returns a random person who isn't greedy.
 func (l *lab) anybody() *person { return pick(l, l.people[greedyPeople:]...) }
 
 func (l *lab) memberOf(w *workspace) *person {
@@ -138,6 +139,7 @@ func (l *lab) planSweep(p *person) func() {
 	return func() { l.submit(j) }
 }
 
+// planChain plans three jobs that each depend on the one before.
 func (l *lab) planChain(p *person) func() {
 	var chain []*job
 	var previous *job
@@ -145,6 +147,7 @@ func (l *lab) planChain(p *person) func() {
 		j := l.drawJob("job of a chain", p, gpus, l.between(30*time.Minute, 4*time.Hour))
 		j.after, previous, chain = previous, j, append(chain, j)
 	}
+
 	return func() {
 		for _, j := range chain {
 			l.submit(j)
@@ -156,6 +159,7 @@ func (l *lab) planGang(p *person) func() {
 	if p.workspace.userGPUs > 0 {
 		p = l.memberOf(openWorkspace)
 	}
+
 	j := l.drawJob("gang", p, pick(l, 4, 4, 8), l.between(2*time.Hour, 10*time.Hour))
 	j.gangSize = 2
 	j.failures = 0
