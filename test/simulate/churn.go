@@ -19,7 +19,9 @@ type Accepted struct {
 // Churn sends random requests from a trace to a cluster while earlier runs finish. On average, the
 // demand is load times the cluster's GPU count. Requests that don't fit immediately are dropped.
 // The first tenth of the requests fills the cluster and isn't counted.
-func Churn(ctx context.Context, nodes []Node, trace []Request, load float64, seed uint64, arrivals int) (Accepted, error) {
+func Churn(
+	ctx context.Context, nodes []Node, trace []Request, load float64, seed uint64, arrivals int,
+) (Accepted, error) {
 	c, err := NewCluster(nodes)
 	if err != nil {
 		return Accepted{}, err
@@ -30,19 +32,24 @@ func Churn(ctx context.Context, nodes []Node, trace []Request, load float64, see
 		return Accepted{}, err
 	}
 
-	var gpus, several tally
-	requests := arrivalProcess{arrivals, interval, seed}
-	err = requests.run(ctx, func(i int, random *rand.Rand) (placed bool, err error) {
+	var gpus, multiGPU tally
+	requests := arrivalProcess{arrivals: arrivals, interval: interval, seed: seed}
+	arrive := func(i int, random *rand.Rand) (placed bool, err error) {
 		r := trace[random.IntN(len(trace))]
 		p, err := c.Place(strconv.Itoa(i), r)
 		placed = p.Node != ""
 		if requests.isMeasured(i) {
 			gpus.add(r.Milli(), placed)
-			several.add(min(1, r.NumGPU/2), placed)
+			if r.NumGPU > 1 {
+				multiGPU.add(1, placed)
+			}
 		}
 		return placed, err
-	}, func(i int) { c.Release(strconv.Itoa(i)) })
-	return Accepted{gpus.ratio(), several.ratio()}, err
+	}
+	release := func(i int) { c.Release(strconv.Itoa(i)) }
+
+	err = requests.run(ctx, arrive, release)
+	return Accepted{GPU: gpus.ratio(), MultiGPU: multiGPU.ratio()}, err
 }
 
 // arrivalProcess generates arrivals as a Poisson process, with exponentially distributed
@@ -54,7 +61,9 @@ type arrivalProcess struct {
 }
 
 // run calls arrive for each request, and calls end when a placed request finishes.
-func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *rand.Rand) (placed bool, err error), end func(i int)) error {
+func (s *arrivalProcess) run(
+	ctx context.Context, arrive func(i int, random *rand.Rand) (placed bool, err error), end func(i int),
+) error {
 	random := rand.New(rand.NewPCG(s.seed, 0))
 	var ends endQueue
 	now := 0.0
@@ -65,7 +74,8 @@ func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *ran
 
 		now += random.ExpFloat64() * s.interval
 		for len(ends) > 0 && ends[0].at <= now {
-			end(heap.Pop(&ends).(runEnd).request)
+			finished := heap.Pop(&ends).(runEnd)
+			end(finished.request)
 		}
 
 		placed, err := arrive(i, random)
@@ -73,8 +83,10 @@ func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *ran
 			return fmt.Errorf("request %d: %w", i, err)
 		}
 
-		if lifetime := random.ExpFloat64(); placed {
-			heap.Push(&ends, runEnd{now + lifetime, i})
+		// Draw a lifetime even for a dropped request, so that later draws don't depend on placement.
+		lifetime := random.ExpFloat64()
+		if placed {
+			heap.Push(&ends, runEnd{at: now + lifetime, request: i})
 		}
 	}
 	return nil
@@ -85,20 +97,23 @@ func (s *arrivalProcess) isMeasured(i int) bool { return i >= s.arrivals/10 }
 
 // meanInterval returns the mean time between two arrivals, in mean lifetimes.
 func meanInterval(nodes []Node, trace []Request, load float64) (float64, error) {
-	has := 0
-	asked := 0
+	capacityMilli := 0
 	for i := range nodes {
-		has += nodes[i].GPUs * gpu.MilliPerDevice
+		capacityMilli += nodes[i].GPUs * gpu.MilliPerDevice
 	}
 
+	requestedMilli := 0
 	for i := range trace {
-		asked += trace[i].Milli()
+		requestedMilli += trace[i].Milli()
 	}
 
-	if has == 0 || asked == 0 || load <= 0 {
-		return 0, fmt.Errorf("there is no load without GPUs (nodes %d, requests %d thousandths, load %v)", has, asked, load)
+	if capacityMilli == 0 || requestedMilli == 0 || load <= 0 {
+		return 0, fmt.Errorf("there is no load without GPUs (nodes %d, requests %d thousandths, load %v)",
+			capacityMilli, requestedMilli, load)
 	}
-	return float64(asked) / float64(len(trace)) / float64(has) / load, nil
+
+	meanRequest := float64(requestedMilli) / float64(len(trace))
+	return meanRequest / float64(capacityMilli) / load, nil
 }
 
 // tally counts how much of the demand was accepted.

@@ -189,25 +189,25 @@ func (c *Cluster) Place(id string, r Request) (Place, error) {
 
 	node.Used.CPUMilli += r.CPUMilli
 	node.Used.MemoryMiB += r.MemoryMiB
-	c.runs[id] = run{r, node, devices}
+	c.runs[id] = run{request: r, node: node, devices: devices}
 	return Place{Node: node.ID, GPUs: devices}, nil
 }
 
 // Release frees a run's resources. It returns false if there is no run with that ID.
 func (c *Cluster) Release(id string) bool {
-	on, ok := c.runs[id]
+	r, ok := c.runs[id]
 	if !ok {
 		return false
 	}
 
 	delete(c.runs, id)
-	on.node.Used.CPUMilli -= on.request.CPUMilli
-	on.node.Used.MemoryMiB -= on.request.MemoryMiB
-	for _, i := range on.devices {
-		device := &on.node.Devices[i]
+	r.node.Used.CPUMilli -= r.request.CPUMilli
+	r.node.Used.MemoryMiB -= r.request.MemoryMiB
+	for _, i := range r.devices {
+		device := &r.node.Devices[i]
 		device.Holders = slices.DeleteFunc(device.Holders, func(h gpu.Holder) bool { return h.Run == id })
 	}
 
-	c.fleet.Refresh(on.node.ID)
+	c.fleet.Refresh(r.node.ID)
 	return true
 }

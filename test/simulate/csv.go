@@ -27,12 +27,15 @@ type csvReader struct {
 
 func newCSVReader(name string, r io.Reader) *csvReader {
 	text := bufio.NewReader(r)
-	if mark, _ := text.Peek(len(byteOrderMark)); string(mark) == byteOrderMark { // an error means a shorter file
-		_, _ = text.Discard(len(byteOrderMark))
+	mark, _ := text.Peek(len(byteOrderMark)) // a short file has no mark
+	if string(mark) == byteOrderMark {
+		_, _ = text.Discard(len(byteOrderMark)) // can't fail, since the bytes are buffered
 	}
 
 	t := &csvReader{name: name, csv: csv.NewReader(text), columns: map[string]int{}}
-	t.csv.ReuseRecord, t.csv.Comma = true, separatorOf(text)
+	t.csv.ReuseRecord = true
+	t.csv.Comma = separatorOf(text)
+
 	header, err := t.csv.Read()
 	if errors.Is(err, io.EOF) {
 		t.err = fmt.Errorf("%s is empty: its first row names the columns", name)
@@ -78,14 +81,16 @@ func (t *csvReader) next() bool {
 	if errors.Is(err, io.EOF) {
 		return false
 	}
-	t.record, t.err = record, t.withPosition(err)
+	t.record = record
+	t.err = t.withPosition(err)
 	return t.err == nil
 }
 
 // withPosition adds file, line and column to the error of a malformed row.
 func (t *csvReader) withPosition(err error) error {
-	if parse := (*csv.ParseError)(nil); errors.As(err, &parse) {
-		return fmt.Errorf("%s:%d:%d: %w", t.name, parse.Line, parse.Column, parse.Err)
+	var parseErr *csv.ParseError
+	if errors.As(err, &parseErr) {
+		return fmt.Errorf("%s:%d:%d: %w", t.name, parseErr.Line, parseErr.Column, parseErr.Err)
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", t.name, err)
@@ -104,8 +109,9 @@ func (t *csvReader) text(column string) string {
 // number returns a column's value in the current row as an integer. It records any error in t.err.
 func (t *csvReader) number(column string) int64 {
 	if _, ok := t.columns[column]; !ok {
-		hint := "it has " + strings.Join(slices.Sorted(maps.Keys(t.columns)), ", ")
-		if near := spelling.Nearest(column, slices.Sorted(maps.Keys(t.columns))); near != "" {
+		names := slices.Sorted(maps.Keys(t.columns))
+		hint := "it has " + strings.Join(names, ", ")
+		if near := spelling.Nearest(column, names); near != "" {
 			hint = fmt.Sprintf("rename %q", near)
 		}
 		t.fail(column, fmt.Errorf("the file has no such column: %s", hint))
@@ -126,9 +132,9 @@ func (t *csvReader) fail(column string, err error) {
 	}
 
 	line := 1
-	at := 1
+	offset := 1
 	if i, ok := t.columns[column]; ok {
-		line, at = t.csv.FieldPos(i)
+		line, offset = t.csv.FieldPos(i)
 	}
-	t.err = fmt.Errorf("%s:%d:%d: %s: %w", t.name, line, at, column, err)
+	t.err = fmt.Errorf("%s:%d:%d: %s: %w", t.name, line, offset, column, err)
 }

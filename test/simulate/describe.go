@@ -38,11 +38,11 @@ func DescribeNodes(nodes []model.Node, devices []gpu.Device) []Node {
 // splitByType returns one node for each GPU type.
 func (n Node) splitByType(types []string) (parts []Node) {
 	slices.Sort(types)
-	for begin := 0; begin < len(types); {
+	for i := 0; i < len(types); {
 		part := n
-		part.Model = types[begin]
-		for begin < len(types) && types[begin] == part.Model {
-			begin++
+		part.Model = types[i]
+		for i < len(types) && types[i] == part.Model {
+			i++
 			part.GPUs++
 		}
 
@@ -63,14 +63,15 @@ func (n Node) splitByType(types []string) (parts []Node) {
 // allocatable returns the devices that runs can get. A GPU that is divided into MIG slices is
 // represented by its slices only.
 func allocatable(devices []gpu.Device) (out []*gpu.Device) {
-	cut := map[string]bool{}
+	sliced := map[string]bool{}
 	for i := range devices {
-		if d := &devices[i]; !d.Missing && d.Unusable == "" {
+		d := &devices[i]
+		if !d.Missing && d.Unusable == "" {
 			out = append(out, d)
-			cut[d.Parent] = true
+			sliced[d.Parent] = true
 		}
 	}
-	return slices.DeleteFunc(out, func(d *gpu.Device) bool { return cut[d.UUID] })
+	return slices.DeleteFunc(out, func(d *gpu.Device) bool { return sliced[d.UUID] })
 }
 
 // modelLabel returns the model name to use for a device in simulations. It avoids "MIG", because a
@@ -88,14 +89,16 @@ func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 	var out []Request
 	for i := range runs {
 		run := &runs[i]
-		if run.Kind == model.KindExternal || !run.Phase.IsActive() && run.Phase != model.PhasePending {
+		pendingOrActive := run.Phase.IsActive() || run.Phase == model.PhasePending
+		if run.Kind == model.KindExternal || !pendingOrActive {
 			continue
 		}
 
 		r := &run.Resources
 		q := Request{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, NumGPU: r.GPUCount}
 		if q.NumGPU > 0 {
-			q.GPUMilli, q.GPUSpec = r.MilliPerGPU(), specOf(r, kinds)
+			q.GPUMilli = r.MilliPerGPU()
+			q.GPUSpec = specOf(r, kinds)
 		}
 		out = append(out, q)
 	}
@@ -106,7 +109,8 @@ func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
 	var types []string
 	for name, d := range kinds {
-		if gpu.Matches(r.GPUType, &d.Info) && d.HasMemory(r.GPUMemoryMiB) && (r.GPUVendor == "" || strings.EqualFold(r.GPUVendor, d.Vendor)) {
+		vendorMatches := r.GPUVendor == "" || strings.EqualFold(r.GPUVendor, d.Vendor)
+		if gpu.Matches(r.GPUType, &d.Info) && d.HasMemory(r.GPUMemoryMiB) && vendorMatches {
 			types = append(types, name)
 		}
 	}
@@ -137,7 +141,9 @@ func WriteRequests(w io.Writer, requests []Request) error {
 	rows := [][]string{{"cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec"}}
 	for i := range requests {
 		q := &requests[i]
-		rows = append(rows, []string{decimal(q.CPUMilli), decimal(q.MemoryMiB), strconv.Itoa(q.NumGPU), strconv.Itoa(q.GPUMilli), q.GPUSpec})
+		rows = append(rows, []string{
+			decimal(q.CPUMilli), decimal(q.MemoryMiB), strconv.Itoa(q.NumGPU), strconv.Itoa(q.GPUMilli), q.GPUSpec,
+		})
 	}
 	return writeRows(w, rows)
 }

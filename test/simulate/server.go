@@ -38,7 +38,8 @@ func (s *Server) Handler() http.Handler {
 		if body.Nodes == nil {
 			return nil, fmt.Errorf(`nodes is missing: send {"nodes":[…]}`)
 		}
-		return map[string]int{"nodes": len(*body.Nodes)}, s.reset(*body.Nodes)
+		err := s.reset(*body.Nodes)
+		return map[string]int{"nodes": len(*body.Nodes)}, err
 	}))
 
 	mux.HandleFunc("POST /place", handleJSON(func(body placeRequest) (any, error) { return s.place(&body) }))
@@ -49,7 +50,8 @@ func (s *Server) Handler() http.Handler {
 		if body.Seq == nil {
 			return nil, errNoSeq
 		}
-		return map[string]int64{"seq": *body.Seq}, s.release(*body.Seq)
+		err := s.release(*body.Seq)
+		return map[string]int64{"seq": *body.Seq}, err
 	}))
 	return mux
 }
@@ -104,7 +106,9 @@ func (s *Server) place(body *placeRequest) (any, error) {
 func (s *Server) release(seq int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.cluster.Release(runID(seq)) && !s.refused[seq] {
+
+	released := s.cluster.Release(runID(seq))
+	if !released && !s.refused[seq] {
 		return fmt.Errorf("%s has no place to release", runID(seq))
 	}
 	delete(s.refused, seq)
@@ -118,7 +122,7 @@ func runID(seq int64) string { return "seq " + strconv.FormatInt(seq, 10) }
 func handleJSON[T any](do func(body T) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var body T
-		out := any(nil)
+		var out any
 		err := readBody(w, r, &body)
 		if err == nil {
 			out, err = do(body)

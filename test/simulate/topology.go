@@ -22,20 +22,29 @@ var requestSizes = []int{1, 1, 1, 1, 1, 2, 4}
 // meanLifetime is the mean lifetime of a run, in requests.
 const meanLifetime = 9
 
-// Topology sends requests for 1, 2 or 4 GPUs (5 : 1 : 1) to one node on which runs start and
-// end. Requests that don't fit are dropped. ours is the result of the scheduler; rule is the
-// result of NVIDIA's best-effort rule on the same requests, or zero for nodes with more than 8
-// GPUs, where the rule takes too long.
+// maxBestEffortGPUs is the largest node on which the best-effort rule finishes in reasonable time.
+const maxBestEffortGPUs = 8
+
+// Topology sends requests for 1, 2 or 4 GPUs, in the ratio 5:1:1, to one node while earlier runs
+// finish. Requests that don't fit are dropped. ours is the scheduler's result. rule is the result
+// of NVIDIA's best-effort rule on the same requests, or zero for nodes with more than 8 GPUs,
+// where the rule takes too long.
 func Topology(ctx context.Context, node Node, seed uint64, requests int) (ours, rule LinkQuality, err error) {
 	c, err := NewCluster([]Node{node})
 	if err != nil {
 		return ours, rule, err
 	}
-	w := newLinkScores(&node)
-	if ours, err = measure(ctx, w, c, seed, requests); err != nil || node.GPUs > 8 {
+
+	scores := newLinkScores(&node)
+	ours, err = measure(ctx, scores, c, seed, requests)
+	if err != nil {
 		return ours, rule, err
 	}
-	rule, err = measure(ctx, w, newBestEffort(w, seed), seed, requests)
+	if node.GPUs > maxBestEffortGPUs {
+		return ours, rule, nil
+	}
+
+	rule, err = measure(ctx, scores, newBestEffort(scores, seed), seed, requests)
 	return ours, rule, err
 }
 
@@ -45,7 +54,8 @@ type placer interface {
 	Release(id string) bool
 }
 
-func measure(ctx context.Context, w *linkScores, to placer, seed uint64, requests int) (LinkQuality, error) {
+// measure sends random requests to a placer and returns the link quality of its placements.
+func measure(ctx context.Context, scores *linkScores, to placer, seed uint64, requests int) (LinkQuality, error) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var sum, placed [5]float64 // indexed by GPU count
 	var running []string
@@ -54,7 +64,14 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 			return LinkQuality{}, fmt.Errorf("interrupted: %w", err)
 		}
 
-		running = slices.DeleteFunc(running, func(id string) bool { return random.IntN(meanLifetime) == 0 && to.Release(id) })
+		// Before each request, every run finishes with probability 1/meanLifetime.
+		running = slices.DeleteFunc(running, func(id string) bool {
+			if random.IntN(meanLifetime) != 0 {
+				return false
+			}
+			return to.Release(id)
+		})
+
 		id := strconv.Itoa(i)
 		n := requestSizes[random.IntN(len(requestSizes))]
 		p, err := to.Place(id, Request{NumGPU: n, GPUMilli: gpu.MilliPerDevice})
@@ -64,11 +81,12 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 
 		if p.Node != "" {
 			running = append(running, id)
-			sum[n] += float64(w.scoreOf(p.GPUs)) / float64(max(1, w.maxScore(n)))
+			best := max(1, scores.maxScore(n))
+			sum[n] += float64(scores.scoreOf(p.GPUs)) / float64(best)
 			placed[n]++
 		}
 	}
-	return LinkQuality{sum[2] / max(1, placed[2]), sum[4] / max(1, placed[4])}, nil
+	return LinkQuality{Two: sum[2] / max(1, placed[2]), Four: sum[4] / max(1, placed[4])}, nil
 }
 
 // linkScores holds the link score of every pair of GPUs on a node.
@@ -79,7 +97,7 @@ type linkScores struct {
 }
 
 func newLinkScores(n *Node) *linkScores {
-	w := &linkScores{n.GPUs, map[[2]int]int{}, map[int]int{}}
+	w := &linkScores{gpus: n.GPUs, scores: map[[2]int]int{}, most: map[int]int{}}
 	for i := range n.Links {
 		l := &n.Links[i]
 		w.scores[[2]int{min(l.A, l.B), max(l.A, l.B)}] = l.score()
@@ -148,14 +166,15 @@ func (b *bestEffort) Place(id string, r Request) (Place, error) {
 		return Place{}, nil
 	}
 
-	set, known := b.chosenSets[[2]uint{b.free, uint(r.NumGPU)}]
+	key := [2]uint{b.free, uint(r.NumGPU)}
+	set, known := b.chosenSets[key]
 	switch {
 	case r.NumGPU == 1:
 		free := indexesOf(b.free)
 		set = 1 << free[b.random.IntN(len(free))]
 	case !known:
 		_, set = b.divide(b.free, r.NumGPU)
-		b.chosenSets[[2]uint{b.free, uint(r.NumGPU)}] = set
+		b.chosenSets[key] = set
 	}
 
 	b.free &^= set
@@ -179,10 +198,12 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 
 	// Try every subset that contains the lowest free GPU, and divide the rest recursively.
 	most = -1
-	first := free & -free
+	lowest := free & -free
 	for set := free; set > 0; set = (set - 1) & free {
 		// If n doesn't divide the number of free GPUs, one set holds the remainder.
-		if k := bits.OnesCount(set); set&first == 0 || k != n && k != size%n {
+		count := bits.OnesCount(set)
+		validSize := count == n || count == size%n
+		if set&lowest == 0 || !validSize {
 			continue
 		}
 
@@ -194,7 +215,7 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 
 		most = sum + own
 		chosen = other
-		if bits.OnesCount(set) == n && (other == 0 || own >= b.scoreOf(indexesOf(other))) {
+		if count == n && (other == 0 || own >= b.scoreOf(indexesOf(other))) {
 			chosen = set
 		}
 	}

@@ -55,8 +55,9 @@ func ReadRequests(name string, r io.Reader) ([]Request, error) {
 
 // failOn records err against the current row if it's a fieldError.
 func (t *csvReader) failOn(err error) {
-	if value := (*fieldError)(nil); errors.As(err, &value) {
-		t.fail(value.field, value.err)
+	var fieldErr *fieldError
+	if errors.As(err, &fieldErr) {
+		t.fail(fieldErr.field, fieldErr.err)
 	}
 }
 
@@ -78,7 +79,8 @@ func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 		if i == len(arrivals) {
 			arrivals = append(arrivals, trace[random.IntN(len(trace))])
 		}
-		if milli -= arrivals[i].Milli(); milli < 0 {
+		milli -= arrivals[i].Milli()
+		if milli < 0 {
 			return arrivals[:i], nil
 		}
 	}
@@ -94,7 +96,6 @@ func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, se
 	}
 
 	capacity := 0
-	held := 0
 	for i := range nodes {
 		capacity += nodes[i].GPUs * gpu.MilliPerDevice
 	}
@@ -107,6 +108,7 @@ func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, se
 		return 0, err
 	}
 
+	held := 0
 	for i := range arrivals {
 		if err := ctx.Err(); err != nil {
 			return 0, fmt.Errorf("interrupted: %w", err)

@@ -60,7 +60,7 @@ placed.
 		}
 
 		var all []churnResult
-		err := flags.forEachTrace(func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
+		simulateTrace := func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
 			r := churnResult{Trace: trace, Load: cmp.Or(flags.load, 1), Seeds: len(seeds)}
 			for _, seed := range seeds {
 				got, err := simulate.Churn(c.Context(), nodes, requests, r.Load, seed, arrivals)
@@ -72,8 +72,8 @@ placed.
 			}
 			all = append(all, r)
 			return nil
-		})
-		if err != nil {
+		}
+		if err := flags.forEachTrace(simulateTrace); err != nil {
 			return err
 		}
 		return output.PrintList(a.Printer, churnView, all)

@@ -30,6 +30,15 @@ daemon and no GPUs. berth-sim snapshot writes such files for a real cluster.
 
 Exit codes: 0 done, 1 error, 2 wrong usage or value.`,
 	}
-	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), statsCommand(), topologyCommand(a), serveCommand(a), snapshotCommand(a))
+	root.AddCommand(
+		traceCommand(a),
+		churnCommand(a),
+		yearCommand(a),
+		plotCommand(),
+		statsCommand(),
+		topologyCommand(a),
+		serveCommand(a),
+		snapshotCommand(a),
+	)
 	return root
 }

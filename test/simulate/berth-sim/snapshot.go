@@ -53,18 +53,22 @@ are replaced.`,
 			if err != nil {
 				return err
 			}
-			hosts := simulate.DescribeNodes(nodes, devices)
-			requests := simulate.DescribeRuns(runs, devices)
-			if err := durablefile.WriteFrom(nodeFile, func(w io.Writer) error { return simulate.WriteNodes(w, hosts) }); err != nil {
+
+			simNodes := simulate.DescribeNodes(nodes, devices)
+			writeNodes := func(w io.Writer) error { return simulate.WriteNodes(w, simNodes) }
+			if err := durablefile.WriteFrom(nodeFile, writeNodes); err != nil {
 				return err
 			}
-			if err := durablefile.WriteFrom(podFile, func(w io.Writer) error { return simulate.WriteRequests(w, requests) }); err != nil {
+
+			requests := simulate.DescribeRuns(runs, devices)
+			writeRequests := func(w io.Writer) error { return simulate.WriteRequests(w, requests) }
+			if err := durablefile.WriteFrom(podFile, writeRequests); err != nil {
 				return err
 			}
 
 			sum := snapshotResult{Nodes: len(nodes), Runs: len(requests)}
-			for i := range hosts {
-				sum.GPUs += hosts[i].GPUs
+			for i := range simNodes {
+				sum.GPUs += simNodes[i].GPUs
 			}
 
 			if a.IsMachineReadable() {

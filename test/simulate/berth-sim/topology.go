@@ -111,11 +111,12 @@ func measureLinks(ctx context.Context, n simulate.Node, seeds []uint64, requests
 		if err != nil {
 			return topologyResult{}, err
 		}
-		part := 100 / float64(len(seeds))
-		r.Two += part * ours.Two
-		r.Four += part * ours.Four
-		r.BestEffortTwo += part * rule.Two
-		r.BestEffortFour += part * rule.Four
+
+		weight := 100 / float64(len(seeds))
+		r.Two += weight * ours.Two
+		r.Four += weight * ours.Four
+		r.BestEffortTwo += weight * rule.Two
+		r.BestEffortFour += weight * rule.Four
 	}
 	return r, nil
 }

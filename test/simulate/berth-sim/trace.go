@@ -66,18 +66,28 @@ func (t *traceFlags) addTo(c *cobra.Command) {
 	f.StringVar(&t.nodes, "nodes", "", "CSV file of the nodes")
 	f.StringArrayVar(&t.pods, "pods", nil, "CSV file of the requests; repeat for more files")
 	f.StringVar(&t.seeds, "seeds", "42-51", "random seeds, as a range or a single number")
-	f.Float64Var(&t.load, "load", 0, "GPUs requested, as a multiple of the GPUs that exist (default: the load of the published figures, else 1.3)")
+	f.Float64Var(&t.load, "load", 0,
+		"GPUs requested, as a multiple of the GPUs that exist (default: the load of the published figures, else 1.3)")
 }
 
-// maxLoad prevents that a typing error takes all memory.
-const maxLoad = 100
+const (
+	// defaultLoad is the load for traces that have no published results.
+	defaultLoad = 1.3
+
+	// maxLoad and maxSeeds keep a typo from using up all memory.
+	maxLoad  = 100
+	maxSeeds = 10_000
+)
 
 // forEachTrace reads the files and calls simulateTrace once for each file of requests.
-func (t *traceFlags) forEachTrace(simulateTrace func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error) error {
+func (t *traceFlags) forEachTrace(
+	simulateTrace func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error,
+) error {
 	if t.nodes == "" || len(t.pods) == 0 {
 		return cli.Usagef("name the files to read with --nodes and --pods: see --help")
 	}
-	if !(t.load >= 0 && t.load <= maxLoad) {
+	validLoad := t.load >= 0 && t.load <= maxLoad // false for NaN
+	if !validLoad {
 		return cli.Usagef("--load %v is outside 0…%d", t.load, maxLoad)
 	}
 
@@ -112,7 +122,7 @@ func parseSeeds(text string) (seeds []uint64, err error) {
 
 	first, errFirst := strconv.ParseUint(from, 10, 32)
 	last, errLast := strconv.ParseUint(to, 10, 32)
-	if errFirst != nil || errLast != nil || last < first || last-first >= 10_000 {
+	if errFirst != nil || errLast != nil || last < first || last-first >= maxSeeds {
 		return nil, cli.Usagef("--seeds %q isn't a number or a range such as 42-51", text)
 	}
 
@@ -153,9 +163,10 @@ GPU clusters.
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var replays []traceResult
-		err := flags.forEachTrace(func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
+		simulateTrace := func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
+			// Published results are comparable only at the same load. p is zero if there are none.
 			p, _ := simulate.PublishedFor(trace)
-			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, p.Load, 1.3), Seeds: len(seeds)}
+			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, p.Load, defaultLoad), Seeds: len(seeds)}
 			if r.Load == p.Load {
 				r.BestFit = p.BestFit
 				r.FGD = p.FGD
@@ -171,8 +182,8 @@ GPU clusters.
 			}
 			replays = append(replays, r)
 			return nil
-		})
-		if err != nil {
+		}
+		if err := flags.forEachTrace(simulateTrace); err != nil {
 			return err
 		}
 		return output.PrintList(a.Printer, traceView, replays)

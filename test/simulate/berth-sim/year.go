@@ -14,7 +14,7 @@ import (
 func yearCommand(a *cli.App) *cobra.Command {
 	var config lab.Config
 	var file string
-	var showsEvents bool
+	var showEvents bool
 	c := &cobra.Command{
 		Use:   "year",
 		Short: "Check the waits of 40 people and the idle GPUs during a year",
@@ -30,15 +30,18 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 	c.Flags().IntVar(&config.Hosts, "hosts", lab.DefaultHosts, "number of hosts")
 	c.Flags().IntVar(&config.Days, "days", 365, "number of days on which people submit work")
 	c.Flags().Uint64Var(&config.Seed, "seed", 1, "seed of the random work")
-	c.Flags().StringVar(&config.Services, "services", "", "add four model servers in this `mode`: awake, sleeping, or priority (sleeping, with priority 10)")
+	c.Flags().StringVar(&config.Services, "services", "",
+		"add four model servers in this `mode`: awake, sleeping, or priority (sleeping, with priority 10)")
 	c.Flags().StringVar(&file, "save", "", "also write the result as JSON to this `file`")
-	c.Flags().BoolVar(&showsEvents, "events", false, "write all events of the cluster to standard error")
+	c.Flags().BoolVar(&showEvents, "events", false, "write all events of the cluster to standard error")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if showsEvents {
+		if showEvents {
 			config.Events = c.ErrOrStderr()
 		}
 		if config.Hosts < 2 || config.Days < 1 {
-			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day", config.Hosts, config.Days)
+			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day",
+				config.Hosts, config.Days)
 		}
 		if _, known := lab.ServiceModes[config.Services]; !known && config.Services != "" {
 			return cli.Usagef("--services must be awake, sleeping or priority")

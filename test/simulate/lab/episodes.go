@@ -84,7 +84,10 @@ func (l *lab) ownersReturn() {
 }
 
 func (l *lab) reserveSomeGPUs() {
-	l.reserve(pick(l, 4, 8), l.between(3*time.Hour, 2*day), l.between(2*time.Hour, 8*time.Hour))
+	gpus := pick(l, 4, 8)
+	ahead := l.between(3*time.Hour, 2*day)
+	length := l.between(2*time.Hour, 8*time.Hour)
+	l.reserve(gpus, ahead, length)
 }
 
 // reserveAllGPUs reserves the whole cluster a week ahead, or two days ahead during the first week.
@@ -111,20 +114,22 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 		Until:     from.Add(length),
 	}
 
-	if l.request("reservation", admin, cmd) == "" {
-		l.result.Seen["reservations"]++
-		l.at(from, func() {
-			for range gpus / 2 {
-				l.submit(&job{
-					kind:           reservedWork,
-					owner:          p,
-					gpus:           2,
-					duration:       length - 15*time.Minute,
-					hasCheckpoints: true,
-				})
-			}
-		})
+	if code := l.request("reservation", admin, cmd); code != "" {
+		return
 	}
+
+	l.result.Seen["reservations"]++
+	l.at(from, func() {
+		for range gpus / 2 {
+			l.submit(&job{
+				kind:           reservedWork,
+				owner:          p,
+				gpus:           2,
+				duration:       length - 15*time.Minute,
+				hasCheckpoints: true,
+			})
+		}
+	})
 }
 
 func (l *lab) drainHost() {
@@ -153,7 +158,11 @@ func (l *lab) breakGPU() {
 		Reason:   "lost",
 		Text:     message.Plain("it is off the bus"),
 	})
-	l.after(l.between(2*time.Hour, 2*day), func() { l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy}) })
+
+	repairTime := l.between(2*time.Hour, 2*day)
+	l.after(repairTime, func() {
+		l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
+	})
 }
 
 // setHealth reports a GPU's health. While the node is down, it retries every hour.
@@ -177,7 +186,9 @@ func (l *lab) loseHost() {
 func (l *lab) replacePerson() {
 	p := l.anybody()
 	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: time.Hour, arraySize: 20, arrayLimit: 2})
-	l.people[slices.Index(l.people, p)] = l.join(p.workspace, false)
+
+	replacement := l.join(p.workspace, false)
+	l.people[slices.Index(l.people, p)] = replacement
 	l.after(time.Hour, func() {
 		p.removedAt = l.now
 		l.must(admin, &state.RemoveUser{User: p.name})
@@ -186,7 +197,8 @@ func (l *lab) replacePerson() {
 
 	l.after(2*week, func() {
 		for inst := range l.View().Instances(p.workspace.id, "") {
-			if j := l.jobs[inst.ID]; j != nil && j.owner == p && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
+			j := l.jobs[inst.ID]
+			if j != nil && j.owner == p && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
 				j.deleted = true
 				l.request("delete", admin, &state.DeleteInstance{ID: inst.ID})
 			}
@@ -205,10 +217,11 @@ func (l *lab) greedyJob(gpus int, duration time.Duration) *job {
 
 // flood submits many arrays and single jobs at once.
 func (l *lab) flood() {
+	const arrays, singleJobs = 3, 20
 	template := l.greedyJob(1, 20*time.Minute)
-	for i := range 23 {
+	for i := range arrays + singleJobs {
 		j := *template
-		if i < 3 {
+		if i < arrays {
 			j.arraySize = 100
 		}
 		l.submit(&j)

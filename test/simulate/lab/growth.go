@@ -40,7 +40,12 @@ func (l *lab) measureSizes(w *Week) {
 	}
 
 	var snapshot bytes.Buffer
-	l.err = errors.Join(l.err, l.store.Snapshot().Write(&snapshot), countRows(snapshot.Bytes(), w.Sizes))
+	if err := l.store.Snapshot().Write(&snapshot); err != nil {
+		l.err = errors.Join(l.err, err)
+	}
+	if err := countRows(snapshot.Bytes(), w.Sizes); err != nil {
+		l.err = errors.Join(l.err, err)
+	}
 	w.Sizes[snapshotSize] = int64(snapshot.Len() >> 10)
 }
 
@@ -54,9 +59,11 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 			Table string `cbor:"1,keyasint"`
 			Rows  int64  `cbor:"2,keyasint"`
 		}
-
-		if err := decoder.Decode(&section); err != nil || section.Table == "" {
+		if err := decoder.Decode(&section); err != nil {
 			return err
+		}
+		if section.Table == "" {
+			return nil
 		}
 
 		sizes["rows of "+section.Table] = section.Rows
@@ -71,7 +78,12 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 // checkGrowth compares the mean sizes in the last quarter with those in the quarter before. Finished jobs are kept for
 // a quarter, so the check needs a whole year. A size that grows steadily from zero gains 40% between the two.
 func (l *lab) checkGrowth() {
-	const quarter, allowedPercent, noise = 13, 20, 1000
+	const (
+		quarter        = 13 // in weeks
+		allowedPercent = 20
+		noise          = 1000 // growth up to this amount is always allowed
+	)
+
 	weeks := l.result.Weeks
 	if len(weeks) < 4*quarter {
 		return
@@ -85,7 +97,8 @@ func (l *lab) checkGrowth() {
 	}
 
 	last := len(weeks) - quarter
-	for _, name := range slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes)) {
+	names := slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes))
+	for _, name := range names {
 		before := mean(weeks[last-quarter:last], name)
 		after := mean(weeks[last:], name)
 		allowed := max(noise, before*allowedPercent/100)
@@ -93,7 +106,8 @@ func (l *lab) checkGrowth() {
 			allowed = int64(7 * quarter * (len(l.people) + len(workspaces) + 1))
 		}
 		if after-before > allowed {
-			l.violate("growth without end", nil, "%s: %d in the last quarter, %d in the quarter before", name, after, before)
+			l.violate("growth without end", nil,
+				"%s: %d in the last quarter, %d in the quarter before", name, after, before)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (l *lab) containers() iter.Seq[*container] {
 }
 
 func (l *lab) boot(h *host) {
-	h.boots = h.boots + 1
+	h.boots++
 	h.bootedAt = l.now
 	h.down = false
 
@@ -134,26 +134,33 @@ func (l *lab) stamp(h *host) model.BootTimestamp {
 }
 
 func (l *lab) report(h *host, r *model.Report) {
-	r.Node, r.Stamp = h.name, l.stamp(h)
+	r.Node = h.name
+	r.Stamp = l.stamp(h)
 	l.must(state.Caller{Role: model.RoleNode, Principal: h.name}, &state.Report{Report: *r})
 }
 
 // syncHosts syncs every node, and reports whether any of them released GPUs.
-func (l *lab) syncHosts() (hasReleased bool) {
+func (l *lab) syncHosts() (released bool) {
 	l.endMoves()
 	for _, h := range l.hosts {
-		hasReleased = l.syncHost(h) || hasReleased
+		if l.syncHost(h) {
+			released = true
+		}
 	}
-	return hasReleased
+	return released
 }
 
 // syncHost starts and stops a node's containers and sends the changes to the state. It reports whether the node
 // released GPUs.
-func (l *lab) syncHost(h *host) (hasReleased bool) {
+func (l *lab) syncHost(h *host) (released bool) {
 	var r model.Report
 	h.runs = h.runs[:0]
 	for run := range l.View().NodeRuns(h.name) {
-		if h.down || l.syncRun(h, run, &r) {
+		holdsGPUs := true // a node that's down can't release anything
+		if !h.down {
+			holdsGPUs = l.syncRun(h, run, &r)
+		}
+		if holdsGPUs {
 			h.runs = append(h.runs, run)
 			continue
 		}
@@ -175,7 +182,8 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 		l.report(h, &r)
 	}
 	if !h.down && !h.beatAt.Equal(l.now) {
-		l.sendHeartbeat(h, l.now.Truncate(day/4).Equal(l.now))
+		listAll := l.now.Truncate(day / 4).Equal(l.now) // every six hours
+		l.sendHeartbeat(h, listAll)
 	}
 	return len(r.Released) > 0
 }
@@ -193,22 +201,25 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 	if at < 0 {
 		// The run was just placed, so create its container.
 		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
-		untilMidnight := (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
-		at, h.containers = len(h.containers), append(h.containers, &container{
-			task:    l.taskOf(run),
-			prepaid: min(lease, untilMidnight),
-		})
-		h.logs[run.ID] = h.containers[at].task.job
-		h.containers[at].task.reservedFrom = l.ownReservationStart(run)
+		midnight := (model.DayOf(run.Times.Assigned) + 1).Start()
+		untilMidnight := midnight.Sub(run.Times.Assigned)
+		t := l.taskOf(run)
+
+		at = len(h.containers)
+		h.containers = append(h.containers, &container{task: t, prepaid: min(lease, untilMidnight)})
+		h.logs[run.ID] = t.job
+		t.reservedFrom = l.ownReservationStart(run)
 	}
 
 	c := h.containers[at]
 	isNew := c.run == nil
-	if c.run = run; isNew || !c.paidUntil.IsZero() {
+	c.run = run
+	if isNew || !c.paidUntil.IsZero() {
 		l.readLease(h, c)
 	}
 
-	if end, phase, reason := c.plannedEnd(); !end.IsZero() && !end.After(l.now) {
+	end, phase, reason := c.plannedEnd()
+	if !end.IsZero() && !end.After(l.now) {
 		report := model.RunReport{
 			Run:     run.ID,
 			Epoch:   run.Epoch,
@@ -219,7 +230,8 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		}
 
 		if reason == model.ReasonExited {
-			report.ExitCode = new(l.exit(c, phase))
+			exitCode := l.exit(c, phase)
+			report.ExitCode = &exitCode
 		} else {
 			l.checkWarned(run, reason)
 		}
@@ -237,15 +249,18 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 
 // readLease updates c.paidUntil if the run's lease is enforced as a deadline.
 func (l *lab) readLease(h *host, c *container) {
-	if lease := l.View().Meter(c.run.ID).Lease; lease.IsDeadline && lease.End.BootID != "" {
-		c.paidUntil = h.bootedAt.Add(time.Duration(lease.GraceStartMS(c.run.Spec.StopGrace)-1) * time.Millisecond)
+	lease := l.View().Meter(c.run.ID).Lease
+	if lease.IsDeadline && lease.End.BootID != "" {
+		sinceBootMS := lease.GraceStartMS(c.run.Spec.StopGrace) - 1 // the clock in stamp starts at 1
+		c.paidUntil = h.bootedAt.Add(time.Duration(sinceBootMS) * time.Millisecond)
 	}
 }
 
 // awaitsDisk reports whether the disk of a run, or of another rank of its gang, is still on its way.
 func (l *lab) awaitsDisk(run *model.Run) bool {
 	for v := range l.View().IncomingVolumes() {
-		if v.Incoming.Run == run.ID || slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Run == v.Incoming.Run }) {
+		needsVolume := func(rank model.PlacedRank) bool { return rank.Run == v.Incoming.Run }
+		if v.Incoming.Run == run.ID || slices.ContainsFunc(run.Ranks, needsVolume) {
 			return true
 		}
 	}
@@ -288,7 +303,8 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 		consider(c.startedAt.Add(left).Round(tick), p, model.ReasonExited)
 	}
 	if spec := &c.run.Spec; spec.MaxDuration > 0 {
-		consider(c.startedAt.Add(time.Duration(spec.MaxDuration)*time.Second-spec.MaxDurationGrace()), model.PhaseFailed, model.ReasonMaxDuration)
+		lifetime := time.Duration(spec.MaxDuration)*time.Second - spec.MaxDurationGrace()
+		consider(c.startedAt.Add(lifetime), model.PhaseFailed, model.ReasonMaxDuration)
 	}
 	if !c.paidUntil.IsZero() {
 		consider(c.paidUntil, model.PhaseStopped, model.ReasonLeaseExpired)
@@ -303,15 +319,17 @@ func (l *lab) removeContainer(h *host, c *container, reason string) {
 
 // sendHeartbeat tells the leader that a node is alive. Each listed run costs log entries, so unless listAll is set, a
 // heartbeat lists only runs with enforced leases: every third tick, and when the lease is about to run out.
-func (l *lab) sendHeartbeat(h *host, listsAll bool) {
+func (l *lab) sendHeartbeat(h *host, listAll bool) {
 	h.beatAt = l.now
 	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}
 	for _, c := range h.containers {
 		lifetime := model.RunLifetime{Run: c.run.ID, LivedMS: c.age(l.now).Milliseconds()}
+		renew := false
 		if !c.paidUntil.IsZero() {
 			lifetime.EndMS = l.View().Meter(c.run.ID).Lease.End.BoottimeMS
+			renew = c.paidUntil.Sub(l.now) <= tick || l.now.Truncate(3*tick).Equal(l.now)
 		}
-		if listsAll || !c.paidUntil.IsZero() && (c.paidUntil.Sub(l.now) <= tick || l.now.Truncate(3*tick).Equal(l.now)) {
+		if listAll || renew {
 			beat.Runs = append(beat.Runs, lifetime)
 		}
 	}
@@ -333,9 +351,9 @@ func (l *lab) endMoves() {
 		from := l.host(v.Node)
 		to := l.host(v.Incoming.Node)
 		cmd := &state.EndMove{Volume: v.ID, File: v.Incoming.File}
-		if d := from.disks[v.FileID()]; from.down || to.down {
+		if from.down || to.down {
 			cmd.Error = "the connection is lost"
-		} else if d != nil {
+		} else if d := from.disks[v.FileID()]; d != nil {
 			to.disks[v.Incoming.File] = new(*d)
 			d.hasMoved = true
 			l.result.Seen["moved disks"]++
@@ -352,7 +370,6 @@ func (l *lab) followOrders() {
 		}
 
 		orders := l.View().NodeOrders(h.name)
-		var volumes []model.VolumeReport
 		for _, run := range orders.DeleteLogs {
 			if j := h.logs[run]; j != nil && !j.isNotebook {
 				l.checkDeletion(j, "the log of run "+run, "")
@@ -360,6 +377,7 @@ func (l *lab) followOrders() {
 			delete(h.logs, run)
 		}
 
+		var volumes []model.VolumeReport
 		for _, file := range orders.PurgeVolumes {
 			if d := h.disks[file]; d != nil && !d.hasMoved {
 				l.checkDeletion(d.job, "volume "+d.volume, d.volume)

@@ -62,7 +62,12 @@ func (l *lab) watchIdleGPUs() {
 
 		if firstCause != noPromise && firstCause != farReservation {
 			w.unservedSince = time.Time{}
-		} else if w.unservedSince = cmp.Or(w.unservedSince, l.now); l.now.Sub(w.unservedSince) > time.Minute {
+			continue
+		}
+
+		// Nothing justifies the idle GPUs. The scheduler gets a minute to use them.
+		w.unservedSince = cmp.Or(w.unservedSince, l.now)
+		if l.now.Sub(w.unservedSince) > time.Minute {
 			l.violateOnce("idle GPUs, "+firstCause, w, "free GPUs by host: %v", l.findRoom("", l.now, nil))
 		} else if firstCause == noPromise {
 			l.idle.needsRounds = true
@@ -92,12 +97,16 @@ func (l *lab) findIdleRoom() *idleRoom {
 // takeIdleGPUs puts a run on idle GPUs and returns the reason why it isn't really running there, or "" if it doesn't
 // fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
 func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
-	switch {
-	case !l.take(slices.Clone(idle.free), w):
+	fitsFree := l.take(slices.Clone(idle.free), w)
+	if !fitsFree {
 		if l.take(idle.reserved, w) {
 			return activeReservation
 		}
 		return ""
+	}
+
+	// Shorten the horizon until the run fits. Only the call that succeeds takes any GPUs.
+	switch {
 	case l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour):
 		// No reservation is in the way.
 	case l.takeUnreserved(idle, w, time.Hour):
@@ -106,7 +115,8 @@ func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 		cause = nearReservation
 	}
 
-	if cause = cmp.Or(l.findOtherWait(w), cause, l.findPromise(w, idle.promised > 0)); cause == reservedPlace {
+	cause = cmp.Or(l.findOtherWait(w), cause, l.findPromise(w, idle.promised > 0))
+	if cause == reservedPlace {
 		idle.promised -= w.gpus()
 	}
 	return cause
@@ -134,22 +144,26 @@ func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration
 
 // countRunsBehind returns how many runs a queued run represents. An array keeps only its next few tasks in the queue.
 func (l *lab) countRunsBehind(w *waitingRun) int {
-	if j := w.job; j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
-		return max(1, min(gpusPerHost, (j.arraySize-len(j.tasks))/gpusPerHost))
+	j := w.job
+	if j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
+		remaining := j.arraySize - len(j.tasks)
+		return max(1, min(gpusPerHost, remaining/gpusPerHost))
 	}
 	return 1
 }
 
 // findOtherWait returns a reason for a run to wait no matter which GPUs are idle, or "" if there is none.
 func (l *lab) findOtherWait(w *waitingRun) string {
-	switch code := scheduler.Code(w.Reason); {
+	awaitsBorrowed := func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForBorrowedGPUs }
+	code := scheduler.Code(w.Reason)
+	switch {
 	case code == scheduler.CodeWaitingForVolume:
 		return diskElsewhere
 	case code == scheduler.CodeWaitingForOtherPlace:
 		return failedPlace
 	case len(l.View().KeptPlaces(l.now)) > 0:
 		return keptPlace
-	case slices.ContainsFunc(l.queue.runs, func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForBorrowedGPUs }):
+	case slices.ContainsFunc(l.queue.runs, awaitsBorrowed):
 		return preempt
 	}
 	return ""
@@ -160,7 +174,10 @@ func (l *lab) findOtherWait(w *waitingRun) string {
 func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 	anyRun := func(is func(*waitingRun) bool) bool { return slices.ContainsFunc(l.queue.runs, is) }
 	isLarger := func(o *waitingRun) bool { return o.Workspace == w.Workspace && o.gpus() > w.gpus() }
-	switch code := scheduler.Code(w.Reason); {
+	isOwnLarger := func(o *waitingRun) bool { return o.User == w.User && isLarger(o) }
+
+	code := scheduler.Code(w.Reason)
+	switch {
 	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration == 0 && !l.isReservationNear():
 		return farReservation
 	case hasReservedPlaces:
@@ -171,7 +188,7 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 		return nearReservation
 	case w.job.owner.workspace.gpus > 0 && anyRun(isLarger):
 		return roomUnderLimit
-	case code == scheduler.CodeWaitingForTurn && anyRun(func(o *waitingRun) bool { return o.User == w.User && isLarger(o) }):
+	case code == scheduler.CodeWaitingForTurn && anyRun(isOwnLarger):
 		return ownLargerRun
 	}
 	return noPromise
@@ -190,16 +207,14 @@ func (l *lab) isReservationNear() bool {
 func (l *lab) countGPUHours(hours float64) {
 	r := &l.result
 	w := l.thisWeek()
-	for cause, gpus := range l.idle.gpus {
-		r.IdleGPUHours[cause] += float64(gpus) * hours
-	}
 
 	idle := 0
-	for _, gpus := range l.idle.gpus {
+	for cause, gpus := range l.idle.gpus {
+		r.IdleGPUHours[cause] += float64(gpus) * hours
 		idle += gpus
 	}
-
 	w.IdleGPUHours += float64(idle) * hours
+
 	othersWait := slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
 		return !w.job.owner.isGreedy && !model.Code(w.Reason).IsAdmission()
 	})

@@ -88,9 +88,11 @@ type action struct {
 // Run simulates the configured days, and then continues until all jobs have finished. An error means that the
 // simulation itself failed. Problems with berth are reported in Result.Violations.
 func Run(ctx context.Context, c Config) (*Result, error) {
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the state makes much garbage
+	oldGCPercent := debug.SetGCPercent(400) // the state produces a lot of garbage
+	defer debug.SetGCPercent(oldGCPercent)
+
 	l, err := newLab(ctx, c)
-	for err == nil && (l.now.Before(l.end) || len(l.open) > 0 && l.now.Before(l.end.Add(maxOvertime))) {
+	for err == nil && !l.isOver() {
 		err = l.step(ctx)
 	}
 	if err != nil {
@@ -99,7 +101,15 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	return l.conclude(), nil
 }
 
-// step moves the clock to the next time at which something happens, lets it happen, and checks the outcome.
+// isOver reports whether the last day has passed and the remaining jobs have finished or run out of overtime.
+func (l *lab) isOver() bool {
+	if l.now.Before(l.end) {
+		return false
+	}
+	return len(l.open) == 0 || !l.now.Before(l.end.Add(maxOvertime))
+}
+
+// step advances the clock to the next event, runs everything that's due, and checks the outcome.
 func (l *lab) step(ctx context.Context) error {
 	l.advance(l.nextWakeUp())
 	for len(l.agenda) > 0 && !l.agenda[0].at.After(l.now) {
@@ -109,7 +119,8 @@ func (l *lab) step(ctx context.Context) error {
 	}
 
 	l.tendServices()
-	err := errors.Join(l.settle(ctx), l.err, ctx.Err())
+	settleErr := l.settle(ctx)
+	err := errors.Join(settleErr, l.err, ctx.Err())
 
 	l.watchQueue()
 	l.watchIdleGPUs()
@@ -138,7 +149,8 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 		Boottime:   func() time.Duration { return l.now.Sub(firstDay) },
 	})
 
-	if l.stepper, err = l.leader.NewStepper(ctx, l, 1); err != nil {
+	l.stepper, err = l.leader.NewStepper(ctx, l, 1)
+	if err != nil {
 		return l, err
 	}
 
@@ -152,7 +164,8 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	}
 
 	for w := range l.result.Weeks {
-		l.at(firstDay.AddDate(0, 0, min(7*(w+1), c.Days)), func() { l.measureSizes(&l.result.Weeks[w]) })
+		weekEnd := firstDay.AddDate(0, 0, min(7*(w+1), c.Days))
+		l.at(weekEnd, func() { l.measureSizes(&l.result.Weeks[w]) })
 	}
 
 	l.every(time.Hour, l.followOrders)
@@ -163,12 +176,18 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 
 // at schedules do for time t, after any actions already scheduled for that time.
 func (l *lab) at(t time.Time, do func()) {
-	l.agenda = slices.Insert(l.agenda, sort.Search(len(l.agenda), func(i int) bool { return l.agenda[i].at.After(t) }), action{t, do})
+	i := sort.Search(len(l.agenda), func(i int) bool { return l.agenda[i].at.After(t) })
+	l.agenda = slices.Insert(l.agenda, i, action{at: t, do: do})
 }
 
 func (l *lab) after(d time.Duration, do func()) { l.at(l.now.Add(d), do) }
 
-func (l *lab) every(d time.Duration, do func()) { l.after(d, func() { do(); l.every(d, do) }) }
+func (l *lab) every(d time.Duration, do func()) {
+	l.after(d, func() {
+		do()
+		l.every(d, do)
+	})
+}
 
 // nextWakeUp returns the time of the next event. While runs are queued, the real scheduler runs a round every 20
 // seconds. Here it runs one per tick, or one per minute while GPUs are idle for no good reason.
@@ -239,9 +258,13 @@ func (l *lab) settle(ctx context.Context) error {
 			return err
 		}
 
-		hasNews, hasReleased := l.hasNews, l.syncHosts()
+		hasNews := l.hasNews // read it first, because syncHosts may set it
+		released := l.syncHosts()
 		l.tickAt = l.View().NextTickAt()
-		if !hasReleased && (!hasNews || !l.hasRoomForWaitingRun()) && (l.tickAt.IsZero() || l.tickAt.After(l.now)) {
+
+		couldStartRun := released || (hasNews && l.hasRoomForWaitingRun())
+		tickDue := !l.tickAt.IsZero() && !l.tickAt.After(l.now)
+		if !couldStartRun && !tickDue {
 			return nil
 		}
 	}
@@ -261,9 +284,10 @@ func (l *lab) Propose(_ context.Context, cmd state.Command, by state.Caller) (st
 // ProposeAsync implements [leader.Cluster].
 func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller) (applied func() error, err error) {
 	if c, ok := cmd.(*state.PlaceRuns); ok {
-		l.hasNews = l.hasNews || slices.ContainsFunc(c.Placements, func(p state.Placement) bool {
+		changesReservedPlace := func(p state.Placement) bool {
 			return p.Suggestion.PlaceReserved != l.View().Run(p.Run).PlaceReserved
-		})
+		}
+		l.hasNews = l.hasNews || slices.ContainsFunc(c.Placements, changesReservedPlace)
 		l.checkVictims(c.Placements)
 	}
 
@@ -279,10 +303,15 @@ func (l *lab) apply(by state.Caller, cmd state.Command) (result state.Result, er
 	if err != nil {
 		return result, err
 	}
-	if result, err = l.store.ApplyInTerm(view.Index()+1, 1, entry); err == nil && result.Err != nil {
-		err = result.Err
+
+	result, err = l.store.ApplyInTerm(view.Index()+1, 1, entry)
+	if err != nil {
+		return result, err
 	}
-	return result, err
+	if result.Err != nil {
+		return result, result.Err
+	}
+	return result, nil
 }
 
 // must applies a command, and ends the simulation if it's refused.

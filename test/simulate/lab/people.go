@@ -117,14 +117,17 @@ func (l *lab) addPeople() {
 		})
 
 		for range w.people {
-			l.people = append(l.people, l.join(w, len(l.people) < greedyPeople))
+			greedy := len(l.people) < greedyPeople
+			p := l.join(w, greedy)
+			l.people = append(l.people, p)
 		}
 	}
 }
 
-func (l *lab) join(w *workspace, isGreedy bool) *person {
+// join adds a new person to a workspace.
+func (l *lab) join(w *workspace, greedy bool) *person {
 	l.result.Seen["people"]++
-	p := &person{name: fmt.Sprint(w.id, l.result.Seen["people"]), workspace: w, isGreedy: isGreedy}
+	p := &person{name: fmt.Sprint(w.id, l.result.Seen["people"]), workspace: w, isGreedy: greedy}
 	l.must(admin, &state.SetMember{Workspace: w.id, User: p.name, Role: model.RoleMember, New: true})
 	l.promises.people[p.name] = p
 	return p
@@ -132,7 +135,8 @@ func (l *lab) join(w *workspace, isGreedy bool) *person {
 
 // submit creates and starts a job. It returns the error code if the job is refused, and "" otherwise.
 func (l *lab) submit(j *job) model.Code {
-	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.id == "" {
+	dependencyMissing := j.after != nil && j.after.id == ""
+	if !j.owner.removedAt.IsZero() || dependencyMissing {
 		return model.CodeDenied
 	}
 
@@ -146,14 +150,15 @@ func (l *lab) submit(j *job) model.Code {
 		c.Ranks = append(c.Ranks, l.newID())
 	}
 
-	code := l.request(j.kind, by, c)
-	if code == "" {
-		j.id = c.ID
-		j.tasks = map[string]*task{}
-		l.result.Jobs += max(1, j.gangSize, j.arraySize)
-		l.noteSubmitted(j)
+	if code := l.request(j.kind, by, c); code != "" {
+		return code
 	}
-	return code
+
+	j.id = c.ID
+	j.tasks = map[string]*task{}
+	l.result.Jobs += max(1, j.gangSize, j.arraySize)
+	l.noteSubmitted(j)
+	return ""
 }
 
 func (l *lab) noteSubmitted(j *job) {
@@ -213,7 +218,11 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 		c.FailoverAfter = model.GangFailoverAfter
 		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: model.MaxUncountedLosses}
 	case j.arraySize > 0:
-		c.JobArray = &model.ArraySpec{Indexes: strings.TrimSuffix(fmt.Sprintf("1-%d%%%d", j.arraySize, j.arrayLimit), "%0")}
+		indexes := fmt.Sprintf("1-%d", j.arraySize)
+		if j.arrayLimit != 0 {
+			indexes += fmt.Sprintf("%%%d", j.arrayLimit)
+		}
+		c.JobArray = &model.ArraySpec{Indexes: indexes}
 	case j.after != nil:
 		c.After = []model.Dependency{{Job: j.after.id, Condition: model.AfterOK}}
 	}
@@ -235,7 +244,8 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	if old != nil && !wantsNew {
 		j = old
 		old.kind = "notebook, started again"
-		if code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()}); code == "" {
+		code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()})
+		if code == "" {
 			l.noteSubmitted(j)
 		} else {
 			p.notebooks = append(p.notebooks, j)
@@ -246,11 +256,14 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 		}
 		code = l.submit(j)
 	}
-
 	l.checkNotebookRefusal(p, code)
+
 	j.onStart = func() {
 		if restartsOnce {
-			l.after((duration / 2).Round(tick), func() { l.ask(j, "restart", &state.RestartInstance{ID: j.id, Run: l.newID()}) })
+			halfway := (duration / 2).Round(tick)
+			l.after(halfway, func() {
+				l.ask(j, "restart", &state.RestartInstance{ID: j.id, Run: l.newID()})
+			})
 		}
 
 		l.after(duration, func() {
@@ -342,9 +355,10 @@ func (l *lab) noteEnd(c *container, reason string) {
 		lost = float64(t.job.gpus) * c.age(l.now).Hours()
 	}
 
-	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.deleted {
+	stoppedByBerth := reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.deleted
+	if stoppedByBerth {
 		stops := l.result.Stops[reason]
-		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}
+		l.result.Stops[reason] = Stops{Runs: stops.Runs + 1, LostGPUHours: stops.LostGPUHours + lost}
 		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonGPUsReclaimed || reason == model.ReasonReserved
 		l.checkQuickStop(c)
 	}

@@ -26,7 +26,10 @@ func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 	for i := range events {
 		e := &events[i]
 		l.trace(&e.Event)
-		l.hasNews = l.hasNews || e.Type != "run.waiting" && e.Type != "instance.in_the_way"
+		if e.Type != "run.waiting" && e.Type != "instance.in_the_way" {
+			l.hasNews = true
+		}
+
 		switch e.Type {
 		case "run.ends_soon", "run.stop_requested", "run.volume_replaced", "volume.purge_soon":
 			l.promises.told[e.Object] = append(l.promises.told[e.Object], e.Event)
@@ -40,16 +43,24 @@ func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 	}
 }
 
-func (l *lab) wasTold(object, event string, is func(model.Event) bool) bool {
-	return slices.ContainsFunc(l.promises.told[object], func(e model.Event) bool { return e.Type == event && (is == nil || is(e)) })
+// wasTold reports whether there was an event of the given type about object. If match isn't nil, the event must also
+// satisfy it.
+func (l *lab) wasTold(object, event string, match func(model.Event) bool) bool {
+	return slices.ContainsFunc(l.promises.told[object], func(e model.Event) bool {
+		return e.Type == event && (match == nil || match(e))
+	})
 }
 
 // checkStart checks that a starting run still has the disk from its earlier attempts, a retry left, and an owner.
 func (l *lab) checkStart(h *host, c *container) {
 	t := c.task
-	if v := l.View().Volume(c.run.Volume); t.volume != "" && (v == nil || v.ID != t.volume || h.disks[v.FileID()] == nil) {
-		if t.done = 0; !l.wasTold(c.run.ID, "run.volume_replaced", nil) {
-			l.violate("saved files are gone", c.run, "it had volume %s, and starts on %s with volume %q", t.volume, h.name, c.run.Volume)
+	v := l.View().Volume(c.run.Volume)
+	hasSameDisk := v != nil && v.ID == t.volume && h.disks[v.FileID()] != nil
+	if t.volume != "" && !hasSameDisk {
+		t.done = 0 // the checkpoints were on that disk
+		if !l.wasTold(c.run.ID, "run.volume_replaced", nil) {
+			l.violate("saved files are gone", c.run,
+				"it had volume %s, and starts on %s with volume %q", t.volume, h.name, c.run.Volume)
 		}
 	}
 
@@ -58,15 +69,21 @@ func (l *lab) checkStart(h *host, c *container) {
 		l.violate("too many retries", c.run, "it starts after %d failures, with %d retries", t.failed, t.job.retries)
 	}
 	if !t.job.owner.removedAt.IsZero() {
-		l.violate("work of a removed person", c.run, "it starts after the removal at %s", words.Time(t.job.owner.removedAt))
+		l.violate("work of a removed person", c.run,
+			"it starts after the removal at %s", words.Time(t.job.owner.removedAt))
 	}
 }
 
 // checkDeletion checks that the owner either deleted the job or was warned in time that its files would be deleted.
 func (l *lab) checkDeletion(j *job, what, volume string) {
+	if j.deleted {
+		return
+	}
+
 	isInTime := func(at time.Time) bool { return at.After(j.endedAt) && l.now.Sub(at) >= model.PurgeWarning }
-	if !j.deleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
-		(j.endedAt.IsZero() || !slices.ContainsFunc(j.owner.notices, isInTime)) {
+	warnedOfVolume := l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) })
+	warnedOfJob := !j.endedAt.IsZero() && slices.ContainsFunc(j.owner.notices, isInTime)
+	if !warnedOfVolume && !warnedOfJob {
 		l.violate("deleted without notice", nil, "%s (%s %s of %s)", what, j.kind, j.id, j.owner.name)
 	}
 }
@@ -81,15 +98,21 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 		return
 	}
 
-	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible ||
-		reason == model.ReasonIdle && j.isService
 	isWarning := func(e model.Event) bool {
 		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
 	}
-
-	if !l.wasTold(run.ID, "run.ends_soon", isWarning) && (!needsNoWarning || !l.wasTold(run.ID, "run.stop_requested", nil)) {
-		l.violate("stopped without a warning", run, "stopped for %s, placed at %s", reason, words.Time(run.Times.Assigned))
+	if l.wasTold(run.ID, "run.ends_soon", isWarning) {
+		return
 	}
+
+	needsNoWarning := slices.Contains(unforeseeableStops, reason) ||
+		(reason == model.ReasonPreempted && run.Preemptible) ||
+		(reason == model.ReasonIdle && j.isService)
+	if needsNoWarning && l.wasTold(run.ID, "run.stop_requested", nil) {
+		return
+	}
+
+	l.violate("stopped without a warning", run, "stopped for %s, placed at %s", reason, words.Time(run.Times.Assigned))
 }
 
 // checkQuickStop finds work that the cluster places and stops again and again. Three quick stops in a row are a near
@@ -103,31 +126,43 @@ func (l *lab) checkQuickStop(c *container) {
 		return
 	}
 
-	if t.quickStops++; t.quickStops == 3 {
+	t.quickStops++
+	if t.quickStops == 3 {
 		l.result.NearMisses[quickStops]++
 	}
 
 	for run := range l.View().PendingRuns() {
-		if run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick && (run.Priority > c.run.Priority || run.Guaranteed) {
+		freshRetry := run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick
+		if freshRetry && (run.Priority > c.run.Priority || run.Guaranteed) {
 			return
 		}
 	}
 
-	if t.loopStops++; t.loopStops == 8 {
-		l.violate("placed and stopped again and again", c.run, "the eighth stop in a row soon after the placement on %s", c.run.Node)
+	t.loopStops++
+	if t.loopStops == 8 {
+		l.violate("placed and stopped again and again", c.run,
+			"the eighth stop in a row soon after the placement on %s", c.run.Node)
 	}
 }
 
 // countMoney adds what the paid workspace's processes cost during the next interval, which never spans midnight.
 func (l *lab) countMoney(elapsed time.Duration) {
 	for c := range l.containers() {
-		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] } // such time is free
-		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() && !slices.ContainsFunc(c.run.Devices, isBroken) {
-			rate := gpuPrice * float64(j.gpus)
-			prepaid := min(max(c.prepaid-c.age(l.now), 0), elapsed)
-			l.spend(c.run.Times.Assigned, rate*prepaid.Hours())
-			l.spend(l.now, rate*(elapsed-prepaid).Hours())
+		j := c.task.job
+		if j.owner.workspace != paidWorkspace || c.startedAt.IsZero() {
+			continue
 		}
+
+		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] }
+		if slices.ContainsFunc(c.run.Devices, isBroken) {
+			continue // time with a broken GPU is free
+		}
+
+		rate := gpuPrice * float64(j.gpus)
+		prepaidLeft := max(c.prepaid-c.age(l.now), 0)
+		prepaid := min(prepaidLeft, elapsed)
+		l.spend(c.run.Times.Assigned, rate*prepaid.Hours())
+		l.spend(l.now, rate*(elapsed-prepaid).Hours())
 	}
 }
 
@@ -136,8 +171,10 @@ func (l *lab) spend(at time.Time, usd float64) {
 	date := model.DayOf(at)
 	limit := float64(paidWorkspace.dailyBudget) + 0.01
 	before := l.promises.spent[date]
-	if l.promises.spent[date] += usd; before <= limit && before+usd > limit {
-		l.violate("a budget is overrun", nil, "processes have cost $%.2f of the $%d for %s", before+usd, paidWorkspace.dailyBudget, date)
+	l.promises.spent[date] += usd
+	if before <= limit && before+usd > limit {
+		l.violate("a budget is overrun", nil,
+			"processes have cost $%.2f of the $%d for %s", before+usd, paidWorkspace.dailyBudget, date)
 	}
 }
 
@@ -154,9 +191,12 @@ func (l *lab) checkGone(p *person) {
 func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 	var sweeps, others int64
 	for run := range l.View().ActiveRuns(p.workspace.id) {
-		if run.User == p.name && run.Array != "" {
+		if run.User != p.name {
+			continue
+		}
+		if run.Array != "" {
 			sweeps += int64(len(run.Devices))
-		} else if run.User == p.name {
+		} else {
 			others += int64(len(run.Devices))
 		}
 	}
@@ -168,7 +208,8 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 	}
 
 	if code == model.CodeConcurrency && sweeps > 0 && others < p.workspace.userGPUs {
-		l.violate("own sweep blocks a notebook", nil, "the notebook of %s is refused while her sweeps have %d GPUs", p.name, sweeps)
+		l.violate("own sweep blocks a notebook", nil,
+			"the notebook of %s is refused while her sweeps have %d GPUs", p.name, sweeps)
 	}
 }
 
@@ -192,25 +233,30 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 
 	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonGPUsReclaimed) != nil }
-	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }) {
+	hasWarnedRun := func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }
+	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, hasWarnedRun) {
 		return
 	}
 
-	isNearMiss := false
+	nearMiss := false
 	for i, h := range l.hosts {
-		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
-		switch {
-		case !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, h)):
-		case l.hasOlderRightWaiting(run) || slices.ContainsFunc(placements, isRival):
-			isNearMiss = true
-		default:
-			gpus, _ := l.costOfStop(victims)
-			l.violate("a guarantee takes too much", run, "it stops runs with %d GPUs, where fewer on %s would do", gpus, h.name)
-			return
+		if !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, h)) {
+			continue
 		}
+
+		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
+		if l.hasOlderRightWaiting(run) || slices.ContainsFunc(placements, isRival) {
+			nearMiss = true
+			continue
+		}
+
+		gpus, _ := l.costOfStop(victims)
+		l.violate("a guarantee takes too much", run,
+			"it stops runs with %d GPUs, where fewer on %s would do", gpus, h.name)
+		return
 	}
 
-	if isNearMiss {
+	if nearMiss {
 		l.result.NearMisses[costlyVictims]++
 	}
 }
@@ -219,7 +265,11 @@ func (l *lab) checkVictims(placements []state.Placement) {
 // taken is the number of GPUs there that still look free, but that the same round gives to other runs.
 func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
-	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.MustYieldGPUsTo(run.Workspace) })
+	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool {
+		return !r.MustYieldGPUsTo(run.Workspace)
+	})
+
+	// Try every non-empty subset of the runs on borrowed GPUs.
 	for set := 1; set < 1<<len(borrowed); set++ {
 		var others []*model.Run
 		for bit, r := range borrowed {
@@ -228,8 +278,15 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 			}
 		}
 
-		if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
-			l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[host]-taken >= run.Resources.GPUCount {
+		otherGPUs, otherWork := l.costOfStop(others)
+		cheaper := otherGPUs < gpus && 2*otherWork <= work
+		if !cheaper {
+			continue
+		}
+
+		isStopped := func(r *model.Run) bool { return slices.Contains(others, r) }
+		free := l.findRoom("", l.now.Add(2*week), isStopped)
+		if free[host]-taken >= run.Resources.GPUCount {
 			return true
 		}
 	}
@@ -249,7 +306,8 @@ func placedGPUs(placements []state.Placement, h *host) (gpus int) {
 // costOfStop returns how many GPUs the runs hold, counting whole gangs, and how much work stopping them would lose.
 func (l *lab) costOfStop(runs []*model.Run) (gpus int, work int64) {
 	for _, r := range runs {
-		gpus, work = gpus+len(r.Devices)*max(1, r.Size), work+r.LostWork(l.now)
+		gpus += len(r.Devices) * max(1, r.Size)
+		work += r.LostWork(l.now)
 	}
 	return gpus, work
 }

@@ -67,11 +67,11 @@ func newQueueWatch() queueWatch {
 // watchQueue records which runs have entered and left the queue.
 func (l *lab) watchQueue() {
 	q := &l.queue
-	var submitted *waitingRun
 	for _, w := range q.runs {
 		w.seenAt = time.Time{}
 	}
 
+	var submitted *waitingRun // the first queued run that was submitted in this step
 	for run := range l.View().PendingRuns() {
 		w := q.byID[run.ID]
 		if w == nil {
@@ -89,29 +89,33 @@ func (l *lab) watchQueue() {
 			w.heldAt = l.now
 		}
 
-		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
-		if hasNoReason && l.now.Sub(w.since) > time.Minute {
+		noReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
+		if noReason && l.now.Sub(w.since) > time.Minute {
 			l.noteNearMissOnce(lateReason, w)
 		}
-		if hasNoReason && l.now.Sub(w.since) > tick {
+		if noReason && l.now.Sub(w.since) > tick {
 			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
 		}
 	}
 
-	q.runs = slices.DeleteFunc(q.runs, func(w *waitingRun) bool {
+	// Runs that the loop above didn't see have left the queue.
+	for _, w := range q.runs {
 		if w.seenAt.IsZero() {
 			delete(q.byID, w.ID)
 			l.judgeForecast(w)
 		}
-		return w.seenAt.IsZero()
-	})
+	}
+	q.runs = slices.DeleteFunc(q.runs, func(w *waitingRun) bool { return w.seenAt.IsZero() })
 
 	if len(q.runs) > 0 && l.now.Before(l.end) {
-		l.thisWeek().LongestWaitHours = max(l.thisWeek().LongestWaitHours, l.now.Sub(q.runs[0].since).Hours())
+		thisWeek := l.thisWeek()
+		oldestWait := l.now.Sub(q.runs[0].since)
+		thisWeek.LongestWaitHours = max(thisWeek.LongestWaitHours, oldestWait.Hours())
 	}
 
 	// A forecast is expensive, so a long simulation asks less often.
-	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*2*time.Minute) {
+	forecastInterval := min(2*time.Hour, time.Duration(l.Days)*2*time.Minute)
+	if submitted != nil && l.now.Sub(q.forecastAt) >= forecastInterval {
 		l.askForecast(submitted)
 	}
 }
@@ -154,7 +158,8 @@ func (l *lab) askForecast(w *waitingRun) {
 		return "", ""
 	}
 
-	for _, e := range model.QueueEntries(l.queue.planner.Queue(l.View(), l.now, nameOf)) {
+	queue := l.queue.planner.Queue(l.View(), l.now, nameOf)
+	for _, e := range model.QueueEntries(queue) {
 		if e.Run == w.ID {
 			w.expectedAt = e.StartsAt
 		}
@@ -167,8 +172,12 @@ func (l *lab) askForecast(w *waitingRun) {
 
 // judgeForecast compares the current time with the expected start of a run that has just left the queue.
 func (l *lab) judgeForecast(w *waitingRun) {
-	switch f := &l.result.Forecasts; {
-	case w.expectedAt.IsZero():
+	if w.expectedAt.IsZero() {
+		return
+	}
+
+	f := &l.result.Forecasts
+	switch {
 	case l.now.After(w.expectedAt.Add(forecastSlack)):
 		f.Broken[w.job.kind]++
 		f.Examples = append(f.Examples, l.newViolation("late start", w.Run, "%s, submitted at %s, was expected at %s",
@@ -208,22 +217,36 @@ func (l *lab) checkOverdueRuns() {
 			w.firstSince = cmp.Or(w.firstSince, l.now)
 		}
 
-		overdueAt := slices.MaxFunc([]time.Time{cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt}, time.Time.Compare).Add(overdueAfter)
-		isLater := func(run *model.Run) bool {
-			placedAt := run.Times.Assigned
-			// A run that has waited for a day itself, or has made room before, may have the older right.
-			isSenior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).hasMadeRoom
-			if isSenior && len(run.Devices) >= w.job.gpus { // even a higher priority takes GPUs back only from smaller runs
-				return false
-			}
-			return !run.Guaranteed && !l.startedByReservation(run, w) && placedAt.After(w.heldAt) &&
-				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
-		}
-
+		countFrom := latest(cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt)
+		overdueAt := countFrom.Add(overdueAfter)
+		isLater := func(run *model.Run) bool { return l.mustMakeWay(run, w, overdueAt) }
 		l.noteFullLimits(w, isLater)
+
+		overdue := w.Priority > 0 || l.now.After(overdueAt)
 		hasPassed := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
-		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, hasPassed))
+		overtaken := overdue && !l.isHeld(w, u) && l.isOvertaken(w, hasPassed)
+		l.judgeOvertaking(w, overtaken)
 	}
+}
+
+// mustMakeWay reports whether an active run counts as a later run that may not keep w waiting. overdueAt is when w
+// becomes overdue.
+func (l *lab) mustMakeWay(run *model.Run, w *waitingRun, overdueAt time.Time) bool {
+	placedAt := run.Times.Assigned
+
+	// A run that waited for a day itself, or was preempted before, may have the older claim. Even a higher priority
+	// takes GPUs from such a run only if it's smaller.
+	senior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).hasMadeRoom
+	if senior && len(run.Devices) >= w.job.gpus {
+		return false
+	}
+	if run.Guaranteed || l.startedByReservation(run, w) || !placedAt.After(w.heldAt) {
+		return false
+	}
+
+	passedOverdueRun := run.Priority <= w.Priority && placedAt.After(overdueAt) && !senior
+	passedHigherPriority := w.Priority > max(0, run.Priority) && placedAt.After(w.since)
+	return passedOverdueRun || passedHigherPriority
 }
 
 // noteFullLimits records which GPU limits would hold a run back even without the later runs.
@@ -286,14 +309,20 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 		return
 	}
 
-	if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {
+	w.overtakenSince = cmp.Or(w.overtakenSince, l.now)
+	if l.now.Sub(w.overtakenSince) > overdueSlack {
 		l.noteNearMissOnce(overtakenInLine, w)
 	}
 
 	if l.hasOlderRightWaiting(w.Run) {
 		w.wrongedSince = time.Time{}
-	} else if w.wrongedSince = cmp.Or(w.wrongedSince, l.now); l.now.Sub(w.wrongedSince) > overdueSlack {
-		l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.wrongedSince))
+		return
+	}
+
+	w.wrongedSince = cmp.Or(w.wrongedSince, l.now)
+	if l.now.Sub(w.wrongedSince) > overdueSlack {
+		l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way",
+			words.Time(w.since), words.Time(w.wrongedSince))
 	}
 }
 
@@ -302,13 +331,22 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 // place doesn't count as overtaking.
 func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
+		if w.Priority > run.Priority {
+			return !model.Code(w.Reason).IsAdmission()
+		}
 		wasOverdueEarlier := w.PlaceReserved && !w.OverdueSince.IsZero() && w.OverdueSince.Before(run.OverdueSince)
-		return w.Priority > run.Priority && !model.Code(w.Reason).IsAdmission() || w.Priority == run.Priority && wasOverdueEarlier
+		return w.Priority == run.Priority && wasOverdueEarlier
 	})
 }
 
 // isOvertaken reports whether a run doesn't fit now but would fit without the later runs.
 func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
 	soon := w.neededUntil(l.now)
-	return l.take(l.findRoom("", soon, isLater), w) && !l.take(l.findRoom("", soon, nil), w)
+	withoutLater := l.findRoom("", soon, isLater)
+	if !l.take(withoutLater, w) {
+		return false
+	}
+
+	free := l.findRoom("", soon, nil)
+	return !l.take(free, w)
 }

@@ -92,8 +92,9 @@ func (l *lab) newViolation(kind string, run *model.Run, format string, args ...a
 	v := Violation{Kind: kind, At: l.now, Detail: fmt.Sprintf(format, args...)}
 	if run != nil {
 		v.Run = run.ID
-		v.Detail += fmt.Sprintf(" [run %s of %s: %s, %s, attempt %d, priority %d, max duration %d s; %s: %s]", run.ID, run.User, l.jobOf(run).kind,
-			words.Count(run.Resources.GPUCount, "GPU"), run.Attempt, run.Priority, run.Spec.MaxDuration, run.Reason, run.Message)
+		v.Detail += fmt.Sprintf(" [run %s of %s: %s, %s, attempt %d, priority %d, max duration %d s; %s: %s]",
+			run.ID, run.User, l.jobOf(run).kind, words.Count(run.Resources.GPUCount, "GPU"),
+			run.Attempt, run.Priority, run.Spec.MaxDuration, run.Reason, run.Message)
 	}
 	return v
 }
@@ -117,10 +118,11 @@ func (l *lab) noteNearMissOnce(kind string, w *waitingRun) {
 
 // markReported notes that kind has been reported for the run, and returns true the first time.
 func (w *waitingRun) markReported(kind string) (isNew bool) {
-	if isNew = !slices.Contains(w.reported, kind); isNew {
-		w.reported = append(w.reported, kind)
+	if slices.Contains(w.reported, kind) {
+		return false
 	}
-	return isNew
+	w.reported = append(w.reported, kind)
+	return true
 }
 
 // conclude summarizes the waits, runs the checks that cover the whole simulation, and returns the result.
@@ -137,7 +139,8 @@ func (l *lab) conclude() *Result {
 
 	for _, j := range l.open {
 		inst := l.View().Instance(j.id)
-		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s", j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
+		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s",
+			j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
 	}
 
 	l.checkGrowth()
@@ -148,7 +151,8 @@ func (l *lab) conclude() *Result {
 // though a run could have used them.
 func (r *Result) Percentages() (used, idle float64) {
 	for _, w := range r.Weeks {
-		used, idle = used+r.percentOfCluster(w.UsedGPUHours), idle+r.percentOfCluster(w.IdleGPUHours)
+		used += r.percentOfCluster(w.UsedGPUHours)
+		idle += r.percentOfCluster(w.IdleGPUHours)
 	}
 	return used, idle
 }
@@ -161,5 +165,7 @@ func (r *Result) greedyPercent() float64 { return 100 * r.GreedyGPUHours / max(1
 
 // KeptPercent returns the percentage of the known expected starts that were met or beaten.
 func (f *Forecasts) KeptPercent() float64 {
-	return 100 - 100*float64(len(f.Examples))/float64(max(1, f.Kept+len(f.Examples)))
+	broken := len(f.Examples)
+	known := max(1, f.Kept+broken)
+	return 100 - 100*float64(broken)/float64(known)
 }

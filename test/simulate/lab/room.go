@@ -19,8 +19,11 @@ type room []int
 func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run) bool) room {
 	var reserved []string
 	for r := range state.Reservations(l.View()) {
-		for i := 0; i < len(r.Hosts) && r.User != user && !r.From.After(reservedBy); i++ {
-			reserved = append(reserved, r.Hosts[i].GPUs...)
+		if r.User == user || r.From.After(reservedBy) {
+			continue
+		}
+		for _, h := range r.Hosts {
+			reserved = append(reserved, h.GPUs...)
 		}
 	}
 
@@ -84,7 +87,8 @@ func (l *lab) take(free room, w *waitingRun) bool {
 	for range max(1, w.Size) {
 		best := -1
 		for i, h := range l.hosts {
-			if rest[i] >= w.job.gpus && (w.job.host == "" || w.job.host == h.name) && (best < 0 || rest[i] < rest[best]) {
+			fits := rest[i] >= w.job.gpus && (w.job.host == "" || w.job.host == h.name)
+			if fits && (best < 0 || rest[i] < rest[best]) {
 				best = i
 			}
 		}
@@ -132,18 +136,22 @@ func (u usage) add(run *model.Run, gpus int) {
 // isHeld reports whether a run couldn't start even on an empty node, because of a limit, a budget, a retry delay, or a
 // disk on a node that is down. It relies on the run's own reason only for budgets.
 func (l *lab) isHeld(w *waitingRun, u usage) bool {
-	limits, needs := w.job.owner.workspace, int64(w.gpus())
-	switch {
-	case limits.gpus > 0 && u[w.Workspace]+needs > limits.gpus, limits.userGPUs > 0 && u[w.User]+needs > limits.userGPUs:
+	limits := w.job.owner.workspace
+	needs := int64(w.gpus())
+	overWorkspaceLimit := limits.gpus > 0 && u[w.Workspace]+needs > limits.gpus
+	overUserLimit := limits.userGPUs > 0 && u[w.User]+needs > limits.userGPUs
+	overBudget := limits.dailyBudget > 0 && model.Code(w.Reason).IsOfBudget()
+	if overWorkspaceLimit || overUserLimit || overBudget || w.NotBefore.After(l.now) {
 		return true
-	case limits.dailyBudget > 0 && model.Code(w.Reason).IsOfBudget(), w.NotBefore.After(l.now):
-		return true
-	case !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.down }):
+	}
+
+	if !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.down }) {
 		return false
 	}
 
 	return slices.ContainsFunc(l.View().StartsWith(w.Run), func(run *model.Run) bool {
-		v := l.View().Volume(l.View().Instance(run.Instance).Volume)
+		inst := l.View().Instance(run.Instance)
+		v := l.View().Volume(inst.Volume)
 		return v != nil && l.host(v.Node).down
 	})
 }

@@ -70,15 +70,21 @@ func (l *lab) addServices() {
 	// Draw from a second random stream, so that services don't change the other work.
 	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- repeatable on purpose
 	for _, use := range serviceUses {
-		s := &service{job: newNotebook(l.join(openWorkspace, false), 0)}
+		owner := l.join(openWorkspace, false)
+		s := &service{job: newNotebook(owner, 0)}
 		s.kind = "service"
 		s.isService = true
 		s.priority = ServiceModes[l.Services].priority
 
 		for d := range l.Days {
-			for n := plans.random.ExpFloat64(); n < activityOn(d)*use.sessionsPerDay; n += plans.random.ExpFloat64() {
-				at := firstDay.AddDate(0, 0, d).Add(plans.between(use.from, use.until))
-				for end := at.Add(plans.between(use.shortest, use.longest)); at.Before(end) && l.end.Sub(at) > tick; at = at.Add(requestInterval) {
+			// Counting exponential gaps gives a Poisson-distributed number of sessions.
+			meanSessions := activityOn(d) * use.sessionsPerDay
+			for n := plans.random.ExpFloat64(); n < meanSessions; n += plans.random.ExpFloat64() {
+				timeOfDay := plans.between(use.from, use.until)
+				length := plans.between(use.shortest, use.longest)
+				start := firstDay.AddDate(0, 0, d).Add(timeOfDay)
+				end := start.Add(length)
+				for at := start; at.Before(end) && l.end.Sub(at) > tick; at = at.Add(requestInterval) {
 					s.requests = append(s.requests, at)
 				}
 			}
@@ -122,10 +128,13 @@ func (l *lab) tendServices() {
 	for _, s := range l.services {
 		inst := l.View().Instance(s.id)
 		needed := s.hasRequestBy(l.now)
-		switch c, _ := l.serverOf(s); {
+		c, _ := l.serverOf(s)
+		switch {
 		case c != nil:
-			if idle := !needed && !l.idleAt(s).After(l.now); idle != c.run.IsIdle() {
-				l.report(l.host(c.run.Node), &model.Report{Idle: &[]model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: idle}}})
+			idle := !needed && !l.idleAt(s).After(l.now)
+			if idle != c.run.IsIdle() {
+				changes := []model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: idle}}
+				l.report(l.host(c.run.Node), &model.Report{Idle: &changes})
 			}
 		case needed && inst.IsSleeping():
 			l.must(s.owner.caller(), &state.WakeService{ID: s.id})
@@ -134,7 +143,8 @@ func (l *lab) tendServices() {
 		case needed && inst.Status == model.StatusFailed:
 			l.ask(s.job, "start", &state.StartInstance{ID: s.id, Run: l.newID()})
 		case needed && inst.Status == model.StatusStopped:
-			l.violate("a service stays off", l.View().Run(inst.Run), "it hasn't failed, and its owner hasn't stopped it")
+			l.violate("a service stays off", l.View().Run(inst.Run),
+				"it hasn't failed, and its owner hasn't stopped it")
 		}
 	}
 }
@@ -150,7 +160,8 @@ func (l *lab) serveRequests(until time.Time) {
 			if servedAt.Sub(sentAt) > maxHold {
 				u.Refused++
 				continue
-			} else if !servedAt.Before(until) {
+			}
+			if !servedAt.Before(until) {
 				break
 			}
 

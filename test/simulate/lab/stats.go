@@ -29,12 +29,19 @@ type metric struct {
 }
 
 var metrics = []metric{
-	{"used GPU hours (%)", func(r *Result) float64 { used, _ := r.Percentages(); return used }},
-	{idlePercent, func(r *Result) float64 { _, idle := r.Percentages(); return idle }},
+	{"used GPU hours (%)", func(r *Result) float64 {
+		used, _ := r.Percentages()
+		return used
+	}},
+	{idlePercent, func(r *Result) float64 {
+		_, idle := r.Percentages()
+		return idle
+	}},
 	{latePercent, func(r *Result) float64 { return 100 - r.Forecasts.KeptPercent() }},
 	{"unknown starts (%)", func(r *Result) float64 {
 		f := &r.Forecasts
-		return 100 * float64(f.Unknown) / float64(max(1, f.Unknown+f.Kept+len(f.Examples)))
+		asked := max(1, f.Unknown+f.Kept+len(f.Examples))
+		return 100 * float64(f.Unknown) / float64(asked)
 	}},
 	{"share of greedy users (%)", (*Result).greedyPercent},
 	meanWait("notebook"),
@@ -66,7 +73,9 @@ var serviceMetrics = []metric{
 	{"services: held GPU hours", func(r *Result) float64 { return r.ServiceUse.HeldGPUHours }},
 	{"services: held time used (%)", func(r *Result) float64 { return r.ServiceUse.usedPercent() }},
 	{"services: wakes", func(r *Result) float64 { return float64(r.ServiceUse.Wakes) }},
-	{"requests that waited (%)", func(r *Result) float64 { return r.ServiceUse.percentOfRequests(r.ServiceUse.Waited) }},
+	{"requests that waited (%)", func(r *Result) float64 {
+		return r.ServiceUse.percentOfRequests(r.ServiceUse.Waited)
+	}},
 	{"refused requests (%)", func(r *Result) float64 { return r.ServiceUse.percentOfRequests(r.ServiceUse.Refused) }},
 }
 
@@ -81,10 +90,11 @@ func nearMisses(kind string) metric {
 // summarize returns the mean and the sample standard deviation over the results.
 func (m metric) summarize(results []*Result) (mean, deviation float64) {
 	n := float64(len(results))
-	squares := 0.0
 	for _, r := range results {
 		mean += m.value(r) / n
 	}
+
+	squares := 0.0
 	for _, r := range results {
 		difference := m.value(r) - mean
 		squares += difference * difference
@@ -103,8 +113,8 @@ func Stats(results []*Result) string {
 	for _, r := range results {
 		add("\t%d", r.Seed)
 	}
-
 	add("\tMEAN\tSTDDEV\n")
+
 	rows := metrics
 	if slices.ContainsFunc(results, func(r *Result) bool { return r.Services != "" }) {
 		rows = slices.Concat(metrics, serviceMetrics)

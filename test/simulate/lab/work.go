@@ -31,13 +31,17 @@ func activityOn(number int) float64 {
 func (l *lab) planDay(number int) {
 	factor := activityOn(number) * (float64(l.Hosts) / DefaultHosts)
 	for _, work := range dailyWork {
-		for at := l.random.ExpFloat64(); at < factor*work.perDay; at += l.random.ExpFloat64() {
-			l.after(l.between(7*time.Hour, 20*time.Hour), work.plan(l, l.anybody()))
+		// Counting exponential gaps gives a Poisson-distributed number of submissions.
+		for n := l.random.ExpFloat64(); n < factor*work.perDay; n += l.random.ExpFloat64() {
+			timeOfDay := l.between(7*time.Hour, 20*time.Hour)
+			submit := work.plan(l, l.anybody())
+			l.after(timeOfDay, submit)
 		}
 	}
 
 	for _, e := range episodes {
-		if isDrawn := l.oneIn(e.everyDays); number == e.firstDay || number >= 7 && isDrawn {
+		drawn := l.oneIn(e.everyDays)
+		if number == e.firstDay || (number >= 7 && drawn) {
 			l.after(e.hour*time.Hour, func() { e.begin(l) })
 		}
 	}
@@ -47,7 +51,8 @@ func (l *lab) oneIn(n int) bool { return l.random.IntN(n) == 0 }
 
 // between returns a random duration from least up to most, rounded down to whole ticks.
 func (l *lab) between(least, most time.Duration) time.Duration {
-	return (least + time.Duration(l.random.Int64N(int64(most-least)))).Truncate(tick)
+	extra := time.Duration(l.random.Int64N(int64(most - least)))
+	return (least + extra).Truncate(tick)
 }
 
 func pick[T any](l *lab, from ...T) T { return from[l.random.IntN(len(from))] }
@@ -103,14 +108,21 @@ func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) 
 }
 
 func (l *lab) planJob(p *person) func() {
-	j := l.drawJob("", p, pick(l, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 4, 4, 8), l.between(30*time.Minute, 10*time.Hour))
-	j.kind = map[int]string{
-		1: "job with 1 GPU",
-		2: "job with 2 or 4 GPUs",
-		4: "job with 2 or 4 GPUs",
-		8: "job with 8 GPUs",
-	}[j.gpus]
+	gpus := pick(l, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 4, 4, 8)
+	duration := l.between(30*time.Minute, 10*time.Hour)
+	j := l.drawJob("", p, gpus, duration)
 
+	// drawJob may have lowered the GPU count to the user's limit.
+	switch j.gpus {
+	case 1:
+		j.kind = "job with 1 GPU"
+	case 2, 4:
+		j.kind = "job with 2 or 4 GPUs"
+	case 8:
+		j.kind = "job with 8 GPUs"
+	}
+
+	// Of every 30 jobs, 3 run for days, 1 has a high priority and 3 are preemptible.
 	switch l.random.IntN(30) {
 	case 0, 1, 2:
 		j.kind = "job of days"
@@ -133,7 +145,9 @@ func (l *lab) planJob(p *person) func() {
 // planSweep plans an array of short jobs. One in five keeps results on disks.
 func (l *lab) planSweep(p *person) func() {
 	j := l.drawJob("sweep", p, 1, l.between(10*time.Minute, time.Hour))
-	j.arraySize, j.arrayLimit, j.dataMiB = pick(l, 20, 50, 100, 100, 200), pick(l, 0, 0, 0, 4, 10), pick[int64](l, 0, 0, 0, 0, 100)
+	j.arraySize = pick(l, 20, 50, 100, 100, 200)
+	j.arrayLimit = pick(l, 0, 0, 0, 4, 10)
+	j.dataMiB = pick[int64](l, 0, 0, 0, 0, 100)
 	j.hasCheckpoints = false
 	j.failures = min(j.failures, 1)
 	return func() { l.submit(j) }
@@ -145,7 +159,9 @@ func (l *lab) planChain(p *person) func() {
 	var previous *job
 	for _, gpus := range []int{1, pick(l, 1, 2, 4), 1} {
 		j := l.drawJob("job of a chain", p, gpus, l.between(30*time.Minute, 4*time.Hour))
-		j.after, previous, chain = previous, j, append(chain, j)
+		j.after = previous
+		previous = j
+		chain = append(chain, j)
 	}
 
 	return func() {
