@@ -10,14 +10,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The names of flags and of arguments that have a secret.
+// These match the names of flags and arguments that take a secret.
 var (
 	secretFlag     = regexp.MustCompile(`(token|password|passwd|secret|credentials?|key)$`)
 	secretArgument = regexp.MustCompile(`\b(TOKEN|PASSWORD|SECRET|CREDENTIALS?|KEY)\b`)
 )
 
-// OfCommands returns the arguments and flags of a program that seem to take a secret. harmless has the flags that take
-// something else.
+// OfCommands returns the arguments and flags of a program that appear to take a secret. Flags named in harmless are
+// known not to, and are skipped.
 func OfCommands(program *cobra.Command, harmless ...string) (found []string) {
 	_, arguments, _ := strings.Cut(program.Use, " ")
 	if secretArgument.MatchString(arguments) {
@@ -36,22 +36,22 @@ func OfCommands(program *cobra.Command, harmless ...string) (found []string) {
 	return found
 }
 
-// leaks match command lines that have a secret among the arguments of a program.
+// leaks match command lines that pass a secret as an argument.
 var leaks = []*regexp.Regexp{
 	regexp.MustCompile(`\bjoin\s+\S+\s+["']?berth-(server|worker)-`),
 	regexp.MustCompile(`(?i)(^|\s)--?[-\w]*(token|password|passwd|api-?key)(=|\s+)["']?[^\s"'<|-]`),
 	regexp.MustCompile(`(?i)(^|\s)(--var|-e|--env)[\s=]+["']?\w*(token|key|password|secret)=`),
 	regexp.MustCompile(`(?i)(^|\s)(-H|--header)[\s=]*["']?(authorization|x-api-key):`),
-	// A variable for the next program is an argument of these programs.
+	// These programs take environment variables for the command they run as arguments.
 	regexp.MustCompile(`(^|\s)(sudo|env|ssh|docker)\s[^|;#]*\b\w*(TOKEN|KEY|PASSWORD|SECRET)=`),
-	// Ansible puts the environment of a task into the arguments of a shell.
+	// Ansible passes a task's environment as arguments to a shell.
 	regexp.MustCompile(`(?i)^\s*environment:.*(token|key|password|secret)`),
 }
 
-// leakWords spare most lines the slow regexps. Every match of leaks must contain one of them.
+// leakWords let most lines skip the slow regexps. Every match of leaks must contain one of them.
 var leakWords = []string{"berth-", "token", "passw", "key", "secret", "authorization"}
 
-// OfText returns the lines of a text that put a secret on a command line.
+// OfText returns the lines in text that put a secret on a command line.
 func OfText(text string) (found []string) {
 	for line := range strings.Lines(text) {
 		lower := strings.ToLower(line)

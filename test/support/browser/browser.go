@@ -26,18 +26,17 @@ import (
 // Step is an action in the current tab.
 type Step = chromedp.Action[chromedp.Void]
 
-// patience is the time for a group of steps. The time is long, because other tests run on the same
-// processors.
+// patience is the timeout for a group of steps. It's generous because other tests share the same CPUs.
 const patience = 6 * time.Minute
 
-// Browser is a Chromium with one tab. Methods must not be called at the same time.
+// Browser is a Chromium instance with one active tab. It isn't safe for concurrent use.
 type Browser struct {
 	tab      context.Context
 	end      func()
 	failures failures
 }
 
-// failures has the latest failed requests of all tabs, because a page often doesn't say why a request has failed.
+// failures records the latest failed requests from all tabs, because a page often doesn't say why a request failed.
 type failures struct {
 	sync.Mutex
 	texts []string
@@ -61,12 +60,12 @@ func (f *failures) explain(err error) error {
 	return fmt.Errorf("%w; failed requests: %s", err, strings.Join(f.texts, ", "))
 }
 
-// Options change the tab. The zero value has a window of 1280 × 860 pixels.
+// Options configures the tab. The zero value gives a window of 1280 × 860 pixels.
 type Options struct {
 	Width, Height int
 }
 
-// New starts Chromium with an empty tab. Close ends Chromium.
+// New starts Chromium with an empty tab. Call Close to stop it.
 func New(o Options) (*Browser, error) {
 	program, err := FindProgram()
 	if err != nil {
@@ -98,7 +97,7 @@ func New(o Options) (*Browser, error) {
 	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithListener(b.failures.listen))
 	b.tab, b.end = tab, func() { closeTab(); end() }
 
-	// Chromium ends with the context of the first call, so this context has no timeout.
+	// Chromium exits when the context of the first call is done, so this call has no timeout.
 	if err := chromedp.Do(tab, chromedp.EmulateViewport(int64(o.Width), int64(o.Height))); err != nil {
 		b.Close()
 		return nil, fmt.Errorf("start %s: %w", program, err)
@@ -116,11 +115,11 @@ func FindProgram() (string, error) {
 	return "", errors.New("no Chromium is in PATH: apt-get install chromium-headless-shell")
 }
 
-// Close ends Chromium.
+// Close stops Chromium.
 func (b *Browser) Close() { b.end() }
 
-// NewTab opens an empty tab, which replaces the old tab for all later steps. Pages of the old tab can
-// then no longer ask for a confirmation before they are left.
+// NewTab opens an empty tab and uses it for all later steps. That avoids any confirmation that the
+// old page would ask for before it's left.
 func (b *Browser) NewTab() error {
 	tab, closeTab := chromedp.NewContext(b.tab, chromedp.WithListener(b.failures.listen))
 	end := b.end
@@ -142,7 +141,7 @@ func (b *Browser) Text(expression string) (string, error) {
 	return chromedp.Run(ctx, chromedp.Evaluate[string](expression))
 }
 
-// Screenshot writes a picture of the tab to a PNG file.
+// Screenshot saves the tab as a PNG file.
 func (b *Browser) Screenshot(file string) error {
 	ctx, cancel := context.WithTimeout(b.tab, patience)
 	defer cancel()
@@ -153,11 +152,11 @@ func (b *Browser) Screenshot(file string) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, picture, 0o644)) // #nosec G306 -- no secret
 }
 
-// The steps below poll the page. The waiting functions of chromedp follow browser events instead,
-// and never return if chromedp misses an event.
+// The steps below poll the page. chromedp's own wait functions follow browser events instead, and
+// never return if chromedp misses one.
 
-// Open loads a URL, and waits until the new document has replaced the old document: later steps would otherwise see
-// the old document. The URL must differ from the current URL in more than its fragment.
+// Open loads a URL and waits until the new document has replaced the old one, so that later steps don't see the old
+// page. The URL must differ from the current one in more than its fragment.
 func Open(u *url.URL) Step {
 	return chromedp.Steps(Script(fmt.Sprintf(`document.isOld = true; location.assign(%q)`, u)), WaitFor(`document.isOld === undefined`))
 }
@@ -167,18 +166,18 @@ func See(selector string) Step {
 	return WaitFor(fmt.Sprintf(`document.querySelector(%q)?.checkVisibility({visibilityProperty: true}) === true`, selector))
 }
 
-// SeeText waits until the page shows a text.
+// SeeText waits until the page shows text.
 func SeeText(text string) Step {
 	return WaitFor(fmt.Sprintf(`document.body?.innerText.includes(%q) === true`, text))
 }
 
-// Click waits for an element and clicks on the element.
+// Click waits for an element and clicks it.
 func Click(selector string) Step {
 	return onElement(selector, `element.click(); return true`)
 }
 
-// onElement waits for a visible element that isn't disabled, and runs statements until they return true. Search and
-// statements are one script, so that the page can't replace the element in between.
+// onElement waits for a visible, enabled element, and runs statements until they return true. The lookup and the
+// statements run as one script, so that the page can't replace the element in between.
 func onElement(selector, statements string) Step {
 	return WaitFor(fmt.Sprintf(`(() => {
 		const element = document.querySelector(%q);
@@ -205,7 +204,7 @@ func Drag(selector string, from, to float64) Step {
 	})
 }
 
-// ClickText waits for a visible link or button with exactly this text, and clicks on the first.
+// ClickText waits for a visible link or button with exactly this text, and clicks the first one.
 func ClickText(text string) Step {
 	return WaitFor(fmt.Sprintf(`(() => {
 		const found = [...document.querySelectorAll('a, button, summary')].find((e) => e.innerText.trim() === %q && e.checkVisibility() && !e.disabled);
@@ -214,23 +213,23 @@ func ClickText(text string) Step {
 	})()`, text))
 }
 
-// Type sends the keys of a text to the element with the focus.
+// Type types text into the focused element.
 func Type(text string) Step { return chromedp.KeyEvent(text, asKeyboard) }
 
-// asKeyboard sends the events of a real keyboard: a page that handles a pressed key itself, such as a terminal,
-// doesn't get the character a second time.
+// asKeyboard makes key events match those of a real keyboard. Otherwise a page that handles key presses itself, such
+// as a terminal, would get each character twice.
 func asKeyboard(k *input.DispatchKeyEventParams) {
 	if k.Type == kb.KeyDown {
 		k.Type = kb.KeyRawDown
 	}
 }
 
-// Fill clicks on an input and types a text.
+// Fill focuses an input and types text into it.
 func Fill(selector, text string) Step {
 	return chromedp.Steps(onElement(selector, `element.focus(); return true`), Type(text))
 }
 
-// PreferTheme sets the theme of the system: "light" or "dark".
+// PreferTheme sets the system's color scheme to "light" or "dark".
 func PreferTheme(theme string) Step {
 	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
 		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}
@@ -242,7 +241,7 @@ func PreferTheme(theme string) Step {
 // Script runs JavaScript.
 func Script(text string) Step { return chromedp.Evaluate[chromedp.Void](text) }
 
-// OnEachPage runs JavaScript at the beginning of each later document of the tab.
+// OnEachPage runs JavaScript at the start of every document that the tab loads from now on.
 func OnEachPage(text string) Step {
 	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
 		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: text})
@@ -250,11 +249,11 @@ func OnEachPage(text string) Step {
 	})
 }
 
-// WaitFor waits until a JavaScript expression is true, also across page loads. An expression that was true doesn't run
-// again, so the expression may click on something.
+// WaitFor waits until a JavaScript expression is true, even across page loads. Once the expression has been true it
+// doesn't run again, so it may have side effects such as a click.
 func WaitFor(expression string) Step {
 	return func(ctx context.Context, target *chromedp.Target) (chromedp.Void, error) {
-		// A busy page runs a script also after the timeout of the request, so the page remembers the success.
+		// A busy page may run a script after the request has timed out, so the page itself remembers a success.
 		once := fmt.Sprintf("window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))", rand.Text(), expression)
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()

@@ -16,22 +16,24 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// browserNetwork is a network namespace for browsers. Chromium cancels requests (ERR_NETWORK_CHANGED) when an address or a
-// link of its network changes, and tests that run at the same time change the links of the host. Browsers reach the host
+// browserNetwork is a network namespace for browsers. Chromium cancels requests with ERR_NETWORK_CHANGED whenever an
+// address or link changes, and tests running in parallel keep changing the host's links. Browsers reach the host
 // through a SOCKS proxy.
 type browserNetwork struct {
 	namespace netns.NsHandle
 	proxy     net.Listener
 }
 
-// ownNetwork returns the network of all browsers of this process.
+// ownNetwork returns the network that all browsers in this process share.
 var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 	ready := make(chan struct{})
 	go func() {
 		goruntime.LockOSThread() // never unlocked: the thread is in the new namespace
 		n, err = enterNewNetwork()
 		close(ready)
-		select {} // the end of the thread would kill the processes that the thread has started earlier with Pdeathsig
+
+		// Block forever. If the thread exited, Pdeathsig would kill any processes that it had started earlier.
+		select {}
 	}()
 
 	<-ready
@@ -44,11 +46,11 @@ var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 		return n, err
 	}
 
-	go func() { _ = server.Serve(n.proxy) }()
+	go func() { _ = server.Serve(n.proxy) }() // serves until the process exits
 	return n, nil
 })
 
-// enterNewNetwork moves the current thread into a new network.
+// enterNewNetwork moves the current thread into a new network namespace.
 func enterNewNetwork() (n browserNetwork, err error) {
 	if n.namespace, err = netns.New(); err != nil {
 		return n, err
@@ -60,14 +62,14 @@ func enterNewNetwork() (n browserNetwork, err error) {
 	return n, err
 }
 
-// enter changes a command so that the program runs in the network.
+// enter changes a command so that it runs in the network namespace.
 func (n browserNetwork) enter(program *exec.Cmd) {
 	program.Args = append([]string{"nsenter", fmt.Sprintf("--net=/proc/%d/fd/%d", os.Getpid(), n.namespace), program.Path}, program.Args[1:]...)
 	program.Path = "/usr/bin/nsenter"
 	program.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// resolver finds the addresses of host names. All names below localhost mean this host, as in Chromium itself.
+// resolver resolves host names. Like Chromium itself, it maps localhost and its subdomains to the loopback address.
 type resolver struct{ socks5.DNSResolver }
 
 func (r resolver) Resolve(ctx context.Context, name string) (context.Context, net.IP, error) {

@@ -11,12 +11,12 @@ import (
 	"berth/test/support/installed"
 )
 
-// Program installs the packages. A test requires it with need.Programs.
+// Program is the command that installs the packages. Tests should require it with need.Programs.
 const Program = "micromamba"
 
-// Prefix returns the absolute path of an environment in dir with some packages, such as "openmpi=5", and their
-// dependencies. Only the first call downloads the packages. Their files contain the path, so a container must have the
-// environment at the same path.
+// Prefix returns the absolute path of an environment under dir that contains packages, such as "openmpi=5", and their
+// dependencies. Only the first call downloads them. The path is baked into the installed files, so a container must
+// mount the environment at the same path.
 func Prefix(ctx context.Context, dir string, packages ...string) (string, error) {
 	return installed.Once(filepath.Join(dir, "conda"), packages, func(prefix string) error {
 		args := []string{

@@ -51,8 +51,8 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	return r
 }
 
-// failedCommands has the latest failed commands of berth with their error output, because a test may fail on a
-// consequence and not print the cause.
+// failedCommands records the latest failed berth commands and their stderr. A test may fail on a later symptom and
+// never print the cause.
 type failedCommands struct {
 	mu    sync.Mutex
 	lines []string
@@ -62,6 +62,7 @@ func (f *failedCommands) add(args []string, r Result) {
 	const kept = 5
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	line := fmt.Sprintf("berth %.200q: exit code %d: %.600s", args, r.Code, strings.TrimSpace(r.Stderr))
 	f.lines = append(f.lines[max(0, len(f.lines)+1-kept):], line)
 }

@@ -20,31 +20,31 @@ import (
 	"berth/test/support/ports"
 )
 
-// daemons counts the daemons that the tests of this process created.
+// daemons counts the daemons that this test process has created.
 var daemons atomic.Int32
 
-// Patience is how long tests wait for a state that must come. The time only ends a test that hangs: beside the other
-// tests with the race detector on 2 cores, the import of a large image has taken more than 2 minutes.
+// Patience is how long tests wait for something that must happen. It exists only to stop a test that hangs. Importing a
+// large image has taken over 2 minutes on 2 cores, with the race detector on and other tests running.
 const Patience = 6 * time.Minute
 
-// Daemon is a berthd process with its own data directory and the shared containerd. All host
-// resources have the name of the daemon, so that tests can run in parallel.
+// Daemon is a berthd process that has its own data directory and uses the shared containerd. Its
+// resources on the host are all named after it, so that tests can run in parallel.
 type Daemon struct {
 	T      *testing.T
 	Dir    string
-	Path   string // of the control socket
-	HTTP   string // address of the API with API keys, host:port
+	Path   string // path of the control socket
+	HTTP   string // host:port of the API that accepts API keys
 	Args   []string
-	Name   string // of the daemon's resources on the host
+	Name   string // used to name the daemon's resources on the host
 	Bridge string
 	Subnet string
 	Ports  string          // range for published ports, such as 30000-30019
-	Wrap   func(*exec.Cmd) // changes the command that starts the daemon; may be nil
+	Wrap   func(*exec.Cmd) // if not nil, changes the command that starts the daemon
 	Client *client.Client
 	Cmd    *exec.Cmd
-	Ended  chan struct{} // closed when the process has ended
+	Ended  chan struct{} // closed when the process exits
 
-	Before Counts // host resources before the start of the daemon
+	Before Counts // host resources in use before the daemon started
 
 	gangPort      string
 	cleanUpErrors []string
@@ -78,28 +78,32 @@ func New(t *testing.T, args ...string) *Daemon {
 	d.Before = d.Leftovers()
 	t.Cleanup(func() {
 		if t.Failed() {
-			// The most useful lines come last, because long outputs are often shown without their beginning.
+			// The most useful lines come last, because long output is often cut off at the top.
 			t.Logf("log of berthd:\n%s\nwarnings and errors in it:\n%s\nlast failed commands:\n%s\nerrors of the clean-up: %q",
 				d.Log(), d.warnings(), d.failed, d.cleanUpErrors)
 		}
 	})
 
-	t.Cleanup(d.CleanUp) // runs first, and can end with Fatal
+	t.Cleanup(d.CleanUp) // registered separately because it may call Fatal, and runs before the logging above
 	return d
 }
 
+// Socket returns the path of the control socket.
 func (d *Daemon) Socket() string { return d.Path }
-func (d *Daemon) Data() string   { return filepath.Join(d.Dir, "data") }
+
+// Data returns the daemon's data directory.
+func (d *Daemon) Data() string { return filepath.Join(d.Dir, "data") }
 
 // Cgroups returns the parent cgroup of the daemon's runs.
 func (d *Daemon) Cgroups() string { return CgroupParent() + "/" + d.Name }
 
+// Log returns everything that the daemon has logged.
 func (d *Daemon) Log() string {
-	raw, _ := os.ReadFile(filepath.Join(d.Dir, "log"))
+	raw, _ := os.ReadFile(filepath.Join(d.Dir, "log")) // missing until the daemon has started
 	return string(raw)
 }
 
-// warnings returns the lines of the log with a warning or an error.
+// warnings returns the log without its debug and info lines.
 func (d *Daemon) warnings() string {
 	lines := strings.Split(d.Log(), "\n")
 	return strings.Join(slices.DeleteFunc(lines, func(line string) bool {
@@ -107,7 +111,7 @@ func (d *Daemon) warnings() string {
 	}), "\n")
 }
 
-// CommandLine returns the arguments of the daemon.
+// CommandLine returns the arguments for berthd.
 func (d *Daemon) CommandLine() []string {
 	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
 		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"),
@@ -118,7 +122,7 @@ func (d *Daemon) CommandLine() []string {
 	}, d.Args...)
 }
 
-// Start starts the daemon and doesn't wait until the node is ready.
+// Start starts the daemon without waiting for the node to be ready.
 func (d *Daemon) Start(env ...string) {
 	d.T.Helper()
 	var err error
@@ -145,7 +149,7 @@ func (d *Daemon) Start(env ...string) {
 
 	d.Ended = make(chan struct{})
 	go func(cmd *exec.Cmd, ended chan struct{}) {
-		_ = cmd.Wait()
+		_ = cmd.Wait() // the exit status is in cmd.ProcessState
 		close(ended)
 	}(d.Cmd, d.Ended)
 }
@@ -172,8 +176,8 @@ func (d *Daemon) WaitReady() {
 	})
 }
 
-// Eventually calls holds until holds returns nil. The test fails at once if the daemon has
-// ended.
+// Eventually polls check until it returns nil. It fails the test after Patience, or immediately if
+// the daemon exits.
 func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
@@ -189,7 +193,8 @@ func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
 			return
 		}
 
-		if last == nil || ctx.Err() == nil { // after the timeout, the error only says that the time is over
+		// Keep the last useful error. After the timeout, err only says that time ran out.
+		if last == nil || ctx.Err() == nil {
 			last = err
 		}
 
@@ -203,6 +208,7 @@ func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
 	}
 }
 
+// Signal sends a signal to the daemon and waits for it to exit.
 func (d *Daemon) Signal(sig syscall.Signal) {
 	d.T.Helper()
 	if err := d.Cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -211,15 +217,16 @@ func (d *Daemon) Signal(sig syscall.Signal) {
 	d.Wait()
 }
 
+// Kill sends SIGKILL to the daemon and waits for it to exit.
 func (d *Daemon) Kill() { d.Signal(syscall.SIGKILL) }
 
-// Wait waits until the daemon process has ended.
+// Wait waits for the daemon to exit.
 func (d *Daemon) Wait() {
 	d.T.Helper()
 	select {
 	case <-d.Ended:
 	case <-time.After(Patience):
-		_ = d.Cmd.Process.Kill()
+		_ = d.Cmd.Process.Kill() // the test fails either way
 		d.T.Fatal("berthd didn't end")
 	}
 }
@@ -230,6 +237,7 @@ func (d *Daemon) CleanUp() {
 		return
 	}
 
+	// If the test left the daemon stopped, start it again so that it can remove its containers.
 	select {
 	case <-d.Ended:
 		d.Up()
@@ -277,9 +285,8 @@ func (d *Daemon) cleanUpFailed(err error) {
 	d.cleanUpErrors = append(d.cleanUpErrors, err.Error())
 }
 
-// CheckClean waits until the host has no more resources than before the test. Waiting is
-// necessary, because berthd reports the end of a run before the network and the volume are
-// removed.
+// CheckClean waits until the host has no more resources in use than before the test. It has to
+// wait because berthd reports that a run has finished before it removes the network and volume.
 func (d *Daemon) CheckClean() {
 	d.T.Helper()
 	deadline := time.Now().Add(Patience)
@@ -292,8 +299,8 @@ func (d *Daemon) CheckClean() {
 	}
 }
 
-// Clear removes the resources that a host keeps between runs: the bridge, the bridge's packet
-// filter rules, and the guard.
+// Clear removes the resources that a host keeps between runs: the bridge, its firewall rules, and
+// the guard.
 func (d *Daemon) Clear() {
 	d.T.Helper()
 	args := append([]string{"clear"}, d.CommandLine()[1:]...)
@@ -315,7 +322,7 @@ func (d *Daemon) Clear() {
 	}
 }
 
-// Prepare imports the workload's image and creates the templates of the tests.
+// Prepare imports the workload image and creates the "demo" template.
 func (d *Daemon) Prepare() {
 	d.T.Helper()
 	ctx := d.T.Context()
@@ -353,6 +360,7 @@ func (d *Daemon) Create(name, template string) *model.Instance {
 	return inst
 }
 
+// NewInstance returns a request for an instance with little CPU, memory and storage.
 func NewInstance(name, template string, gpus int) model.CreateInstanceRequest {
 	cpu := int64(500)
 	memory := int64(128)
@@ -364,6 +372,7 @@ func NewInstance(name, template string, gpus int) model.CreateInstanceRequest {
 	}
 }
 
+// WaitFor waits until an instance reaches a phase, and returns the instance.
 func (d *Daemon) WaitFor(name, phase string) *model.Instance {
 	d.T.Helper()
 	inst, err := d.Client.Wait(d.T.Context(), name, phase, Patience, nil)
@@ -373,13 +382,15 @@ func (d *Daemon) WaitFor(name, phase string) *model.Instance {
 	return inst
 }
 
-// RunFailing runs berthd and returns the error output. The test fails if berthd succeeds.
+// RunFailing runs berthd and returns the error that it prints. The test fails unless the exit code is 1.
 func (d *Daemon) RunFailing(args ...string) string {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, Binary("berthd"), append(d.CommandLine(), args...)...)
 	out, err := cmd.CombinedOutput()
+
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		d.T.Fatalf("berthd ended with %v, not with exit code 1:\n%s", err, out)

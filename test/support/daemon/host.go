@@ -29,21 +29,22 @@ import (
 // ImageName is the name of the workload's image.
 const ImageName = "demo:latest"
 
-// host has what all tests of a package share: the binaries, a containerd, and an archive of the
-// workload's image.
+// host holds what all tests in a package share: the binaries, a containerd, and an archive of the
+// workload image.
 var host struct {
-	suite                string // name of the package in the names of directories and cgroups
+	suite                string // the package's short name, used in directory and cgroup names
 	dir, bin, containerd string
 	archive              []byte
 }
 
-// Main runs the tests of a package and returns the exit code. The short name of the package is in the names of
-// directories and cgroups. Where containers can't run, the tests are skipped.
+// Main runs a package's tests and returns the exit code. suite is a short name for the package, which is used in
+// directory and cgroup names. The tests are skipped on machines that can't run containers.
 func Main(m *testing.M, suite string) int {
 	host.suite = suite
 	need.Containers(m)
 	testenv.Isolate()
 	clearAbandoned()
+
 	dir, err := os.MkdirTemp("/tmp", fmt.Sprintf("berth-%s-%d-", suite, os.Getpid()))
 	if err != nil {
 		panic(err)
@@ -57,13 +58,12 @@ func Main(m *testing.M, suite string) int {
 		return 1
 	}
 
-	// Tests mostly wait for containers. Therefore more tests than processors run in parallel,
-	// unless the command line sets the number.
+	// Tests mostly wait for containers, so by default run more of them in parallel than there are CPUs.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
 
-	flag.Parse() // again, because need.Containers has parsed the command line before this default was set
+	flag.Parse() // parse again, so that the command line overrides this default
 	return m.Run()
 }
 
@@ -83,7 +83,7 @@ func Archive() []byte { return host.archive }
 // CgroupParent returns the parent cgroup of all containers of the package's tests.
 func CgroupParent() string { return "/berth-" + host.suite }
 
-// clearAbandoned ends the daemons and containers of test processes that were killed before their cleanup.
+// clearAbandoned stops the daemons and containers of test processes that were killed before they could clean up.
 func clearAbandoned() {
 	prefix := "/tmp/berth-" + host.suite + "-"
 	dirs, _ := filepath.Glob(prefix + "*-*") // the pattern is valid
@@ -95,8 +95,8 @@ func clearAbandoned() {
 	}
 }
 
-// clearDir ends the daemons and containers of a test process and deletes its directory. Only tests that failed before
-// their cleanup have left any.
+// clearDir stops a test process's daemons and containers, and deletes its directory. Daemons and containers are left
+// only by tests that failed before their cleanup.
 func clearDir(dir string) {
 	ctx := context.Background()
 	err := errors.Join(
@@ -109,7 +109,8 @@ func clearDir(dir string) {
 		hosts.UnmountBelow(dir),
 	)
 
-	if err == nil { // RemoveAll would also delete files on mounted file systems
+	// After a failure something may still be mounted, and RemoveAll would delete the files on it.
+	if err == nil {
 		err = os.RemoveAll(dir)
 	}
 	if err != nil {
@@ -117,8 +118,8 @@ func clearDir(dir string) {
 	}
 }
 
-// clearNetworks removes the bridges and the firewall rules of the daemons in a directory. The alias of a bridge names
-// the directory of its berthd.
+// clearNetworks removes the bridges and firewall rules of the daemons under dir. It finds them by the bridge's alias,
+// which contains the directory of its berthd.
 func clearNetworks(ctx context.Context, dir string) error {
 	files, _ := filepath.Glob("/sys/class/net/*/ifalias") // the pattern is valid
 	var errs []error
@@ -160,7 +161,6 @@ func setUp() error {
 		Dir: filepath.Join(host.dir, "c"),
 		Log: slog.New(slog.DiscardHandler),
 	})
-
 	if err != nil {
 		return err
 	}

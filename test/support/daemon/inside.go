@@ -13,12 +13,13 @@ import (
 	"berth/model/process"
 )
 
-// Inside runs a shell command in the container of an instance, and returns the exit code and
-// the output.
+// Inside runs a shell command in an instance's container, and returns its exit code and combined
+// output.
 func (d *Daemon) Inside(name, line string) (code int, said string) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), Patience)
 	defer cancel()
+
 	var out bytes.Buffer
 	code, err := d.Client.Exec(ctx, name, process.ExecSpec{Command: []string{"/bin/sh", "-c", line + " 2>&1"}}, process.ExecStreams{Stdout: &out})
 	if err != nil {
@@ -27,8 +28,7 @@ func (d *Daemon) Inside(name, line string) (code int, said string) {
 	return code, strings.TrimSpace(out.String())
 }
 
-// Execute runs a shell command in the container of an instance. The test fails if the exit code
-// is not 0.
+// Execute is like Inside, but fails the test if the exit code isn't 0.
 func (d *Daemon) Execute(name, line string) string {
 	d.T.Helper()
 	code, said := d.Inside(name, line)
@@ -44,7 +44,7 @@ func (d *Daemon) Berth(args ...string) (string, error) {
 	return string(out), err
 }
 
-// StopInstance stops an instance and waits until the instance has stopped.
+// StopInstance stops an instance and waits until it has stopped.
 func (d *Daemon) StopInstance(name string) {
 	d.T.Helper()
 	if _, err := d.Client.StopInstance(d.T.Context(), name); err != nil {
@@ -53,7 +53,7 @@ func (d *Daemon) StopInstance(name string) {
 	d.WaitFor(name, "stopped")
 }
 
-// StartInstance starts a stopped instance and waits until the instance runs.
+// StartInstance starts a stopped instance and waits until it's running.
 func (d *Daemon) StartInstance(name string) *model.Instance {
 	d.T.Helper()
 	if _, err := d.Client.StartInstance(d.T.Context(), name); err != nil {
@@ -62,7 +62,7 @@ func (d *Daemon) StartInstance(name string) *model.Instance {
 	return d.WaitFor(name, "running")
 }
 
-// WaitStatus waits until an instance has a status and, unless reason is empty, a reason.
+// WaitStatus waits until an instance has the given status and reason. An empty reason matches any.
 func (d *Daemon) WaitStatus(name string, want model.Status, reason string) *model.Instance {
 	d.T.Helper()
 	var inst *model.Instance
@@ -76,7 +76,8 @@ func (d *Daemon) WaitStatus(name string, want model.Status, reason string) *mode
 	return inst
 }
 
-// CreateTemplate creates a template. Empty fields get the values that the method Template uses.
+// CreateTemplate creates a template with a one-second stop grace. The image and kind default to those that
+// [Daemon.Template] uses.
 func (d *Daemon) CreateTemplate(t model.Template) {
 	d.T.Helper()
 	if t.Image == "" {
@@ -86,15 +87,17 @@ func (d *Daemon) CreateTemplate(t model.Template) {
 		t.Kind = model.KindInteractive
 	}
 	t.StopGrace = new(int64(1))
+
 	if _, err := d.Client.PutTemplate(d.T.Context(), t); err != nil {
 		d.T.Fatal(err)
 	}
 }
 
+// Shell returns the command that runs line with /bin/sh.
 func Shell(line string) []string { return []string{"/bin/sh", "-c", line} }
 
-// CreateInstance creates and starts an instance without a GPU. The function change can edit the
-// request.
+// CreateInstance creates and starts an instance without a GPU. If change isn't nil, it can edit the
+// request first.
 func (d *Daemon) CreateInstance(name, template string, change func(*model.CreateInstanceRequest)) *model.Instance {
 	d.T.Helper()
 	n := NewInstance(name, template, 0)
@@ -108,6 +111,7 @@ func (d *Daemon) CreateInstance(name, template string, change func(*model.Create
 	return inst
 }
 
+// GuardDir returns the run directory of the daemon's guard.
 func (d *Daemon) GuardDir() string { return filepath.Join(d.Dir, "run", "guard") }
 
 // Guards returns the process IDs of the daemon's guard.

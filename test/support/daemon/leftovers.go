@@ -17,14 +17,14 @@ import (
 	"berth/test/support/hosts"
 )
 
-// Counts has the numbers of host resources that containers use. Equal counts before and after a
-// test mean that the test leaked no resource.
+// Counts holds the number of host resources of each kind that containers use. Equal counts before
+// and after a test mean that it leaked nothing.
 type Counts struct {
 	containers, tasks, snapshots, mounts, namespaces, loops, links, cgroups, shims int
 }
 
-// exceeds reports whether the host has more of any resource than before. Fewer resources are no leak: a daemon also
-// removes what a killed test has left.
+// exceeds reports whether the host has more of any resource than before. Having fewer is fine, because a daemon also
+// removes what a killed test left behind.
 func (c Counts) exceeds(before Counts) bool {
 	return c.containers > before.containers || c.tasks > before.tasks || c.snapshots > before.snapshots ||
 		c.mounts > before.mounts || c.namespaces > before.namespaces || c.loops > before.loops ||
@@ -60,6 +60,7 @@ func (d *Daemon) Containers() int {
 	d.T.Helper()
 	client := d.dialContainerd()
 	defer client.Close()
+
 	all, err := client.Containers(context.Background())
 	if err != nil {
 		d.T.Fatal(err)
@@ -81,6 +82,8 @@ func (d *Daemon) Ctr(args ...string) *exec.Cmd {
 	return exec.Command("ctr", append([]string{"-a", host.containerd, "-n", d.Name}, args...)...)
 }
 
+// ReadLines runs cmd and returns the number of whitespace-separated words in its output. For a command that prints one
+// ID per line, that's the number of lines.
 func ReadLines(t *testing.T, cmd *exec.Cmd) int {
 	t.Helper()
 	out, err := cmd.Output()
@@ -90,6 +93,7 @@ func ReadLines(t *testing.T, cmd *exec.Cmd) int {
 	return len(strings.Fields(string(out)))
 }
 
+// Paths returns the paths that match a glob pattern.
 func Paths(t *testing.T, pattern string) []string {
 	t.Helper()
 	all, err := filepath.Glob(pattern)
@@ -99,8 +103,8 @@ func Paths(t *testing.T, pattern string) []string {
 	return all
 }
 
-// Snapshots counts the writable snapshots of containerd. The read-only snapshots belong to
-// images and stay.
+// Snapshots counts containerd's writable snapshots. Read-only ones belong to images and are
+// expected to stay.
 func (d *Daemon) Snapshots() (n int) {
 	d.T.Helper()
 	client := d.dialContainerd()
@@ -112,7 +116,6 @@ func (d *Daemon) Snapshots() (n int) {
 		}
 		return nil
 	})
-
 	if err != nil {
 		d.T.Fatal(err)
 	}
@@ -127,6 +130,7 @@ func (d *Daemon) Mounts() (n int) {
 	if err != nil {
 		d.T.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(raw)) {
 		if strings.Contains(line, d.Dir+"/") || strings.Contains(line, "v2.task/"+d.Name+"/") {
 			n++
@@ -135,12 +139,12 @@ func (d *Daemon) Mounts() (n int) {
 	return n
 }
 
-// Namespaces counts the network namespaces of the processes of runs.
+// Namespaces counts the network namespaces that the daemon's runs have processes in.
 func (d *Daemon) Namespaces() int {
 	d.T.Helper()
 	seen := map[string]bool{}
 	for _, path := range Paths(d.T, "/proc/[0-9]*/ns/net") {
-		groups, _ := os.ReadFile(filepath.Join(filepath.Dir(path), "..", "cgroup"))
+		groups, _ := os.ReadFile(filepath.Join(filepath.Dir(path), "..", "cgroup")) // the process may have exited
 		if ns, err := os.Readlink(path); err == nil && strings.Contains(string(groups), ":"+d.Cgroups()+"/") {
 			seen[ns] = true
 		}
@@ -160,8 +164,8 @@ func (d *Daemon) Shims() (n int) {
 	return n
 }
 
-// CgroupOf returns the cgroup directory of a run, or "" if the run has no cgroup. With cgroup
-// v1, the directory is in the hierarchy of the controller.
+// CgroupOf returns a run's cgroup directory, or "" if it has none. With cgroup v1, the directory
+// is in the given controller's hierarchy.
 func CgroupOf(t *testing.T, controller, run string) string {
 	t.Helper()
 	for _, root := range []string{"/sys/fs/cgroup/" + controller, "/sys/fs/cgroup"} {

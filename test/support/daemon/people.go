@@ -5,7 +5,7 @@ import (
 	"berth/model"
 )
 
-// As is Key, and returns a client with the key.
+// As is like Key, but returns a client that uses the key.
 func (d *Daemon) As(user string, role model.Role) *client.Client {
 	d.T.Helper()
 	return d.WithKey(d.Key(user, role))
@@ -22,8 +22,8 @@ func (d *Daemon) WithKey(key string) *client.Client {
 	return c
 }
 
-// Key adds a user to the default workspace and returns an API key of that user. The role is a role in the
-// workspace. With model.RoleClusterAdmin, the key is an admin key, and the user isn't added to a workspace.
+// Key adds a user to the default workspace with the given role, and returns an API key for that user. For
+// model.RoleClusterAdmin, it returns an admin key and doesn't add the user to any workspace.
 func (d *Daemon) Key(user string, role model.Role) string {
 	d.T.Helper()
 	ask := model.CreateKeyRequest{Kind: model.KeyUser, User: user}

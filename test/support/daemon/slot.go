@@ -18,14 +18,14 @@ import (
 	"berth/runtime/containerd/cgroup"
 )
 
-// slot is a number that no other test daemon on this host has at the same time. The names, the subnet and the published
-// ports of a daemon depend on its slot, so several test packages can run at the same time.
+// slot is a number that is unique among the test daemons running on this host. A daemon's names, subnet and published
+// ports are derived from its slot, so several test packages can run at the same time.
 type slot int
 
 const (
 	slots = 500
 
-	// The ports end below 30000, where those of a berthd with default settings begin.
+	// All ports stay below 30000, where the default range of berthd starts.
 	firstPort    = 20000
 	portsPerSlot = 20
 )
@@ -38,7 +38,8 @@ func claimSlot(t *testing.T) slot {
 		t.Fatal(err)
 	}
 
-	next := os.Getpid() + int(daemons.Add(1)) // connections to the ports of the last daemon may be open for minutes
+	// Start at a different slot each time, because connections to the last daemon's ports may stay open for minutes.
+	next := os.Getpid() + int(daemons.Add(1))
 	for i := range slots {
 		s := slot((next + i) % slots)
 		file, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(int(s))), os.O_CREATE|os.O_RDWR, 0o600)
@@ -69,8 +70,8 @@ func (s slot) subnet() string {
 	return fmt.Sprintf("%d.%d.%d.0/24", first[0], int(first[1])+int(s)/250, 1+s%250)
 }
 
-// slotNetwork returns the network that has the subnets of all slots. It avoids the routes of this machine, such as a
-// VPN's route to 10.0.0.0/8. No slot has the first /24 of the network, which in the last candidate is that of gangs.
+// slotNetwork returns the network that contains the subnets of all slots. It avoids this machine's routes, such as a
+// VPN's route to 10.0.0.0/8. No slot uses the network's first /24, because in the last candidate gangs use that one.
 var slotNetwork = sync.OnceValue(func() netip.Prefix {
 	candidates := []string{"10.212.0.0/15", "172.30.0.0/15", "198.18.0.0/15"}
 	routes := foreignRoutes()
@@ -85,9 +86,10 @@ var slotNetwork = sync.OnceValue(func() netip.Prefix {
 
 // foreignRoutes returns the networks that this machine routes, except for default routes and the bridges of slots.
 func foreignRoutes() (networks []netip.Prefix) {
-	const minBits = 8 // VPNs replace the default route by two halves
+	const minBits = 8 // VPNs replace the default route with two halves
 
-	listing, _ := exec.Command("ip", "-4", "route", "show", "table", "all").Output() // berthd reports an overlap that this misses
+	// If ip fails and an overlap is missed, berthd reports it.
+	listing, _ := exec.Command("ip", "-4", "route", "show", "table", "all").Output()
 	for line := range strings.Lines(string(listing)) {
 		destination, _, _ := strings.Cut(line, " ")
 		network, err := netip.ParsePrefix(destination)
@@ -98,7 +100,8 @@ func foreignRoutes() (networks []netip.Prefix) {
 	return networks
 }
 
-// gangPort returns the UDP port for gangs. The clusters of two daemons have the same VXLAN network identifiers.
+// gangPort returns the UDP port for gangs. Each daemon needs its own, because different clusters use the same VXLAN
+// network identifiers.
 func (s slot) gangPort() string { return strconv.Itoa(firstPort + int(s)) }
 
 func (s slot) ports() string {

@@ -14,12 +14,13 @@ import (
 
 const mirror = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian bookworm "
 
-// Download returns the files of packages of a component, such as "non-free". All files are below the absolute path dir.
+// Download downloads packages from a component, such as "non-free", and returns the paths of the .deb files. It keeps
+// all files under dir, which must be an absolute path.
 func Download(ctx context.Context, dir, component string, packages []string) ([]string, error) {
 	return runApt(ctx, dir, component, append([]string{"download"}, packages...))
 }
 
-// DownloadWithDependencies is like Download for the component "main", and adds all dependencies.
+// DownloadWithDependencies is like Download for the "main" component, but also downloads all dependencies.
 func DownloadWithDependencies(ctx context.Context, dir string, packages []string) ([]string, error) {
 	return runApt(ctx, dir, "main", append([]string{"install", "--download-only", "--no-install-recommends"}, packages...))
 }
