@@ -43,10 +43,18 @@ type failures struct {
 }
 
 func (f *failures) listen(event any) {
-	if e, ok := event.(*network.EventLoadingFailed); ok && !e.Canceled {
-		f.Lock()
-		defer f.Unlock()
-		f.texts = append(f.texts[max(0, len(f.texts)-9):], fmt.Sprintf("%s at %s", e.ErrorText, time.Now().Format("15:04:05.000")))
+	e, ok := event.(*network.EventLoadingFailed)
+	if !ok || e.Canceled {
+		return
+	}
+
+	f.Lock()
+	defer f.Unlock()
+
+	const kept = 10
+	f.texts = append(f.texts, fmt.Sprintf("%s at %s", e.ErrorText, time.Now().Format("15:04:05.000")))
+	if len(f.texts) > kept {
+		f.texts = f.texts[1:]
 	}
 }
 
@@ -83,10 +91,17 @@ func New(o Options) (*Browser, error) {
 	}
 
 	flags := append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.WindowSize(o.Width, o.Height),
-		chromedp.ModifyCmdFunc(own.enter), chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()), chromedp.Flag("proxy-bypass-list", "<-loopback>"),
-		chromedp.Flag("hide-scrollbars", false), // tests and pictures show what people see
-		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-sync", true))
+		chromedp.ExecPath(program),
+		chromedp.DisableGPU,
+		chromedp.WindowSize(o.Width, o.Height),
+		chromedp.ModifyCmdFunc(own.enter),
+		chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()),
+		chromedp.Flag("proxy-bypass-list", "<-loopback>"),
+		chromedp.Flag("hide-scrollbars", false), // tests and screenshots should show what people see
+		chromedp.Flag("disable-quic", true),
+		chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("disable-sync", true),
+	)
 
 	if os.Geteuid() == 0 { // Chromium's sandbox doesn't work for root
 		flags = append(flags, chromedp.NoSandbox)
@@ -95,7 +110,11 @@ func New(o Options) (*Browser, error) {
 	ctx, end := chromedp.NewExecAllocator(context.Background(), flags...)
 	b := &Browser{}
 	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithListener(b.failures.listen))
-	b.tab, b.end = tab, func() { closeTab(); end() }
+	b.tab = tab
+	b.end = func() {
+		closeTab()
+		end()
+	}
 
 	// Chromium exits when the context of the first call is done, so this call has no timeout.
 	if err := chromedp.Do(tab, chromedp.EmulateViewport(int64(o.Width), int64(o.Height))); err != nil {
@@ -123,7 +142,11 @@ func (b *Browser) Close() { b.end() }
 func (b *Browser) NewTab() error {
 	tab, closeTab := chromedp.NewContext(b.tab, chromedp.WithListener(b.failures.listen))
 	end := b.end
-	b.tab, b.end = tab, func() { closeTab(); end() }
+	b.tab = tab
+	b.end = func() {
+		closeTab()
+		end()
+	}
 	return chromedp.Do(tab)
 }
 
@@ -149,7 +172,11 @@ func (b *Browser) Screenshot(file string) error {
 	if err != nil {
 		return fmt.Errorf("screenshot: %w", err)
 	}
-	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, picture, 0o644)) // #nosec G306 -- no secret
+
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, picture, 0o644) // #nosec G306 -- no secret
 }
 
 // The steps below poll the page. chromedp's own wait functions follow browser events instead, and
@@ -158,12 +185,14 @@ func (b *Browser) Screenshot(file string) error {
 // Open loads a URL and waits until the new document has replaced the old one, so that later steps don't see the old
 // page. The URL must differ from the current one in more than its fragment.
 func Open(u *url.URL) Step {
-	return chromedp.Steps(Script(fmt.Sprintf(`document.isOld = true; location.assign(%q)`, u)), WaitFor(`document.isOld === undefined`))
+	navigate := Script(fmt.Sprintf(`document.isOld = true; location.assign(%q)`, u))
+	return chromedp.Steps(navigate, WaitFor(`document.isOld === undefined`))
 }
 
 // See waits for a visible element.
 func See(selector string) Step {
-	return WaitFor(fmt.Sprintf(`document.querySelector(%q)?.checkVisibility({visibilityProperty: true}) === true`, selector))
+	const visible = `document.querySelector(%q)?.checkVisibility({visibilityProperty: true}) === true`
+	return WaitFor(fmt.Sprintf(visible, selector))
 }
 
 // SeeText waits until the page shows text.
@@ -189,8 +218,9 @@ func onElement(selector, statements string) Step {
 // Drag drags the mouse horizontally across a visible element, from one fraction of its width to another.
 func Drag(selector string, from, to float64) Step {
 	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
-		box, err := chromedp.Evaluate[struct{ X, Y, Width, Height float64 }](
-			fmt.Sprintf(`document.querySelector(%q).getBoundingClientRect().toJSON()`, selector))(ctx, tab)
+		script := fmt.Sprintf(`document.querySelector(%q).getBoundingClientRect().toJSON()`, selector)
+		measure := chromedp.Evaluate[struct{ X, Y, Width, Height float64 }](script)
+		box, err := measure(ctx, tab)
 		if err != nil {
 			return err
 		}
@@ -199,7 +229,8 @@ func Drag(selector string, from, to float64) Step {
 			return chromedp.MouseEvent(event, box.X+at*box.Width, box.Y+box.Height/2, chromedp.ButtonLeft)
 		}
 
-		_, err = chromedp.Steps(mouse("mousePressed", from), mouse("mouseMoved", to), mouse("mouseReleased", to))(ctx, tab)
+		drag := chromedp.Steps(mouse("mousePressed", from), mouse("mouseMoved", to), mouse("mouseReleased", to))
+		_, err = drag(ctx, tab)
 		return err
 	})
 }
@@ -244,7 +275,8 @@ func Script(text string) Step { return chromedp.Evaluate[chromedp.Void](text) }
 // OnEachPage runs JavaScript at the start of every document that the tab loads from now on.
 func OnEachPage(text string) Step {
 	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
-		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: text})
+		params := page.AddScriptToEvaluateOnNewDocumentParams{Source: text}
+		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, params)
 		return err
 	})
 }
@@ -254,13 +286,15 @@ func OnEachPage(text string) Step {
 func WaitFor(expression string) Step {
 	return func(ctx context.Context, target *chromedp.Target) (chromedp.Void, error) {
 		// A busy page may run a script after the request has timed out, so the page itself remembers a success.
-		once := fmt.Sprintf("window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))", rand.Text(), expression)
+		const script = "window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))"
+		once := fmt.Sprintf(script, rand.Text(), expression)
+
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
 
 		for {
-			asking, cancel := context.WithTimeout(ctx, 5*time.Second)
-			holds, err := chromedp.Evaluate[bool](once)(asking, target)
+			attemptCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			holds, err := chromedp.Evaluate[bool](once)(attemptCtx, target)
 			cancel()
 			if holds {
 				return chromedp.Void{}, nil

@@ -64,7 +64,8 @@ func enterNewNetwork() (n browserNetwork, err error) {
 
 // enter changes a command so that it runs in the network namespace.
 func (n browserNetwork) enter(program *exec.Cmd) {
-	program.Args = append([]string{"nsenter", fmt.Sprintf("--net=/proc/%d/fd/%d", os.Getpid(), n.namespace), program.Path}, program.Args[1:]...)
+	netFlag := fmt.Sprintf("--net=/proc/%d/fd/%d", os.Getpid(), n.namespace)
+	program.Args = append([]string{"nsenter", netFlag, program.Path}, program.Args[1:]...)
 	program.Path = "/usr/bin/nsenter"
 	program.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

@@ -44,7 +44,7 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 		d.T.Fatalf("berth %q: %v\n%s%s", args, ctx.Err(), stdout.String(), stderr.String())
 	}
 
-	r := Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+	r := Result{Code: cmd.ProcessState.ExitCode(), Stdout: stdout.String(), Stderr: stderr.String()}
 	if r.Code != 0 {
 		d.failed.add(args, r)
 	}
@@ -64,7 +64,10 @@ func (f *failedCommands) add(args []string, r Result) {
 	defer f.mu.Unlock()
 
 	line := fmt.Sprintf("berth %.200q: exit code %d: %.600s", args, r.Code, strings.TrimSpace(r.Stderr))
-	f.lines = append(f.lines[max(0, len(f.lines)+1-kept):], line)
+	f.lines = append(f.lines, line)
+	if len(f.lines) > kept {
+		f.lines = f.lines[1:]
+	}
 }
 
 func (f *failedCommands) String() string {
@@ -86,8 +89,10 @@ func (d *Daemon) Run(args ...string) string {
 // RunJSON runs a berth command and decodes the JSON output.
 func RunJSON[T any](d *Daemon, args ...string) T {
 	d.T.Helper()
+	out := d.Run(append(args, "-o", "json")...)
+
 	var v T
-	if err := json.Unmarshal([]byte(d.Run(append(args, "-o", "json")...)), &v); err != nil {
+	if err := json.Unmarshal([]byte(out), &v); err != nil {
 		d.T.Fatalf("berth %q: %v", args, err)
 	}
 	return v

@@ -106,20 +106,34 @@ func (d *Daemon) Log() string {
 // warnings returns the log without its debug and info lines.
 func (d *Daemon) warnings() string {
 	lines := strings.Split(d.Log(), "\n")
-	return strings.Join(slices.DeleteFunc(lines, func(line string) bool {
+	lines = slices.DeleteFunc(lines, func(line string) bool {
 		return strings.Contains(line, "level=DEBUG") || strings.Contains(line, "level=INFO")
-	}), "\n")
+	})
+	return strings.Join(lines, "\n")
 }
 
 // CommandLine returns the arguments for berthd.
 func (d *Daemon) CommandLine() []string {
-	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
-		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"),
-		"--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
-		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name,
-		"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug",
+	args := []string{
+		"run",
+		"--config", "/dev/null",
+		"--data-dir", d.Data(),
+		"--socket", d.Socket(),
+		"--http-listen", d.HTTP,
+		"--containerd-address", host.containerd,
+		"--run-dir", filepath.Join(d.Dir, "run"),
+		"--network-bridge", d.Bridge,
+		"--network-subnet", d.Subnet,
+		"--network-port-range", d.Ports,
+		"--network-gang-port", d.gangPort,
+		"--containerd-cgroup-parent", d.Cgroups(),
+		"--containerd-namespace", d.Name,
+		"--simulate-gpus", "A100-SXM4-80GB:8",
+		"--simulate-steady=true",
+		"--log-level", "debug",
 		"--reserve-storage-mib", "0", // /tmp may be smaller than the default reserve
-	}, d.Args...)
+	}
+	return append(args, d.Args...)
 }
 
 // Start starts the daemon without waiting for the node to be ready.
@@ -166,10 +180,10 @@ func (d *Daemon) WaitReady() {
 	d.T.Helper()
 	d.Eventually("the daemon is ready", func(ctx context.Context) error {
 		s, err := d.Client.Status(ctx)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case s.Nodes.Ready != 1:
+		}
+		if s.Nodes.Ready != 1 {
 			return fmt.Errorf("status %+v", s)
 		}
 		return nil
@@ -178,7 +192,7 @@ func (d *Daemon) WaitReady() {
 
 // Eventually polls check until it returns nil. It fails the test after Patience, or immediately if
 // the daemon exits.
-func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
+func (d *Daemon) Eventually(what string, check func(context.Context) error) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
@@ -188,7 +202,7 @@ func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
 
 	var last error
 	for {
-		err := holds(ctx)
+		err := check(ctx)
 		if err == nil {
 			return
 		}
@@ -311,7 +325,9 @@ func (d *Daemon) Clear() {
 		d.T.Errorf("berthd clear left the bridge:\n%s", out)
 	}
 
-	for _, dir := range append(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()), Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())...) {
+	cgroupsV2 := Paths(d.T, "/sys/fs/cgroup"+d.Cgroups())
+	cgroupsV1 := Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())
+	for _, dir := range append(cgroupsV2, cgroupsV1...) {
 		if err := os.Remove(dir); err != nil {
 			d.T.Errorf("a cgroup is left: %v", err)
 		}
@@ -339,13 +355,12 @@ func (d *Daemon) Template(name string, args ...string) {
 		args = append([]string{"/bin/workload"}, args...)
 	}
 
-	if _, err := d.Client.PutTemplate(d.T.Context(), model.Template{
-		Name: name, Spec: model.Spec{
-			Image:     ImageName,
-			StopGrace: new(int64(1)),
-			Command:   args,
-		}, Kind: model.KindInteractive,
-	}); err != nil {
+	template := model.Template{
+		Name: name,
+		Kind: model.KindInteractive,
+		Spec: model.Spec{Image: ImageName, StopGrace: new(int64(1)), Command: args},
+	}
+	if _, err := d.Client.PutTemplate(d.T.Context(), template); err != nil {
 		d.T.Fatal(err)
 	}
 }

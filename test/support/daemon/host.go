@@ -50,7 +50,8 @@ func Main(m *testing.M, suite string) int {
 		panic(err)
 	}
 
-	host.dir, host.bin = dir, filepath.Join(dir, "bin")
+	host.dir = dir
+	host.bin = filepath.Join(dir, "bin")
 	defer clearDir(dir)
 
 	if err := setUp(); err != nil {
@@ -89,7 +90,13 @@ func clearAbandoned() {
 	dirs, _ := filepath.Glob(prefix + "*-*") // the pattern is valid
 	for _, dir := range dirs {
 		owner, _, _ := strings.Cut(strings.TrimPrefix(dir, prefix), "-")
-		if pid, err := strconv.Atoi(owner); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+		pid, err := strconv.Atoi(owner)
+		if err != nil {
+			continue
+		}
+
+		// Signal 0 only checks whether the process exists.
+		if err := syscall.Kill(pid, 0); errors.Is(err, syscall.ESRCH) {
 			clearDir(dir)
 		}
 	}
@@ -98,12 +105,16 @@ func clearAbandoned() {
 // clearDir stops a test process's daemons and containers, and deletes its directory. Daemons and containers are left
 // only by tests that failed before their cleanup.
 func clearDir(dir string) {
+	isOurs := func(process string) bool {
+		line, _ := os.ReadFile(filepath.Join(process, "cmdline")) // empty if the process has just exited
+		isDaemon := bytes.Contains(line, []byte("berthd\x00run\x00"))
+		isGuard := bytes.Contains(line, []byte("\x00guard\x00"))
+		return strings.Contains(string(line), dir+"/") && (isDaemon || isGuard)
+	}
+
 	ctx := context.Background()
 	err := errors.Join(
-		hosts.KillProcesses(func(process string) bool {
-			line, _ := os.ReadFile(filepath.Join(process, "cmdline")) // empty if the process has just ended
-			return strings.Contains(string(line), dir+"/") && (bytes.Contains(line, []byte("berthd\x00run\x00")) || bytes.Contains(line, []byte("\x00guard\x00")))
-		}),
+		hosts.KillProcesses(isOurs),
 		containerd.Clear(ctx, filepath.Join(dir, "c"), CgroupParent()),
 		clearNetworks(ctx, dir),
 		hosts.UnmountBelow(dir),
@@ -136,11 +147,11 @@ func clearNetworks(ctx context.Context, dir string) error {
 			Bridge: filepath.Base(filepath.Dir(file)),
 			Subnet: slot(0).subnet(),
 		})
-
-		if err == nil {
-			err = n.Clear(ctx)
+		if err != nil {
+			errs = append(errs, err)
+			continue
 		}
-		errs = append(errs, err)
+		errs = append(errs, n.Clear(ctx))
 	}
 	return errors.Join(errs...)
 }

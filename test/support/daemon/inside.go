@@ -15,13 +15,14 @@ import (
 
 // Inside runs a shell command in an instance's container, and returns its exit code and combined
 // output.
-func (d *Daemon) Inside(name, line string) (code int, said string) {
+func (d *Daemon) Inside(name, line string) (code int, output string) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), Patience)
 	defer cancel()
 
 	var out bytes.Buffer
-	code, err := d.Client.Exec(ctx, name, process.ExecSpec{Command: []string{"/bin/sh", "-c", line + " 2>&1"}}, process.ExecStreams{Stdout: &out})
+	spec := process.ExecSpec{Command: Shell(line + " 2>&1")}
+	code, err := d.Client.Exec(ctx, name, spec, process.ExecStreams{Stdout: &out})
 	if err != nil {
 		d.T.Fatalf("exec %q in %s: %v", line, name, err)
 	}
@@ -31,11 +32,11 @@ func (d *Daemon) Inside(name, line string) (code int, said string) {
 // Execute is like Inside, but fails the test if the exit code isn't 0.
 func (d *Daemon) Execute(name, line string) string {
 	d.T.Helper()
-	code, said := d.Inside(name, line)
+	code, output := d.Inside(name, line)
 	if code != 0 {
-		d.T.Fatalf("%q in %s: exit code %d: %s", line, name, code, said)
+		d.T.Fatalf("%q in %s: exit code %d: %s", line, name, code, output)
 	}
-	return said
+	return output
 }
 
 // Berth runs a berth command against the daemon.
@@ -68,10 +69,15 @@ func (d *Daemon) WaitStatus(name string, want model.Status, reason string) *mode
 	var inst *model.Instance
 	d.Eventually(fmt.Sprintf("%s is %s (%s)", name, want, reason), func(ctx context.Context) (err error) {
 		inst, err = d.Client.Instances.Get(ctx, name)
-		if err == nil && (inst.Status != want || reason != "" && inst.Reason != reason) {
-			err = fmt.Errorf("the instance is %s (%s: %s)", inst.Status, inst.Reason, inst.Message)
+		if err != nil {
+			return err
 		}
-		return err
+
+		reasonMatches := reason == "" || inst.Reason == reason
+		if inst.Status != want || !reasonMatches {
+			return fmt.Errorf("the instance is %s (%s: %s)", inst.Status, inst.Reason, inst.Message)
+		}
+		return nil
 	})
 	return inst
 }
@@ -100,11 +106,12 @@ func Shell(line string) []string { return []string{"/bin/sh", "-c", line} }
 // request first.
 func (d *Daemon) CreateInstance(name, template string, change func(*model.CreateInstanceRequest)) *model.Instance {
 	d.T.Helper()
-	n := NewInstance(name, template, 0)
+	request := NewInstance(name, template, 0)
 	if change != nil {
-		change(&n)
+		change(&request)
 	}
-	inst, err := d.Client.Instances.Create(d.T.Context(), n)
+
+	inst, err := d.Client.Instances.Create(d.T.Context(), request)
 	if err != nil {
 		d.T.Fatal(err)
 	}

@@ -42,6 +42,8 @@ func (d *Daemon) Leftovers() Counts {
 		d.T.Fatal(err)
 	}
 
+	cgroupsV2 := Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()+"/*/cgroup.procs")
+	cgroupsV1 := Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups()+"/*/cgroup.procs")
 	return Counts{
 		containers: d.Containers(),
 		tasks:      len(running.Tasks),
@@ -50,7 +52,7 @@ func (d *Daemon) Leftovers() Counts {
 		namespaces: d.Namespaces(),
 		loops:      len(hosts.LoopFiles(d.Dir)),
 		links:      len(Paths(d.T, "/sys/class/net/"+d.Bridge+"/brif/*")),
-		cgroups:    len(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()+"/*/cgroup.procs")) + len(Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups()+"/*/cgroup.procs")),
+		cgroups:    len(cgroupsV2) + len(cgroupsV1),
 		shims:      d.Shims(),
 	}
 }
@@ -70,7 +72,8 @@ func (d *Daemon) Containers() int {
 
 func (d *Daemon) dialContainerd() *containerd.Client {
 	d.T.Helper()
-	client, err := containerd.New(host.containerd, containerd.WithDefaultNamespace(d.Name), containerd.WithTimeout(time.Minute))
+	client, err := containerd.New(host.containerd,
+		containerd.WithDefaultNamespace(d.Name), containerd.WithTimeout(time.Minute))
 	if err != nil {
 		d.T.Fatal(err)
 	}
@@ -110,7 +113,8 @@ func (d *Daemon) Snapshots() (n int) {
 	client := d.dialContainerd()
 	defer client.Close()
 
-	err := client.SnapshotService(defaults.DefaultSnapshotter).Walk(context.Background(), func(_ context.Context, info snapshots.Info) error {
+	snapshotter := client.SnapshotService(defaults.DefaultSnapshotter)
+	err := snapshotter.Walk(context.Background(), func(_ context.Context, info snapshots.Info) error {
 		if info.Kind == snapshots.KindActive {
 			n++
 		}
@@ -157,7 +161,8 @@ func (d *Daemon) Shims() (n int) {
 	d.T.Helper()
 	for _, path := range Paths(d.T, "/proc/[0-9]*/cmdline") {
 		raw, _ := os.ReadFile(path) // empty for a zombie
-		if line := string(raw); strings.Contains(line, "containerd-shim") && strings.Contains(line, "-namespace\x00"+d.Name+"\x00") {
+		line := string(raw)
+		if strings.Contains(line, "containerd-shim") && strings.Contains(line, "-namespace\x00"+d.Name+"\x00") {
 			n++
 		}
 	}

@@ -26,14 +26,17 @@ func (d *Daemon) WithKey(key string) *client.Client {
 // model.RoleClusterAdmin, it returns an admin key and doesn't add the user to any workspace.
 func (d *Daemon) Key(user string, role model.Role) string {
 	d.T.Helper()
-	ask := model.CreateKeyRequest{Kind: model.KeyUser, User: user}
+	request := model.CreateKeyRequest{Kind: model.KeyUser, User: user}
 	if role == model.RoleClusterAdmin {
-		ask.Kind = model.KeyAdmin
-	} else if _, err := d.Client.Members("default").Create(d.T.Context(), model.AddMemberRequest{User: user, Role: role}); err != nil {
-		d.T.Fatal(err)
+		request.Kind = model.KeyAdmin
+	} else {
+		member := model.AddMemberRequest{User: user, Role: role}
+		if _, err := d.Client.Members("default").Create(d.T.Context(), member); err != nil {
+			d.T.Fatal(err)
+		}
 	}
 
-	key, err := d.Client.CreateKey(d.T.Context(), ask)
+	key, err := d.Client.CreateKey(d.T.Context(), request)
 	if err != nil {
 		d.T.Fatal(err)
 	}

@@ -47,7 +47,9 @@ func claimSlot(t *testing.T) slot {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { file.Close() })
-		if unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && s.isClean() {
+
+		locked := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil
+		if locked && s.isClean() {
 			return s
 		}
 	}
@@ -59,15 +61,22 @@ func claimSlot(t *testing.T) slot {
 // isClean reports whether the slot has no leftovers from a killed test, which the next test would be blamed for.
 func (s slot) isClean() bool {
 	_, err := os.Stat("/sys/class/net/" + s.bridge())
-	return errors.Is(err, os.ErrNotExist) && len(cgroup.Host().Dirs(CgroupParent()+"/"+s.name())) == 0
+	if !errors.Is(err, os.ErrNotExist) {
+		return false
+	}
+	cgroups := cgroup.Host().Dirs(CgroupParent() + "/" + s.name())
+	return len(cgroups) == 0
 }
 
 func (s slot) name() string   { return fmt.Sprintf("test%d", s) }
 func (s slot) bridge() string { return "berth" + s.name() }
 
 func (s slot) subnet() string {
-	first := slotNetwork().Addr().As4()
-	return fmt.Sprintf("%d.%d.%d.0/24", first[0], int(first[1])+int(s)/250, 1+s%250)
+	const slotsPerBlock = 250 // each half of the /15 holds this many /24 subnets
+	base := slotNetwork().Addr().As4()
+	second := int(base[1]) + int(s)/slotsPerBlock
+	third := 1 + int(s)%slotsPerBlock
+	return fmt.Sprintf("%d.%d.%d.0/24", base[0], second, third)
 }
 
 // slotNetwork returns the network that contains the subnets of all slots. It avoids this machine's routes, such as a

@@ -4,7 +4,6 @@ package debian
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,22 +21,36 @@ func Download(ctx context.Context, dir, component string, packages []string) ([]
 
 // DownloadWithDependencies is like Download for the "main" component, but also downloads all dependencies.
 func DownloadWithDependencies(ctx context.Context, dir string, packages []string) ([]string, error) {
-	return runApt(ctx, dir, "main", append([]string{"install", "--download-only", "--no-install-recommends"}, packages...))
+	command := append([]string{"install", "--download-only", "--no-install-recommends"}, packages...)
+	return runApt(ctx, dir, "main", command)
 }
 
 func runApt(ctx context.Context, dir, component string, command []string) ([]string, error) {
 	sources := filepath.Join(dir, "sources.list")
 	lists := filepath.Join(dir, "lists")
 	debs := filepath.Join(dir, "debs")
-	if err := errors.Join(os.WriteFile(sources, []byte(mirror+component+"\n"), 0o644),
-		os.MkdirAll(filepath.Join(lists, "partial"), 0o755), os.MkdirAll(filepath.Join(debs, "partial"), 0o755)); err != nil {
+	if err := os.WriteFile(sources, []byte(mirror+component+"\n"), 0o644); err != nil {
 		return nil, err
 	}
+	for _, parent := range []string{lists, debs} {
+		if err := os.MkdirAll(filepath.Join(parent, "partial"), 0o755); err != nil {
+			return nil, err
+		}
+	}
 
+	options := []string{
+		"Dir::Etc::sourcelist=" + sources,
+		"Dir::Etc::sourceparts=/dev/null",
+		"Dir::State::lists=" + lists,
+		"Dir::State::status=/dev/null",
+		"Dir::Cache=" + dir,
+		"Dir::Cache::archives=" + debs,
+		"APT::Sandbox::User=root",
+		"Acquire::Languages=none",
+		"Acquire::Retries=3",
+	}
 	flags := []string{"-qq"}
-	for _, option := range []string{"Dir::Etc::sourcelist=" + sources, "Dir::Etc::sourceparts=/dev/null", "Dir::State::lists=" + lists,
-		"Dir::State::status=/dev/null", "Dir::Cache=" + dir, "Dir::Cache::archives=" + debs,
-		"APT::Sandbox::User=root", "Acquire::Languages=none", "Acquire::Retries=3"} {
+	for _, option := range options {
 		flags = append(flags, "-o", option)
 	}
 
