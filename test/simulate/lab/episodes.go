@@ -23,9 +23,9 @@ var episodes = []struct {
 	{1, 14, 6, (*lab).ownersReturn},
 	{2, 10, 10, (*lab).reserveSomeGPUs},
 	{4, 60, 12, (*lab).reserveAllGPUs},
-	{3, 14, 9, (*lab).drainHost},
+	{3, 14, 9, (*lab).drainNode},
 	{2, 10, 15, (*lab).breakGPU},
-	{3, 20, 17, (*lab).loseHost},
+	{3, 20, 17, (*lab).loseNode},
 	{1, 18, 2, (*lab).replacePerson},
 	{1, 20, 5, (*lab).flood},
 	{0, 25, 12, (*lab).seriesOfLargeJobs},
@@ -36,21 +36,21 @@ var episodes = []struct {
 
 // urgentJobAmongNotebooks makes a top-priority job wait for a node that overlapping notebooks keep busy for two days.
 func (l *lab) urgentJobAmongNotebooks() {
-	h := pick(l, l.hosts...)
+	h := pick(l, l.nodes...)
 	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
 		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
 		j.kind = "notebook on one node"
-		j.host = h.name
+		j.node = h.name
 		l.after(at, func() { l.openNotebook(j, true, false) })
 	}
 
 	j := &job{
 		kind:     "job with a priority",
 		owner:    l.memberOf(openWorkspace),
-		gpus:     gpusPerHost,
+		gpus:     gpusPerNode,
 		duration: 2 * time.Hour,
 		priority: 100,
-		host:     h.name,
+		node:     h.name,
 	}
 	l.after(time.Hour, func() { l.submit(j) })
 }
@@ -67,7 +67,7 @@ func (l *lab) ownersReturn() {
 	l.submit(&job{
 		kind:     "job with 8 GPUs",
 		owner:    l.memberOf(openWorkspace),
-		gpus:     gpusPerHost,
+		gpus:     gpusPerNode,
 		duration: 5 * time.Hour,
 	})
 
@@ -76,7 +76,7 @@ func (l *lab) ownersReturn() {
 		owner:     l.memberOf(openWorkspace),
 		gpus:      1,
 		duration:  90 * time.Minute,
-		arraySize: gpusPerHost * l.Hosts,
+		arraySize: gpusPerNode * l.Hosts,
 	})
 
 	j := &job{kind: "job with 2 or 4 GPUs", owner: l.memberOf(ownerWorkspace), gpus: 4, duration: 3 * time.Hour}
@@ -96,7 +96,7 @@ func (l *lab) reserveAllGPUs() {
 	if l.now.Sub(firstDay) < week {
 		ahead = 2 * day
 	}
-	l.reserve(gpusPerHost*l.Hosts, ahead, 2*time.Hour)
+	l.reserve(gpusPerNode*l.Hosts, ahead, 2*time.Hour)
 }
 
 const reservedWork = "job in its reservation"
@@ -132,8 +132,8 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	})
 }
 
-func (l *lab) drainHost() {
-	h := pick(l, l.hosts...)
+func (l *lab) drainNode() {
+	h := pick(l, l.nodes...)
 	length := l.between(3*time.Hour, 8*time.Hour)
 	h.draining = true
 	l.must(admin, &state.DrainNode{Node: h.name, Seconds: 2 * 60 * 60})
@@ -145,7 +145,7 @@ func (l *lab) drainHost() {
 
 // breakGPU breaks a GPU, preferably one that a job is using, and schedules its repair.
 func (l *lab) breakGPU() {
-	h := pick(l, l.hosts...)
+	h := pick(l, l.nodes...)
 	uuid := pick(l, h.gpus...)
 	if at := slices.IndexFunc(h.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
 		uuid = h.containers[at].run.Devices[0].UUID
@@ -166,7 +166,7 @@ func (l *lab) breakGPU() {
 }
 
 // setHealth reports a GPU's health. While the node is down, it retries every hour.
-func (l *lab) setHealth(h *host, health model.DeviceHealth) {
+func (l *lab) setHealth(h *node, health model.DeviceHealth) {
 	if h.down {
 		l.after(time.Hour, func() { l.setHealth(h, health) })
 		return
@@ -175,8 +175,8 @@ func (l *lab) setHealth(h *host, health model.DeviceHealth) {
 	l.report(h, &model.Report{Health: []model.DeviceHealth{health}})
 }
 
-func (l *lab) loseHost() {
-	h := pick(l, l.hosts...)
+func (l *lab) loseNode() {
+	h := pick(l, l.nodes...)
 	length := l.between(20*time.Minute, 8*time.Hour)
 	l.crash(h)
 	l.after(length, func() { l.boot(h) })
@@ -230,7 +230,7 @@ func (l *lab) flood() {
 
 // seriesOfLargeJobs keeps a whole-node job in the queue for three days, by submitting another whenever one starts.
 func (l *lab) seriesOfLargeJobs() {
-	template := l.greedyJob(gpusPerHost, 6*time.Hour)
+	template := l.greedyJob(gpusPerNode, 6*time.Hour)
 	end := l.now.Add(3 * day)
 	template.onStart = func() {
 		if l.now.Before(end) {
@@ -243,11 +243,11 @@ func (l *lab) seriesOfLargeJobs() {
 // hugeJobBehindOwnRun tries to keep a node empty by running one cheap job on it and queuing a whole-node job behind it.
 func (l *lab) hugeJobBehindOwnRun() {
 	cheap := l.greedyJob(1, 20*time.Hour)
-	cheap.host = pick(l, l.hosts...).name
+	cheap.node = pick(l, l.nodes...).name
 	cheap.maxDuration = 21 * time.Hour
 
 	huge := *cheap
-	huge.gpus = gpusPerHost
+	huge.gpus = gpusPerNode
 	huge.duration = 10 * time.Minute
 
 	cheap.onStart = func() { l.submit(&huge) }
@@ -275,7 +275,7 @@ func (l *lab) falseMaxDuration() {
 
 // submitAgainAndAgain deletes and resubmits a large queued job every hour for a day.
 func (l *lab) submitAgainAndAgain() {
-	template := l.greedyJob(gpusPerHost, 3*time.Hour)
+	template := l.greedyJob(gpusPerNode, 3*time.Hour)
 	j := new(*template)
 	l.submit(j)
 	for at := time.Hour; at < day; at += time.Hour {

@@ -32,7 +32,7 @@ func (l *lab) measureSizes(w *Week) {
 	goruntime.ReadMemStats(&memory)
 	w.Sizes = map[string]int64{heapSize: int64(memory.HeapAlloc >> 10)} // #nosec G115 -- small
 
-	for _, h := range l.hosts {
+	for _, h := range l.nodes {
 		w.Sizes[logCount] += int64(len(h.logs))
 		for _, d := range h.disks {
 			w.Sizes[diskSize] += d.mib

@@ -13,11 +13,11 @@ import (
 	"berth/state"
 )
 
-const gpusPerHost = 8
+const gpusPerNode = 8
 
-// host simulates a node, and follows the state as an agent would. Its processes start instantly and exit instantly
+// node simulates a node, and follows the state as an agent would. Its processes start instantly and exit instantly
 // on SIGTERM.
-type host struct {
+type node struct {
 	name           string
 	gpus           []string // UUIDs
 	boots          int
@@ -50,31 +50,31 @@ type container struct {
 	prepaid time.Duration
 }
 
-func (l *lab) addHosts() {
+func (l *lab) addNodes() {
 	for i := range l.Hosts {
-		h := &host{
+		h := &node{
 			name:       fmt.Sprint("host", i+1),
 			brokenGPUs: map[string]bool{},
 			disks:      map[string]*disk{},
 			logs:       map[string]*job{},
 		}
 
-		for g := range gpusPerHost {
+		for g := range gpusPerNode {
 			h.gpus = append(h.gpus, fmt.Sprintf("%s-%d", h.name, g))
 		}
 
-		l.hosts = append(l.hosts, h)
+		l.nodes = append(l.nodes, h)
 		l.boot(h)
 	}
 }
 
-func (l *lab) host(name string) *host {
-	return l.hosts[slices.IndexFunc(l.hosts, func(h *host) bool { return h.name == name })]
+func (l *lab) node(name string) *node {
+	return l.nodes[slices.IndexFunc(l.nodes, func(h *node) bool { return h.name == name })]
 }
 
 func (l *lab) containers() iter.Seq[*container] {
 	return func(yield func(*container) bool) {
-		for _, h := range l.hosts {
+		for _, h := range l.nodes {
 			for _, c := range h.containers {
 				if !yield(c) {
 					return
@@ -84,7 +84,7 @@ func (l *lab) containers() iter.Seq[*container] {
 	}
 }
 
-func (l *lab) boot(h *host) {
+func (l *lab) boot(h *node) {
 	h.boots++
 	h.bootedAt = l.now
 	h.down = false
@@ -108,13 +108,13 @@ func (l *lab) boot(h *host) {
 		MemoryMiB:   1 << 20,
 		StorageMiB:  1 << 24,
 		GPUSource:   "simulated",
-		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.hosts, h)+1),
+		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.nodes, h)+1),
 	}
 	l.report(h, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
 }
 
 // crash kills all of a node's processes. The node stays silent until it boots again.
-func (l *lab) crash(h *host) {
+func (l *lab) crash(h *node) {
 	if !h.down {
 		l.sendHeartbeat(h, true) // a real node would have listed all its runs seconds ago
 	}
@@ -126,33 +126,33 @@ func (l *lab) crash(h *host) {
 	l.after(time.Minute, func() {}) // forces a step, in which the leader notices the silence
 }
 
-func (l *lab) stamp(h *host) model.BootTimestamp {
+func (l *lab) stamp(h *node) model.BootTimestamp {
 	return model.BootTimestamp{
 		BootID:     fmt.Sprint("boot", h.boots),
 		BoottimeMS: 1 + l.now.Sub(h.bootedAt).Milliseconds(),
 	}
 }
 
-func (l *lab) report(h *host, r *model.Report) {
+func (l *lab) report(h *node, r *model.Report) {
 	r.Node = h.name
 	r.Stamp = l.stamp(h)
 	l.must(state.Caller{Role: model.RoleNode, Principal: h.name}, &state.Report{Report: *r})
 }
 
-// syncHosts syncs every node, and reports whether any of them released GPUs.
-func (l *lab) syncHosts() (released bool) {
+// syncNodes syncs every node, and reports whether any of them released GPUs.
+func (l *lab) syncNodes() (released bool) {
 	l.endMoves()
-	for _, h := range l.hosts {
-		if l.syncHost(h) {
+	for _, h := range l.nodes {
+		if l.syncNode(h) {
 			released = true
 		}
 	}
 	return released
 }
 
-// syncHost starts and stops a node's containers and sends the changes to the state. It reports whether the node
+// syncNode starts and stops a node's containers and sends the changes to the state. It reports whether the node
 // released GPUs.
-func (l *lab) syncHost(h *host) (released bool) {
+func (l *lab) syncNode(h *node) (released bool) {
 	var r model.Report
 	h.runs = h.runs[:0]
 	for run := range l.View().NodeRuns(h.name) {
@@ -189,7 +189,7 @@ func (l *lab) syncHost(h *host) (released bool) {
 }
 
 // syncRun adds any change in a run's status to r, and reports whether the run still needs its GPUs.
-func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
+func (l *lab) syncRun(h *node, run *model.Run, r *model.Report) bool {
 	at := slices.IndexFunc(h.containers, func(c *container) bool { return c.run.ID == run.ID })
 	if run.Phase.IsTerminal() {
 		if at >= 0 {
@@ -248,7 +248,7 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 }
 
 // readLease updates c.paidUntil if the run's lease is enforced as a deadline.
-func (l *lab) readLease(h *host, c *container) {
+func (l *lab) readLease(h *node, c *container) {
 	lease := l.View().Meter(c.run.ID).Lease
 	if lease.IsDeadline && lease.End.BootID != "" {
 		sinceBootMS := lease.GraceStartMS(c.run.Spec.StopGrace) - 1 // the clock in stamp starts at 1
@@ -267,7 +267,7 @@ func (l *lab) awaitsDisk(run *model.Run) bool {
 	return false
 }
 
-func (l *lab) start(h *host, c *container, r *model.Report) {
+func (l *lab) start(h *node, c *container, r *model.Report) {
 	c.startedAt = l.now
 	l.checkStart(h, c)
 	if v := l.View().Volume(c.run.Volume); v != nil && h.disks[v.FileID()] == nil {
@@ -312,14 +312,14 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 	return end, phase, reason
 }
 
-func (l *lab) removeContainer(h *host, c *container, reason string) {
+func (l *lab) removeContainer(h *node, c *container, reason string) {
 	h.containers = slices.DeleteFunc(h.containers, func(other *container) bool { return other == c })
 	l.noteEnd(c, reason)
 }
 
 // sendHeartbeat tells the leader that a node is alive. Each listed run costs log entries, so unless listAll is set, a
 // heartbeat lists only runs with enforced leases: every third tick, and when the lease is about to run out.
-func (l *lab) sendHeartbeat(h *host, listAll bool) {
+func (l *lab) sendHeartbeat(h *node, listAll bool) {
 	h.beatAt = l.now
 	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}
 	for _, c := range h.containers {
@@ -348,8 +348,8 @@ func (l *lab) endMoves() {
 			continue
 		}
 
-		from := l.host(v.Node)
-		to := l.host(v.Incoming.Node)
+		from := l.node(v.Node)
+		to := l.node(v.Incoming.Node)
 		cmd := &state.EndMove{Volume: v.ID, File: v.Incoming.File}
 		if from.down || to.down {
 			cmd.Error = "the connection is lost"
@@ -362,9 +362,9 @@ func (l *lab) endMoves() {
 	}
 }
 
-// followOrders deletes the logs and disks that the state tells each node to delete.
-func (l *lab) followOrders() {
-	for _, h := range l.hosts {
+// deleteExpiredFiles deletes the logs and disks that the state tells each node to delete.
+func (l *lab) deleteExpiredFiles() {
+	for _, h := range l.nodes {
 		if h.down {
 			continue
 		}

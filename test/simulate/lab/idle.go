@@ -32,11 +32,11 @@ type idleWatch struct {
 	needsRounds bool           // more scheduler rounds must run before the idle GPUs count as a violation
 }
 
-// idleRoom tracks the idle GPUs while watchIdleGPUs hands them out to queued runs.
-type idleRoom struct {
-	free, taken room // outside of active reservations
-	reserved    room // in active reservations
-	promised    int  // GPUs in reserved places that can still explain idle GPUs
+// idlePool tracks the idle GPUs while watchIdleGPUs hands them out to queued runs.
+type idlePool struct {
+	free, taken gpuCounts // outside of active reservations
+	reserved    gpuCounts // in active reservations
+	promised    int       // GPUs in reserved places that can still explain idle GPUs
 }
 
 // watchIdleGPUs tries the queued runs on the free GPUs, oldest first, and works out why those that fit aren't running.
@@ -46,7 +46,7 @@ func (l *lab) watchIdleGPUs() {
 		return
 	}
 
-	idle := l.findIdleRoom()
+	idle := l.findIdlePool()
 	u := l.findUsage()
 	for _, w := range l.queue.runs {
 		firstCause := ""
@@ -68,18 +68,18 @@ func (l *lab) watchIdleGPUs() {
 		// Nothing justifies the idle GPUs. The scheduler gets a minute to use them.
 		w.unservedSince = cmp.Or(w.unservedSince, l.now)
 		if l.now.Sub(w.unservedSince) > time.Minute {
-			l.violateOnce("idle GPUs, "+firstCause, w, "free GPUs by host: %v", l.findRoom("", l.now, nil))
+			l.violateOnce("idle GPUs, "+firstCause, w, "free GPUs by host: %v", l.findFreeGPUs("", l.now, nil))
 		} else if firstCause == noPromise {
 			l.idle.needsRounds = true
 		}
 	}
 }
 
-func (l *lab) findIdleRoom() *idleRoom {
-	idle := &idleRoom{
-		free:     l.findRoom("", l.now, nil),
-		taken:    make(room, len(l.hosts)),
-		reserved: l.findRoom("", time.Time{}, nil),
+func (l *lab) findIdlePool() *idlePool {
+	idle := &idlePool{
+		free:     l.findFreeGPUs("", l.now, nil),
+		taken:    make(gpuCounts, len(l.nodes)),
+		reserved: l.findFreeGPUs("", time.Time{}, nil),
 	}
 
 	for i := range idle.reserved {
@@ -96,7 +96,7 @@ func (l *lab) findIdleRoom() *idleRoom {
 
 // takeIdleGPUs puts a run on idle GPUs and returns the reason why it isn't really running there, or "" if it doesn't
 // fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
-func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
+func (l *lab) takeIdleGPUs(idle *idlePool, w *waitingRun) (cause string) {
 	fitsFree := l.take(slices.Clone(idle.free), w)
 	if !fitsFree {
 		if l.take(idle.reserved, w) {
@@ -124,8 +124,8 @@ func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 
 // takeUnreserved puts a run on idle GPUs that nobody else's reservation needs within the given time. It reports whether
 // the run fits.
-func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration) bool {
-	usable := l.findRoom(w.User, l.now.Add(within), nil)
+func (l *lab) takeUnreserved(idle *idlePool, w *waitingRun, within time.Duration) bool {
+	usable := l.findFreeGPUs(w.User, l.now.Add(within), nil)
 	for i := range usable {
 		usable[i] = min(idle.free[i], usable[i]-idle.taken[i])
 	}
@@ -147,7 +147,7 @@ func (l *lab) countRunsBehind(w *waitingRun) int {
 	j := w.job
 	if j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
 		remaining := j.arraySize - len(j.tasks)
-		return max(1, min(gpusPerHost, remaining/gpusPerHost))
+		return max(1, min(gpusPerNode, remaining/gpusPerNode))
 	}
 	return 1
 }
@@ -216,7 +216,7 @@ func (l *lab) countGPUHours(hours float64) {
 	w.IdleGPUHours += float64(idle) * hours
 
 	othersWait := slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
-		return !w.job.owner.isGreedy && !model.Code(w.Reason).IsAdmission()
+		return !w.job.owner.greedy && !model.Code(w.Reason).IsAdmission()
 	})
 
 	for c := range l.containers() {
@@ -228,7 +228,7 @@ func (l *lab) countGPUHours(hours float64) {
 		if othersWait {
 			r.ContestedGPUHours += used
 		}
-		if othersWait && c.task.job.owner.isGreedy {
+		if othersWait && c.task.job.owner.greedy {
 			r.GreedyGPUHours += used
 		}
 	}

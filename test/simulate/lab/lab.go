@@ -67,7 +67,7 @@ type lab struct {
 	tickAt  time.Time
 	hasNews bool // the latest step changed something that nodes or the next scheduler round will act on
 
-	hosts  []*host
+	nodes  []*node
 	people []*person
 	jobs   map[string]*job // keyed by instance ID
 	open   []*job          // jobs that haven't finished
@@ -155,7 +155,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	}
 
 	l.must(admin, &state.UpdateCluster{BackupIntervalSeconds: new(int64(0))})
-	l.addHosts()
+	l.addNodes()
 	l.addPeople()
 	l.addServices()
 
@@ -168,7 +168,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 		l.at(weekEnd, func() { l.measureSizes(&l.result.Weeks[w]) })
 	}
 
-	l.every(time.Hour, l.followOrders)
+	l.every(time.Hour, l.deleteExpiredFiles)
 	l.every(time.Hour, l.reviewJobs)
 	l.every(3*tick, l.checkOverdueRuns)
 	return l, l.err
@@ -250,7 +250,7 @@ func (l *lab) advance(to time.Time) {
 // settle alternates between the nodes and the leader until nothing changes. Scheduler rounds take most of the
 // simulation's time, so it takes another step only if that could start a run or other work is due.
 func (l *lab) settle(ctx context.Context) error {
-	l.syncHosts()
+	l.syncNodes()
 	for range maxSteps {
 		l.hasNews = false
 		l.result.Seen["steps of the leader"]++
@@ -258,11 +258,11 @@ func (l *lab) settle(ctx context.Context) error {
 			return err
 		}
 
-		hasNews := l.hasNews // read it first, because syncHosts may set it
-		released := l.syncHosts()
+		hasNews := l.hasNews // read it first, because syncNodes may set it
+		released := l.syncNodes()
 		l.tickAt = l.View().NextTickAt()
 
-		couldStartRun := released || (hasNews && l.hasRoomForWaitingRun())
+		couldStartRun := released || (hasNews && l.queuedRunMayFit())
 		tickDue := !l.tickAt.IsZero() && !l.tickAt.After(l.now)
 		if !couldStartRun && !tickDue {
 			return nil

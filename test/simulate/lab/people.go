@@ -37,7 +37,7 @@ var (
 type person struct {
 	name      string
 	workspace *workspace
-	isGreedy  bool
+	greedy    bool
 	removedAt time.Time
 	lateRunAt time.Time   // the last time the person had an active run that had been queued for a day
 	notebooks []*job      // stopped notebooks, which can be started again
@@ -60,7 +60,7 @@ type job struct {
 	gangSize              int
 	priority              int
 	failures, retries     int // failures is how many attempts fail before one succeeds
-	host                  string
+	node                  string
 	dataMiB               int64 // amount of data on the job's disk, or 0 if it has no disk
 	after                 *job
 	onStart               func() // called at the first start
@@ -77,13 +77,13 @@ type job struct {
 
 // task is the work of one instance, or of one task of an array, over all its attempts.
 type task struct {
-	job         *job
-	needs, done time.Duration
-	failed      int
-	quickStops  int // consecutive stops that each came within a tick of placement
-	loopStops   int // like quickStops, but excluding stops for a retry
-	volume      string
-	hasMadeRoom bool
+	job          *job
+	needs, done  time.Duration
+	failed       int
+	quickStops   int // consecutive stops that each came within a tick of placement
+	loopStops    int // like quickStops, but excluding stops for a retry
+	volume       string
+	wasPreempted bool
 	// reservedFrom is the time from which all of the latest run's GPUs were reserved for its owner, as known at
 	// placement. It's zero if some of them weren't reserved.
 	reservedFrom time.Time
@@ -127,7 +127,7 @@ func (l *lab) addPeople() {
 // join adds a new person to a workspace.
 func (l *lab) join(w *workspace, greedy bool) *person {
 	l.result.Seen["people"]++
-	p := &person{name: fmt.Sprint(w.id, l.result.Seen["people"]), workspace: w, isGreedy: greedy}
+	p := &person{name: fmt.Sprint(w.id, l.result.Seen["people"]), workspace: w, greedy: greedy}
 	l.must(admin, &state.SetMember{Workspace: w.id, User: p.name, Role: model.RoleMember, New: true})
 	l.promises.people[p.name] = p
 	return p
@@ -190,7 +190,7 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 			GPUCount:     j.gpus,
 			CPUMilli:     8000 * int64(j.gpus),
 			MemoryMiB:    65_536 * int64(j.gpus),
-			NodeSelector: j.host,
+			NodeSelector: j.node,
 		},
 		Policies: model.Policies{Priority: j.priority, Preemptible: j.preemptible},
 	}
@@ -268,7 +268,7 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 
 		l.after(duration, func() {
 			l.ask(j, "stop", &state.StopInstance{ID: j.id})
-			if j.host == "" {
+			if j.node == "" {
 				p.notebooks = append(p.notebooks, j)
 			} else {
 				l.delete(j)
@@ -359,7 +359,7 @@ func (l *lab) noteEnd(c *container, reason string) {
 	if stoppedByBerth {
 		stops := l.result.Stops[reason]
 		l.result.Stops[reason] = Stops{Runs: stops.Runs + 1, LostGPUHours: stops.LostGPUHours + lost}
-		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonGPUsReclaimed || reason == model.ReasonReserved
+		t.wasPreempted = t.wasPreempted || reason == model.ReasonGPUsReclaimed || reason == model.ReasonReserved
 		l.checkQuickStop(c)
 	}
 	delete(l.promises.told, c.run.ID)

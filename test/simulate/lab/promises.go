@@ -52,7 +52,7 @@ func (l *lab) wasTold(object, event string, match func(model.Event) bool) bool {
 }
 
 // checkStart checks that a starting run still has the disk from its earlier attempts, a retry left, and an owner.
-func (l *lab) checkStart(h *host, c *container) {
+func (l *lab) checkStart(h *node, c *container) {
 	t := c.task
 	v := l.View().Volume(c.run.Volume)
 	hasSameDisk := v != nil && v.ID == t.volume && h.disks[v.FileID()] != nil
@@ -153,7 +153,7 @@ func (l *lab) countMoney(elapsed time.Duration) {
 			continue
 		}
 
-		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] }
+		isBroken := func(d model.DeviceAllocation) bool { return l.node(c.run.Node).brokenGPUs[d.UUID] }
 		if slices.ContainsFunc(c.run.Devices, isBroken) {
 			continue // time with a broken GPU is free
 		}
@@ -233,19 +233,19 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 
 	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonGPUsReclaimed) != nil }
-	hasWarnedRun := func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }
-	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, hasWarnedRun) {
+	hasWarnedRun := func(h *node) bool { return slices.ContainsFunc(h.runs, isWarned) }
+	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.nodes, hasWarnedRun) {
 		return
 	}
 
 	nearMiss := false
-	for i, h := range l.hosts {
+	for i, h := range l.nodes {
 		if !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, h)) {
 			continue
 		}
 
 		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
-		if l.hasOlderRightWaiting(run) || slices.ContainsFunc(placements, isRival) {
+		if l.hasOlderClaimQueued(run) || slices.ContainsFunc(placements, isRival) {
 			nearMiss = true
 			continue
 		}
@@ -263,9 +263,9 @@ func (l *lab) checkVictims(placements []state.Placement) {
 
 // hasCheaperVictims reports whether a run would fit on a node by stopping fewer GPUs and losing at most half the work.
 // taken is the number of GPUs there that still look free, but that the same round gives to other runs.
-func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, taken int) bool {
+func (l *lab) hasCheaperVictims(nodeIndex int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
-	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool {
+	borrowed := slices.DeleteFunc(slices.Clone(l.nodes[nodeIndex].runs), func(r *model.Run) bool {
 		return !r.MustYieldGPUsTo(run.Workspace)
 	})
 
@@ -285,8 +285,8 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 		}
 
 		isStopped := func(r *model.Run) bool { return slices.Contains(others, r) }
-		free := l.findRoom("", l.now.Add(2*week), isStopped)
-		if free[host]-taken >= run.Resources.GPUCount {
+		free := l.findFreeGPUs("", l.now.Add(2*week), isStopped)
+		if free[nodeIndex]-taken >= run.Resources.GPUCount {
 			return true
 		}
 	}
@@ -294,7 +294,7 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 }
 
 // placedGPUs returns how many of a node's free GPUs the placements use.
-func placedGPUs(placements []state.Placement, h *host) (gpus int) {
+func placedGPUs(placements []state.Placement, h *node) (gpus int) {
 	for _, p := range placements {
 		if s := p.Suggestion; s.Node == h.name && s.Kind == state.SuggestPlace {
 			gpus += len(s.Devices)

@@ -47,7 +47,7 @@ func TestLateStartCountsTowardThePrepaidDay(t *testing.T) {
 			l.spend(midnight, budget-c.minutesAfter*usdPerMinute)
 			run := &model.Run{}
 			run.Times.Assigned, l.now = midnight.Add(-25*time.Minute), midnight.Add(-20*time.Minute)
-			l.hosts[0].containers = []*container{{run: run, startedAt: l.now, prepaid: 25 * time.Minute,
+			l.nodes[0].containers = []*container{{run: run, startedAt: l.now, prepaid: 25 * time.Minute,
 				task: &task{job: &job{owner: l.memberOf(paidWorkspace), gpus: gpus}}}}
 			for range time.Hour / tick {
 				l.countMoney(tick)

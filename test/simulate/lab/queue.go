@@ -130,7 +130,7 @@ func (l *lab) noteStart(c *container) {
 
 	kind := j.kind
 	switch {
-	case j.owner.isGreedy:
+	case j.owner.greedy:
 		// Work of greedy people stays under its own kind.
 	case j.hasStarted && c.run.Attempt > 1:
 		kind = "run after a stop or a failure"
@@ -236,7 +236,7 @@ func (l *lab) mustMakeWay(run *model.Run, w *waitingRun, overdueAt time.Time) bo
 
 	// A run that waited for a day itself, or was preempted before, may have the older claim. Even a higher priority
 	// takes GPUs from such a run only if it's smaller.
-	senior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).hasMadeRoom
+	senior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).wasPreempted
 	if senior && len(run.Devices) >= w.job.gpus {
 		return false
 	}
@@ -314,7 +314,7 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 		l.noteNearMissOnce(overtakenInLine, w)
 	}
 
-	if l.hasOlderRightWaiting(w.Run) {
+	if l.hasOlderClaimQueued(w.Run) {
 		w.wrongedSince = time.Time{}
 		return
 	}
@@ -326,10 +326,10 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 	}
 }
 
-// hasOlderRightWaiting reports whether the scheduler may be reserving a place for a run that goes before this one:
+// hasOlderClaimQueued reports whether the scheduler may be reserving a place for a run that goes before this one:
 // either one with a higher priority, or one that has a reserved place and became overdue earlier. Backfilling such a
 // place doesn't count as overtaking.
-func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
+func (l *lab) hasOlderClaimQueued(run *model.Run) bool {
 	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
 		if w.Priority > run.Priority {
 			return !model.Code(w.Reason).IsAdmission()
@@ -342,11 +342,11 @@ func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 // isOvertaken reports whether a run doesn't fit now but would fit without the later runs.
 func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
 	soon := w.neededUntil(l.now)
-	withoutLater := l.findRoom("", soon, isLater)
+	withoutLater := l.findFreeGPUs("", soon, isLater)
 	if !l.take(withoutLater, w) {
 		return false
 	}
 
-	free := l.findRoom("", soon, nil)
+	free := l.findFreeGPUs("", soon, nil)
 	return !l.take(free, w)
 }

@@ -27,7 +27,7 @@ func TestJobInItsOwnReservationPassesNobody(t *testing.T) {
 				t.Fatal(err)
 			}
 			submit := func(at time.Time, owner *person, duration time.Duration) *job {
-				j := &job{kind: "job with 8 GPUs", owner: owner, gpus: gpusPerHost, duration: duration}
+				j := &job{kind: "job with 8 GPUs", owner: owner, gpus: gpusPerNode, duration: duration}
 				l.at(at, func() { l.submit(j) })
 				return j
 			}
@@ -39,7 +39,7 @@ func TestJobInItsOwnReservationPassesNobody(t *testing.T) {
 			held := submit(submitAt, people[3], 9*time.Hour)
 			l.at(from.Add(-4*time.Hour), func() {
 				l.must(admin, &state.CreateReservation{ID: l.newID(), Workspace: openWorkspace.id, User: held.owner.name,
-					GPUCount: gpusPerHost, From: from, Until: from.Add(2 * time.Hour)})
+					GPUCount: gpusPerNode, From: from, Until: from.Add(2 * time.Hour)})
 			})
 
 			runUntil(t, l, from.Add(8*time.Hour))
@@ -68,7 +68,7 @@ func TestRunsOutsideAFullLimitPassNobody(t *testing.T) {
 	student := l.memberOf(classWorkspace)
 	submit(0, student, 1, 30*time.Hour)
 	overdue := submit(time.Hour, student, int(classWorkspace.userGPUs), time.Hour)
-	for i := range 2*gpusPerHost - 1 {
+	for i := range 2*gpusPerNode - 1 {
 		submit(27*time.Hour, l.people[i], 1, week)
 	}
 

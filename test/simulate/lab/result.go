@@ -158,7 +158,7 @@ func (r *Result) Percentages() (used, idle float64) {
 }
 
 func (r *Result) percentOfCluster(gpuHours float64) float64 {
-	return 100 * gpuHours / float64(r.Days*24*r.Hosts*gpusPerHost)
+	return 100 * gpuHours / float64(r.Days*24*r.Hosts*gpusPerNode)
 }
 
 func (r *Result) greedyPercent() float64 { return 100 * r.GreedyGPUHours / max(1, r.ContestedGPUHours) }

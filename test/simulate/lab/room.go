@@ -11,12 +11,12 @@ import (
 // The checks don't ask the scheduler whether a run fits. All GPUs are equal, and cores, memory and storage are never
 // short, so it is enough to count GPUs.
 
-// room holds a GPU count for each node, in the order of lab.hosts.
-type room []int
+// gpuCounts holds a GPU count for each node, in the order of lab.nodes.
+type gpuCounts []int
 
-// findRoom counts the working GPUs that no run holds. If isGone isn't nil, the runs it selects are treated as finished.
+// findFreeGPUs counts the working GPUs that no run holds. If isGone isn't nil, the runs it selects are treated as finished.
 // GPUs are left out if someone other than user has a reservation for them that starts by reservedBy.
-func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run) bool) room {
+func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model.Run) bool) gpuCounts {
 	var reserved []string
 	for r := range state.Reservations(l.View()) {
 		if r.User == user || r.From.After(reservedBy) {
@@ -27,8 +27,8 @@ func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run
 		}
 	}
 
-	free := make(room, len(l.hosts))
-	for i, h := range l.hosts {
+	free := make(gpuCounts, len(l.nodes))
+	for i, h := range l.nodes {
 		if h.down || h.draining {
 			continue
 		}
@@ -78,7 +78,7 @@ func (l *lab) ownReservationStart(run *model.Run) time.Time {
 
 // take subtracts the GPUs of a queued run, or of its whole gang, from the fullest nodes that have enough. It reports
 // whether the run fits. If it doesn't, free is unchanged.
-func (l *lab) take(free room, w *waitingRun) bool {
+func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 	if slices.Max(free) < w.job.gpus {
 		return false
 	}
@@ -86,8 +86,8 @@ func (l *lab) take(free room, w *waitingRun) bool {
 	rest := slices.Clone(free)
 	for range max(1, w.Size) {
 		best := -1
-		for i, h := range l.hosts {
-			fits := rest[i] >= w.job.gpus && (w.job.host == "" || w.job.host == h.name)
+		for i, h := range l.nodes {
+			fits := rest[i] >= w.job.gpus && (w.job.node == "" || w.job.node == h.name)
 			if fits && (best < 0 || rest[i] < rest[best]) {
 				best = i
 			}
@@ -103,8 +103,8 @@ func (l *lab) take(free room, w *waitingRun) bool {
 	return true
 }
 
-func (l *lab) hasRoomForWaitingRun() bool {
-	most := slices.Max(l.findRoom("", time.Time{}, nil))
+func (l *lab) queuedRunMayFit() bool {
+	most := slices.Max(l.findFreeGPUs("", time.Time{}, nil))
 	for run := range l.View().PendingRuns() {
 		if run.Resources.GPUCount <= most && !model.Code(run.Reason).IsAdmission() {
 			return true
@@ -118,7 +118,7 @@ type usage map[string]int64
 
 func (l *lab) findUsage() usage {
 	u := usage{}
-	for _, h := range l.hosts {
+	for _, h := range l.nodes {
 		for _, run := range h.runs {
 			if run.Phase.IsActive() && run.Workspace == classWorkspace.id { // the only workspace with limits on GPUs
 				u.add(run, len(run.Devices))
@@ -145,13 +145,13 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 		return true
 	}
 
-	if !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.down }) {
+	if !slices.ContainsFunc(l.nodes, func(h *node) bool { return h.down }) {
 		return false
 	}
 
 	return slices.ContainsFunc(l.View().StartsWith(w.Run), func(run *model.Run) bool {
 		inst := l.View().Instance(run.Instance)
 		v := l.View().Volume(inst.Volume)
-		return v != nil && l.host(v.Node).down
+		return v != nil && l.node(v.Node).down
 	})
 }

@@ -134,7 +134,7 @@ func (l *lab) tendServices() {
 			idle := !needed && !l.idleAt(s).After(l.now)
 			if idle != c.run.IsIdle() {
 				changes := []model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: idle}}
-				l.report(l.host(c.run.Node), &model.Report{Idle: &changes})
+				l.report(l.node(c.run.Node), &model.Report{Idle: &changes})
 			}
 		case needed && inst.IsSleeping():
 			l.must(s.owner.caller(), &state.WakeService{ID: s.id})
