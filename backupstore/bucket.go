@@ -23,11 +23,12 @@ import (
 )
 
 const (
-	bucketTimeout  = 2 * time.Minute // for one object or one page of a listing, with all attempts
+	bucketTimeout  = 2 * time.Minute // per object or page of a listing, including retries
 	bucketAttempts = 4
 )
 
-// BucketTransport is shared, so that a Bucket needn't be closed. Tests in simulated time replace it.
+// BucketTransport is shared by all Buckets, so a Bucket doesn't need to be closed. Tests that run in simulated time
+// replace it.
 var BucketTransport http.RoundTripper = &http.Transport{
 	DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		return resume.DialExternal(ctx, net.Dialer{}, network, address)
@@ -46,10 +47,11 @@ type Bucket struct {
 	link   *bucketLink
 	url    string
 	name   string
-	prefix string // empty, or with a slash at the end
+	prefix string // ends with a slash unless it's empty
 }
 
-// OpenBucket sends no request: see Probe. address has the form of model.Bucket.URL.
+// OpenBucket returns the bucket at address, which has the same form as model.Bucket.URL. It doesn't contact the
+// server. Use Probe to check that the bucket works.
 func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 	server, name, prefix, err := model.ParseBucketURL(address)
 	if err != nil {
@@ -74,6 +76,7 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 	if err := checkObject(name, data); err != nil {
 		return err
 	}
+
 	// MD5 is the checksum that all servers verify.
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	return b.explainError("write to", b.link.do(ctx, func(ctx context.Context) (int, error) {
@@ -95,17 +98,18 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 			return 0, err
 		}
 		defer body.Close()
+
 		data, err = readObject(body, info.Size)
 		return len(data), err
 	})
-
 	if isMissingObject(err) {
 		return nil, notFoundError(name)
 	}
 	return data, b.explainError("read from", err)
 }
 
-// isMissingObject accepts only the XML of S3, because a proxy without its server may answer 404 too.
+// isMissingObject reports whether err says that an object doesn't exist. It requires an S3 XML error body, because a
+// proxy whose backend is down may return 404 too.
 func isMissingObject(err error) bool {
 	answer := minio.ToErrorResponse(err)
 	return answer.Code == minio.NoSuchKey && answer.XMLName.Local != ""
@@ -134,10 +138,12 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 		}
 		timeout.Reset(bucketTimeout)
 	}
-	return b.explainError("list", context.Cause(ctx)) // the library ends a canceled listing like a complete one
+
+	// To the caller of minio, a canceled listing looks the same as a complete one.
+	return b.explainError("list", context.Cause(ctx))
 }
 
-// listObjects continues a listing after an outage.
+// listObjects iterates over the objects under prefix. After a network outage, it resumes where it left off.
 func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.ObjectInfo] {
 	return func(yield func(minio.ObjectInfo) bool) {
 		options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
@@ -155,7 +161,7 @@ func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.
 	}
 }
 
-// Delete sends a request for each object, because not all servers can delete several objects at once.
+// Delete implements model.ObjectStore. It sends one request per object, because not all servers support batch deletes.
 func (b *Bucket) Delete(ctx context.Context, names ...string) error {
 	if err := checkNames(names...); err != nil {
 		return err
@@ -176,10 +182,11 @@ func (b *Bucket) Delete(ctx context.Context, names ...string) error {
 	return b.explainError("delete from", group.Wait())
 }
 
-// Sync does nothing, because S3 answers a Put when the object is durable.
+// Sync does nothing, because S3 only acknowledges a Put once the object is durable.
 func (b *Bucket) Sync(context.Context) error { return nil }
 
-// explainError never quotes the server's message, which may contain the access key or a signature.
+// explainError turns an S3 error into one for users. It never quotes the server's message, which may contain the
+// access key or a signature.
 func (b *Bucket) explainError(action string, err error) error {
 	if err == nil {
 		return nil

@@ -15,21 +15,21 @@ import (
 	"berth/internal/resume"
 )
 
-// S3 can't resume an object, so an outage wastes all requests in flight. Their number adapts to the link, to keep the
-// transfer of a chunk between fastTransfer and slowTransfer.
+// S3 can't resume a transfer, so an outage wastes every request in flight. The number of concurrent requests therefore
+// adapts to the link, so that transferring one chunk takes between fastTransfer and slowTransfer.
 const (
 	fastTransfer, slowTransfer = 500 * time.Millisecond, 1500 * time.Millisecond
 	smallObject                = 32 << 10 // shows the latency rather than the bandwidth
 	maxLatency                 = time.Second
 )
 
-// bucketLink gets a Bucket's requests across a slow or flapping link.
+// bucketLink throttles and retries a Bucket's requests, so that they get through a slow or flapping link.
 type bucketLink struct {
 	progress resume.Progress
-	slots    chan struct{} // has an element for each request that may start
+	slots    chan struct{} // holds one token per free slot
 
 	mu      sync.Mutex
-	limit   int // free and taken slots
+	limit   int // total number of slots, free or in use
 	latency time.Duration
 }
 
@@ -39,7 +39,8 @@ func newBucketLink() *bucketLink {
 	return l
 }
 
-// do waits for a slot, and repeats a request until an outage is over. The request returns the size of its object.
+// do waits for a free slot and calls request, retrying it during a network outage. request returns the size of the
+// object that it transferred.
 func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int, error)) error {
 	select {
 	case <-l.slots:
@@ -58,6 +59,8 @@ func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int,
 	}
 }
 
+// shouldRetry reports whether a request that returned err should be retried, and if so, waits until it's time to.
+// Any response from the server counts as progress and isn't retried.
 func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 	if err == nil || minio.ToErrorResponse(err).StatusCode != 0 {
 		l.progress.Note()
@@ -67,6 +70,7 @@ func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 	return (isNetwork || errors.Is(err, io.ErrUnexpectedEOF)) && l.progress.AwaitRetry(ctx)
 }
 
+// release frees a request's slot, and adjusts the number of slots based on how long the request took.
 func (l *bucketLink) release(took time.Duration, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,6 +79,7 @@ func (l *bucketLink) release(took time.Duration, size int) {
 	case size < smallObject:
 		l.latency = min(cmp.Or(l.latency, took), took, maxLatency)
 	case transfer > slowTransfer && l.limit > 1:
+		// Drop the slot instead of handing it back.
 		l.limit--
 		return
 	case transfer < fastTransfer*time.Duration(size)/chunks.Size && l.limit < parallelRequests && len(l.slots) == 0:

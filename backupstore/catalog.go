@@ -12,10 +12,12 @@ import (
 	"berth/model"
 )
 
-// Catalog is the content of a store, for somebody who has no cluster.
+// Catalog lists what a store contains. It's for reading backups without a running cluster.
 type Catalog[T any] struct {
-	Items      []T
-	Unreadable []error // one for each further item, which is damaged or needs another key
+	Items []T
+
+	// Unreadable has an error for each item that was left out because it's damaged or needs a different key.
+	Unreadable []error
 }
 
 // StoredBackup is a complete backup in a store.
@@ -26,7 +28,7 @@ type StoredBackup struct {
 	DataMiB int64
 }
 
-// FindBackups returns the backups of all volumes, by workspace, instance and time.
+// FindBackups returns the backups of all volumes, sorted by workspace, instance and time.
 func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[StoredBackup], error) {
 	found, err := readCatalog(ctx, store, volumesFolder, "*/"+listName("*", headPrefix+"*"), func(name string) (StoredBackup, error) {
 		elements := strings.Split(name, "/")
@@ -45,13 +47,14 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 	return found, err
 }
 
-// FindOutputs returns all streams, by workspace, name and time.
+// FindOutputs returns all stored outputs, sorted by workspace, name and time.
 func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
 	folder := OpenOutputs(store, keys)
 	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
 		elements := strings.Split(name, "/")
 		return folder.Open(ctx, elements[0], elements[1])
 	})
+
 	slices.SortFunc(found.Items, func(a, b *Output) int {
 		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Name, b.Name), a.CreatedAt.Compare(b.CreatedAt))
 	})
@@ -70,7 +73,8 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 		return s, err
 	})
 
-	// Within a series the index decides, because a clock may have been wrong. The series that was written last comes last.
+	// Within a series, sort by Raft index rather than time, because a clock may have been wrong. The directory name
+	// starts with the index.
 	slices.SortFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(a.folder, b.folder) })
 	endOf := map[string]int64{}
 	for _, s := range found.Items {
@@ -81,7 +85,7 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 	return found, err
 }
 
-// readCatalog reads the objects whose names within a folder match a pattern.
+// readCatalog calls read for each object in folder whose relative name matches pattern, and collects the results.
 func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pattern string, read func(name string) (T, error)) (c Catalog[T], err error) {
 	var names []string
 	err = store.List(ctx, folder, func(name string, _ int64) error {
@@ -93,7 +97,6 @@ func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pa
 		}
 		return nil
 	})
-
 	if err != nil {
 		return c, err
 	}

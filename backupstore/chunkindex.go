@@ -2,12 +2,13 @@ package backupstore
 
 import "strings"
 
-// copyNumbers replaces the ids of backups by numbers, so that a table of chunks needs about 50 MiB for each TiB.
+// copyNumbers maps backup IDs to small integers, which keeps a table of chunks at about 50 MiB per TiB of data.
 type copyNumbers struct {
 	ids     []string
 	numbers map[string]int32
 }
 
+// numberOf returns the number for a backup ID, assigning one if the ID is new.
 func (c *copyNumbers) numberOf(id string) int32 {
 	number, known := c.numbers[id]
 	if !known {
@@ -21,14 +22,15 @@ func (c *copyNumbers) numberOf(id string) int32 {
 	return number
 }
 
-// chunkIndex knows in which folders the chunks of one list are, and which of them a listing has shown.
+// chunkIndex tracks the chunks that one backup uses: which backup stored each of them, and whether it's known to
+// exist in the store.
 type chunkIndex struct {
 	backups copyNumbers
 	places  map[objectID]chunkPlace
 }
 
 type chunkPlace struct {
-	storedBy int32
+	storedBy int32 // a number from chunkIndex.backups
 	exists   bool
 }
 
@@ -40,7 +42,7 @@ func (x *chunkIndex) set(id objectID, storedBy string, exists bool) {
 
 func (x *chunkIndex) exists(id objectID) bool { return x.places[id].exists }
 
-// storedBy returns "" for an unknown chunk.
+// storedBy returns the ID of the backup that stored a chunk, or "" if the chunk isn't in the index.
 func (x *chunkIndex) storedBy(id objectID) string {
 	if place, known := x.places[id]; known {
 		return x.backups.ids[place.storedBy]
@@ -48,7 +50,8 @@ func (x *chunkIndex) storedBy(id objectID) string {
 	return ""
 }
 
-// noteListed is a visitor for listChunks.
+// noteListed marks a chunk as existing if a listing found it, not empty, where the index expects it. Pass it to
+// listChunks.
 func (x *chunkIndex) noteListed(storedBy string, id objectID, bytes int64) error {
 	if bytes > 0 && x.storedBy(id) == storedBy {
 		x.set(id, storedBy, true)
@@ -56,6 +59,7 @@ func (x *chunkIndex) noteListed(storedBy string, id objectID, bytes int64) error
 	return nil
 }
 
+// forgetListing marks all chunks as missing, in preparation for a new listing.
 func (x *chunkIndex) forgetListing() {
 	for id, place := range x.places {
 		x.places[id] = chunkPlace{storedBy: place.storedBy}

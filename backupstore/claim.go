@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// claimObject isn't encrypted, so that a cluster with another key recognizes a foreign bucket too.
+	// claimObject is the object that records which cluster owns the store. It isn't encrypted, so a cluster with a
+	// different key can still tell that the bucket is taken.
 	claimObject = "owner"
-	// claimLifetime is how long Put relies on a check of the claim.
+	// claimLifetime is how long Put trusts a successful check of the claim.
 	claimLifetime = 2 * time.Second
 )
 
 // ErrNotOwner reports that a cluster may only read its bucket.
 var ErrNotOwner = errors.New("bucket is owned by another cluster")
 
-// ReadClaim returns the claim of a store's owner; zero: there is none.
+// ReadClaim returns the claim of the cluster that owns a store, or the zero value if the store has no owner.
 func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.BucketClaim, err error) {
 	data, err := store.Get(ctx, claimObject)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -33,7 +34,7 @@ func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.Bucket
 	return claim, err
 }
 
-// ownedStore changes a store only while the store has its claim. Put, Delete and Sync fail with ErrNotOwner otherwise.
+// ownedStore only modifies a store while this cluster owns it. Otherwise, Put, Delete and Sync return ErrNotOwner.
 type ownedStore struct {
 	model.ObjectStore
 	claim     model.BucketClaim
@@ -63,7 +64,8 @@ func (s *ownedStore) Sync(ctx context.Context) error {
 	return s.ObjectStore.Sync(ctx)
 }
 
-// checkClaim also writes the claim to a store without an owner, and completes a takeover.
+// checkClaim returns ErrNotOwner if another cluster owns the store. If the store has no owner, or still has the claim
+// that this cluster is taking over from, checkClaim writes this cluster's claim.
 func (s *ownedStore) checkClaim(ctx context.Context) error {
 	if s.claim.ID == "" {
 		return ErrNotOwner

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	deleteBatch     = 500     // names in one request
-	maxListObjects  = 1 << 18 // also the limit for folders of chunks
+	deleteBatch     = 500     // objects per request
+	maxListObjects  = 1 << 18 // also limits the number of chunk directories
 	maxListedChunks = 1 << 28
 )
 
-// maxPrunedChunks limits the memory of a Delete. Tests lower it.
+// maxPrunedChunks is how many chunks Delete holds in memory at once. Tests lower it.
 var maxPrunedChunks = 3 << 19
 
-// Delete removes a backup, complete or not, and returns the space that this call has freed. It can be repeated.
+// Delete removes a backup, complete or not, and returns the space that this call freed. It's safe to call again.
 //
-// A chunk goes if the backup that has stored it is deleted, now or earlier, and no other list in the store names it. Such a
-// chunk never comes into use again, because a Save shares only what its base names. So Delete needs no lock.
+// A chunk is deleted once the backup that stored it is gone and no other backup's list refers to it. Nothing can start
+// using such a chunk again, because Save only shares chunks that its base refers to, so Delete needs no lock.
 func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
 	d := &deletion{Volume: v, id: id}
 	if err = d.deleteLists(ctx); err == nil { // first, so that a recovery finds no head without its chunks
@@ -34,7 +34,7 @@ type deletion struct {
 	*Volume
 	id         string
 	backups    copyNumbers
-	garbage    map[storedChunk]int32 // with the size in bytes
+	garbage    map[storedChunk]int32 // chunks to delete, and their sizes in bytes
 	freedBytes int64
 }
 
@@ -45,9 +45,11 @@ type storedChunk struct {
 
 var errTooManyChunks = errors.New("too many chunks in the backup store")
 
-// pruneChunks deletes the unused chunks whose id begins with a byte in [from, to).
+// pruneChunks deletes the unused chunks whose ID starts with a byte in [from, to). If there are too many chunks to hold
+// in memory, it splits the range in half.
 func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
-	// The chunks are listed before the lists. A Save writes its marker before its chunks, so the marker is seen too.
+	// List the chunks before the lists. Save writes its marker before any chunk, so if we see the chunks of a backup
+	// in progress, we'll also see its marker and keep them.
 	err := d.findChunks(ctx, from, to)
 	if middle := (from + to) / 2; errors.Is(err, errTooManyChunks) && middle > from {
 		if err := d.pruneChunks(ctx, from, middle); err != nil {
@@ -65,6 +67,7 @@ func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
 	return d.deleteGarbage(ctx)
 }
 
+// findChunks fills d.garbage with every chunk whose ID starts with a byte in [from, to), used or not.
 func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 	d.garbage = map[storedChunk]int32{}
 	count := 0
@@ -80,9 +83,9 @@ func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 	})
 }
 
-// spareUsedChunks takes the chunks that other backups have stored or name out of the garbage.
+// spareUsedChunks removes from d.garbage the chunks that other backups stored or refer to.
 func (d *deletion) spareUsedChunks(ctx context.Context) error {
-	others := map[string][]string{} // the names in each folder of lists
+	others := map[string][]string{} // names of list objects, keyed by backup ID
 	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, _ int64) error {
 		others[backupID] = append(others[backupID], name)
 		return nil
@@ -90,6 +93,7 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 
 	delete(others, d.id)
 	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
+
 	for other, names := range others {
 		if err != nil || len(d.garbage) == 0 {
 			break
@@ -103,7 +107,8 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 	return err
 }
 
-// spareNamedChunks reads the lists of one backup. Parts without a head count as damage.
+// spareNamedChunks removes from d.garbage the chunks that one backup refers to. names are the backup's list objects.
+// It returns ErrDamaged if the list has parts but no head.
 func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names []string) (err error) {
 	if !slices.Equal(names, []string{markerName}) {
 		err = ErrDamaged
@@ -138,7 +143,7 @@ func (d *deletion) deleteGarbage(ctx context.Context) error {
 	return d.deleteInOrder(ctx, names)
 }
 
-// deleteLists deletes the heads first, so that half a list never looks like a backup.
+// deleteLists deletes the backup's list objects. Heads go first, so a half-deleted list never looks like a backup.
 func (d *deletion) deleteLists(ctx context.Context) error {
 	var heads, rest []string
 	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, bytes int64) error {
@@ -150,18 +155,16 @@ func (d *deletion) deleteLists(ctx context.Context) error {
 		default:
 			rest = append(rest, path)
 		}
-
 		d.freedBytes += spaceOf(bytes)
 		return nil
 	})
-
 	if err != nil {
 		return err
 	}
 	return d.deleteInOrder(ctx, heads, rest)
 }
 
-// deleteInOrder deletes one group of objects after the other. It takes full names.
+// deleteInOrder deletes groups of objects, finishing each group before the next. The names must include f.prefix.
 func (f *sealedFolder) deleteInOrder(ctx context.Context, groups ...[]string) error {
 	for _, names := range groups {
 		for batch := range slices.Chunk(names, deleteBatch) {

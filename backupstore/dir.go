@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// A Dir leaves 4 GiB free, or a fifth of a small disk. That is more than a node needs to accept runs (agent/hostcheck).
+	// maxReserveBytes is the space that a Dir leaves free. On a small disk, it leaves a fifth of the disk instead.
+	// That's more than a node needs in order to accept runs (see agent/hostcheck).
 	maxReserveBytes = 4 << 30
 	draftPattern    = ".new-*"
 	maxDraftAge     = time.Hour
@@ -34,13 +35,13 @@ type Dir struct {
 	statfs func(string, *unix.Statfs_t) error
 
 	findFolders sync.Once
-	size        disktally.Tally // of the folders with objects
+	size        disktally.Tally // covers the directories that contain objects
 
-	mu       sync.Mutex      // also keeps Delete from removing a folder that Put is about to use
-	unsynced map[string]bool // folders with new entries
+	mu       sync.Mutex      // also keeps Delete from removing a directory that Put is about to use
+	unsynced map[string]bool // directories with new entries since the last Sync
 }
 
-// NewDir returns the store in a directory, which the first Put creates.
+// NewDir returns a store in the directory root. The first Put creates the directory.
 func NewDir(root string) *Dir {
 	return &Dir{root: root, statfs: unix.Statfs, unsynced: map[string]bool{}}
 }
@@ -53,6 +54,7 @@ func (d *Dir) Bytes() int64 {
 	return d.size.Bytes()
 }
 
+// addFolders registers every directory below folder that contains files with d.size. It skips what it can't read.
 func (d *Dir) addFolders(folder string) {
 	dir, err := os.Open(folder)
 	if err != nil {
@@ -71,8 +73,8 @@ func (d *Dir) addFolders(folder string) {
 	}
 }
 
-// Put writes the data through to the disk before the object gets its name. So a listed object is complete even after a
-// power failure, and no dirty pages pile up, behind which a sync of the Raft log would wait.
+// Put implements model.ObjectStore. It syncs the data to disk before giving the object its name. That way, a listed
+// object is complete even after a power failure, and dirty pages can't pile up and delay a sync of the Raft log.
 func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	if err := errors.Join(ctx.Err(), checkObject(name, data)); err != nil {
 		return err
@@ -92,21 +94,24 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = draft.Write(data)
 	if err = errors.Join(err, draft.Sync(), draft.Close()); err == nil {
 		err = d.renameDraft(draft.Name(), name)
 	}
 	if err != nil {
-		os.RemoveAll(draft.Name())
+		os.RemoveAll(draft.Name()) // if this fails, a later Delete removes the draft
 	}
 	return err
 }
 
+// checkSpace returns an error if writing needed bytes would cut into the disk's reserve.
 func (d *Dir) checkSpace(needed int64) error {
 	var disk unix.Statfs_t
 	if err := d.statfs(d.root, &disk); err != nil {
 		return err
 	}
+
 	free := int64(disk.Bavail) * disk.Bsize
 	reserve := min(maxReserveBytes, int64(disk.Blocks)*disk.Bsize/5)
 	if free-needed < reserve {
@@ -116,9 +121,11 @@ func (d *Dir) checkSpace(needed int64) error {
 	return nil
 }
 
+// renameDraft moves a draft into place as the named object, and records which directories Sync has to flush.
 func (d *Dir) renameDraft(draft, name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for folder := name; folder != "."; {
 		folder = path.Dir(folder)
 		d.unsynced[folder] = true
@@ -126,7 +133,8 @@ func (d *Dir) renameDraft(draft, name string) error {
 	d.unsynced[".."] = true // the root may be new too
 	defer d.size.Changed(d.pathOf(path.Dir(name)))
 
-	// Another Dir on the same directory, perhaps on another server, may remove the folder while it's still empty.
+	// Retry, because another Dir with the same root, perhaps on another server, may remove the new directory while
+	// it's still empty.
 	var err error
 	for range renameAttempts {
 		err = os.MkdirAll(d.pathOf(path.Dir(name)), 0o700)
@@ -144,6 +152,7 @@ func (d *Dir) renameDraft(draft, name string) error {
 func (d *Dir) Sync(context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for folder := range d.unsynced {
 		if err := ignoreMissing(durablefile.SyncFolder(d.pathOf(folder))); err != nil {
 			return err
@@ -182,14 +191,15 @@ func (d *Dir) Get(ctx context.Context, name string) ([]byte, error) {
 	return readObject(file, info.Size())
 }
 
-// readObject cuts an object that is too large. The decryption then reports the damage.
+// readObject reads an object's content. It truncates an oversized object, which then fails to decrypt and is reported
+// as damaged.
 func readObject(from io.Reader, expectedBytes int64) ([]byte, error) {
 	data := bytes.NewBuffer(make([]byte, 0, min(max(expectedBytes, 0), model.MaxObjectBytes)+bytes.MinRead))
 	_, err := data.ReadFrom(io.LimitReader(from, model.MaxObjectBytes))
 	return data.Bytes(), err
 }
 
-// List implements model.ObjectStore. Unlike filepath.WalkDir, it never has a whole folder in memory.
+// List implements model.ObjectStore. Unlike filepath.WalkDir, it never holds a whole directory in memory.
 func (d *Dir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
 	if err := checkNames(folder); err != nil {
 		return err
@@ -224,7 +234,7 @@ func (d *Dir) List(ctx context.Context, folder string, visit func(name string, b
 	return ctx.Err()
 }
 
-// Delete also removes empty folders, and the drafts that a crash has left.
+// Delete implements model.ObjectStore. It also removes empty directories, and drafts left behind by a crash.
 func (d *Dir) Delete(ctx context.Context, names ...string) error {
 	if err := errors.Join(ctx.Err(), checkNames(names...)); err != nil {
 		return err
@@ -238,6 +248,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 		d.removeEmptyFolders(path.Dir(name))
 	}
 
+	// Keep recent drafts, because a Put may still be writing them.
 	drafts, err := fs.Glob(os.DirFS(d.root), draftPattern)
 	for _, draft := range drafts {
 		if info, err := os.Stat(d.pathOf(draft)); err == nil && time.Since(info.ModTime()) > maxDraftAge {
@@ -247,6 +258,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 	return err
 }
 
+// removeEmptyFolders removes folder and its parents below the root, stopping at the first one that isn't empty.
 func (d *Dir) removeEmptyFolders(folder string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,16 +11,19 @@ import (
 // maxHeads limits the memory of ListHeads.
 const maxHeads = 1 << 21
 
-// Head is a complete backup of any kind in the listing of a store.
+// Head identifies a complete backup of any kind that was found by listing a store.
 type Head struct {
-	ID, Name string // Backup.ID and Backup.Head
-	Bytes    int64  // space of the backup's own objects
-	volume   string // empty: a stream
+	ID, Name string // same as Backup.ID and Backup.Head
+	Bytes    int64  // space used by the backup's own objects
+
+	// volume is the ID of the volume that was backed up, or empty if this is the backup of an output.
+	volume string
 }
 
-// ListHeads returns the complete backups in a store, and reads no object. A backup with two writers has two heads.
+// ListHeads returns the complete backups in a store without reading any objects. A backup that was written twice has
+// two heads.
 func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err error) {
-	bytes := map[string]int64{}
+	bytes := map[string]int64{} // keyed by backup ID
 	visit := func(name string, size int64) error {
 		id := ""
 		switch e := strings.Split(name, "/"); {
@@ -50,15 +53,17 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 	return heads, nil
 }
 
-// Read returns the record that the writer has put into the head, and sets the fields of b that only the store knows.
+// Read returns the record that was saved in the head, and fills in the fields of b that only the store knows.
 func (h Head) Read(ctx context.Context, store model.ObjectStore, keys Keys, b *model.Backup) (record []byte, err error) {
 	b.Head = h.Name
 	b.StoredMiB = h.Bytes >> 20
+
 	if h.volume == "" {
 		stream, err := OpenOutputs(store, keys).Open(ctx, h.ID, h.Name)
 		b.HasMetrics = stream.Metrics != nil
 		return stream.Record, err
 	}
+
 	disk, err := OpenVolume(store, keys, h.volume).readHead(ctx, Ref{h.ID, h.Name})
 	if err != nil {
 		return nil, err

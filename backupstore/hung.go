@@ -9,19 +9,19 @@ import (
 )
 
 // When the server of a hard NFS mount is down, every system call on it blocks, and no context can interrupt that. So
-// calls to a backup directory run in goroutines of their own, which their callers can leave behind.
+// calls to a backup directory run in their own goroutines, which the caller can abandon.
 
 const (
 	// hangTimeout is how long a backup directory may take to respond.
 	hangTimeout = 2 * time.Minute
-	// maxOpenCalls limits the threads that a hung directory can block. Transfers alone never have this many calls.
+	// maxOpenCalls limits how many threads a hung directory can block. Normal transfers never get near it.
 	maxOpenCalls = 1000
 )
 
-// openCalls counts the calls of the whole process, because every attempt of a backup opens its store anew.
+// openCalls counts the calls in progress. It's global because every backup attempt opens its own store.
 var openCalls atomic.Int64
 
-// UnlessHung returns the result of call, which uses the backup directory dir. It returns early if ctx ends, or with
+// UnlessHung returns the result of call, which uses the backup directory dir. It returns early if ctx is done, or with
 // CodeUnavailable after two minutes. call then keeps running, so the caller must not read anything that it writes.
 func UnlessHung(ctx context.Context, dir string, call func() error) error {
 	done, err := startCall(dir, call)
@@ -39,6 +39,7 @@ func UnlessHung(ctx context.Context, dir string, call func() error) error {
 	}
 }
 
+// startCall runs call in a new goroutine and returns a channel for its result. It fails if too many calls are stuck.
 func startCall(dir string, call func() error) (<-chan error, error) {
 	if openCalls.Add(1) > maxOpenCalls {
 		openCalls.Add(-1)

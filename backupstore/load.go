@@ -10,7 +10,7 @@ import (
 	"berth/internal/chunks"
 )
 
-// Load writes the stream that changes a receiver's list into a backup. It changes base.
+// Load writes a chunk stream that turns the receiver's disk, described by base, into the backup. It modifies base.
 func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io.Writer) error {
 	h, err := v.readHead(ctx, ref)
 	if err != nil {
@@ -22,6 +22,7 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 		return err
 	}
 
+	// Send the chunks that differ from the receiver's.
 	hasData := make([]bool, h.SizeMiB)
 	isNeeded := func(e entry) bool {
 		hasData[e.index] = true
@@ -32,6 +33,7 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 		return err
 	}
 
+	// Zero the receiver's chunks wherever the backup has no data.
 	for index := range base.All() {
 		if index >= h.SizeMiB || !hasData[index] {
 			if err := out.Put(index, chunks.Sum{}, nil); err != nil {
@@ -57,7 +59,7 @@ func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
 	})
 }
 
-// download is a chunk on its way from the store.
+// download is a chunk that's being fetched from the store.
 type download struct {
 	entry
 	done sync.WaitGroup
@@ -65,7 +67,8 @@ type download struct {
 	err  error
 }
 
-// readChunks downloads some chunks of a backup in parallel. It calls both functions by index, in the caller's goroutine.
+// readChunks downloads the chunks of a backup for which isNeeded returns true, in parallel, and passes them to visit.
+// Both callbacks run in index order, in the caller's goroutine.
 func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNeeded func(entry) bool, visit func(int64, chunks.Sum, []byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var queue []*download
@@ -95,7 +98,6 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 		}
 		return shortenQueue(parallelRequests - 1)
 	})
-
 	if err != nil {
 		return err
 	}
@@ -116,10 +118,11 @@ func (v *Volume) Check(ctx context.Context, ref Ref) error {
 		return err
 	}
 
+	// Pick a uniform sample of checkedChunks chunks in one pass.
 	wanted := checkedChunks
 	left := len(index.places)
 	for id := range index.places {
-		// A chunk that the listing lacks is read too, so that a faulty listing doesn't condemn a good backup.
+		// Also read any chunk that's missing from the listing, so a faulty listing can't condemn a good backup.
 		if rand.IntN(left) < wanted || !index.exists(id) {
 			if _, err := v.get(ctx, chunkName(index.storedBy(id), id)); err != nil {
 				return err

@@ -12,10 +12,10 @@ import (
 
 var newline = []byte("\n")
 
-// WholeLog asks a node for a log in the form that LoadLog needs.
+// WholeLog is the LogSpec to use when backing up a log. LoadLog expects every line, with timestamps.
 var WholeLog = model.LogSpec{Tail: -1, Timestamps: true}
 
-// LoadLog writes a stored log as its node would.
+// LoadLog writes a stored log, filtered and formatted according to spec just as its node would have done.
 func (o *Output) LoadLog(ctx context.Context, spec model.LogSpec, to io.Writer) error {
 	filter := &logFilter{to: to, spec: spec}
 	if spec.Tail >= 0 {
@@ -24,26 +24,28 @@ func (o *Output) LoadLog(ctx context.Context, spec model.LogSpec, to io.Writer) 
 	return o.Load(ctx, filter)
 }
 
-// logFilter gets a WholeLog in pieces of any size, and applies a LogSpec.
+// logFilter is a writer that applies a LogSpec to a log in the WholeLog format. Writes may split lines anywhere.
 type logFilter struct {
 	to           io.Writer
 	spec         model.LogSpec
-	skippedLines int // at the beginning
+	skippedLines int // how many leading lines to drop
 
-	// About the current line:
-	number int    // from 1
-	time   []byte // as far as it has arrived
+	// These fields describe the current line.
+	number int    // starts at 1
+	time   []byte // as much of the timestamp as has been written so far
 	shown  bool
 }
 
 func (f *logFilter) Write(p []byte) (int, error) {
 	var out []byte
 	for piece := range bytes.Lines(p) {
+		// Collect the timestamp at the start of the line.
 		missing := len(model.LogTimeLayout) - len(f.time)
 		taken := min(missing, len(piece))
 		if f.time = append(f.time, piece[:taken]...); missing > 0 && taken == missing {
 			out = f.beginLine(out)
 		}
+
 		if f.shown {
 			out = append(out, piece[taken:]...)
 		}
@@ -56,11 +58,13 @@ func (f *logFilter) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// beginLine decides about a line whose time is complete, and appends what precedes its text.
+// beginLine decides whether to show the current line, once its timestamp is complete. If so, it appends the line
+// number and timestamp to out, as far as the spec asks for them.
 func (f *logFilter) beginLine(out []byte) []byte {
 	written, _ := time.Parse(model.LogTimeLayout, string(f.time)) // a line with a damaged time counts as old
 	f.number++
 	f.shown = f.number > f.skippedLines && !written.Before(f.spec.Since)
+
 	if f.shown && f.spec.LineNumbers {
 		out = fmt.Appendf(out, "%d ", f.number)
 	}

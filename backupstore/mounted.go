@@ -16,11 +16,11 @@ import (
 )
 
 // A backup directory (backups.dir in berthd.toml) takes the place of the cluster's bucket. It's on a disk or a network
-// share that may not be mounted. Its path then leads to an empty directory on the root disk, which berth must neither
-// fill nor take for a store that has lost its backups.
+// share that may not be mounted. In that case its path is an empty directory on the root disk, which berth must not
+// fill up or mistake for a store that has lost its backups.
 
-// CheckMounted returns an error if a backup directory is on the root filesystem, or on that of dataDir. The directory
-// doesn't have to exist yet.
+// CheckMounted returns an error if a backup directory is on the root filesystem, or on the same one as dataDir. The
+// directory doesn't have to exist yet.
 func CheckMounted(dir, dataDir string) error {
 	device, err := deviceOf(dir)
 	if err != nil {
@@ -40,7 +40,7 @@ func CheckMounted(dir, dataDir string) error {
 	return nil
 }
 
-// deviceOf returns the filesystem that has a path, or that would have it if it was created.
+// deviceOf returns the device number of the filesystem that contains path, or would contain it if it existed.
 func deviceOf(path string) (uint64, error) {
 	for {
 		var stat unix.Stat_t
@@ -68,7 +68,7 @@ func ClaimDirectory(ctx context.Context, dir string, claim model.BucketClaim) er
 	return store.Sync(ctx)
 }
 
-// CheckClaimed returns an error unless a backup directory has the claim of some cluster.
+// CheckClaimed returns an error unless some cluster has claimed the backup directory.
 func CheckClaimed(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, claimObject))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,8 +78,9 @@ func CheckClaimed(dir string) error {
 	return err
 }
 
-// mountedDir is a Dir that fails while it has no claim, or doesn't respond. Writes check the claim before they start.
-// Reads check afterward, so that an unmount in between can't make objects seem lost.
+// mountedDir wraps a Dir so that calls fail if the directory hangs, or if its claim is missing because the disk isn't
+// mounted. Put checks the claim first. Reads check afterward, so an unmount during the call can't make objects look
+// lost.
 type mountedDir struct{ dir *Dir }
 
 func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {
@@ -106,7 +107,7 @@ func (m mountedDir) Get(ctx context.Context, name string) ([]byte, error) {
 	return data, nil
 }
 
-// List calls visit in the caller's goroutine, so that a listing that was given up can't call it any more.
+// List calls visit in the caller's goroutine, so an abandoned listing can't call it after List has returned.
 func (m mountedDir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -160,7 +161,7 @@ func (m mountedDir) Sync(ctx context.Context) error {
 	return UnlessHung(ctx, m.dir.root, func() error { return m.checkAfter(m.dir.Sync(ctx)) })
 }
 
-// checkAfter returns the result of an operation, unless the directory is no longer mounted.
+// checkAfter returns result, or a "not mounted" error if the directory's claim is gone.
 func (m mountedDir) checkAfter(result error) error {
 	if err := CheckClaimed(m.dir.root); err != nil {
 		return err

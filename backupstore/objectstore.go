@@ -13,7 +13,8 @@ const (
 	maxElementLength = 80
 )
 
-// isValidElement reports whether a text may stand between the slashes of a name.
+// isValidElement reports whether element can be used between the slashes of an object name. Only ASCII letters, digits
+// and hyphens are allowed.
 func isValidElement(text string) bool {
 	return text != "" && len(text) <= maxElementLength && !strings.ContainsFunc(text, func(c rune) bool {
 		return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z')
@@ -42,15 +43,16 @@ func notFoundError(name string) error {
 	return model.Errorf(model.CodeNotFound, "object %s not found", name)
 }
 
-// Cluster is the part of a server that reaches the stores.
+// Cluster is what OpenStore needs from a server.
 type Cluster interface {
 	Keys
 	Node(id string) (model.NodeService, error)
 	Open(model.SealedSecret) (model.Secret, error)
 }
 
-// OpenStore returns the store of the backups with a Target. bucket is that of the cluster, or nil. Only the owner of
-// a bucket can change it: see ErrNotOwner.
+// OpenStore returns the store for backups with the given Backup.Target: a node's store, or the cluster's bucket if
+// target is empty. bucket is nil if the cluster has none. Only the cluster that owns a bucket can modify it. Others get
+// ErrNotOwner.
 func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
 	if bucket != nil && target == "" && bucket.IsDirectory() {
 		return &ownedStore{ObjectStore: mountedDir{NewDir(bucket.URL)}, claim: bucket.Claim}, nil
@@ -78,6 +80,8 @@ func Probe(ctx context.Context, store model.ObjectStore) error {
 	if err := store.Put(ctx, name, []byte(name)); err != nil {
 		return err
 	}
+
+	// Clean up even if the object can't be read.
 	readErr := readProbe(ctx, store, name)
 	deleteErr := store.Delete(ctx, name)
 	if readErr != nil {

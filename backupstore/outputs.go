@@ -22,56 +22,60 @@ import (
 
 const (
 	outputsFolder    = "outputs"
-	maxOutputObjects = 1 << 21 // of one backup
+	maxOutputObjects = 1 << 21 // per backup
 )
 
-// Outputs has the streams in a store: logs, results, uploads and blobs. It is safe for concurrent use, also by several servers, because each
-// Save writes a new folder.
+// Outputs holds the backups that are stored as streams: logs, results, uploads and blobs. It is safe for concurrent
+// use, even by several servers, because each Save writes to a new directory.
 type Outputs struct{ *sealedFolder }
 
-// OpenOutputs sends no request.
+// OpenOutputs returns the outputs in a store. It doesn't contact the store.
 func OpenOutputs(store model.ObjectStore, keys Keys) *Outputs {
 	return &Outputs{newSealedFolder(store, keys, outputsFolder)}
 }
 
-// OutputDescription has the metrics of a log's run, and lets a person find an output without the cluster.
+// OutputDescription lets a person find an output without the cluster. For a log, it also holds the run's metrics.
 type OutputDescription struct {
 	Kind      model.SubjectKind   `json:"kind"`
-	Of        string              `json:"of"`        // the id of the subject
-	Workspace string              `json:"workspace"` // the slug
+	Of        string              `json:"of"`        // ID of what was backed up
+	Workspace string              `json:"workspace"` // the workspace's slug
 	Owner     string              `json:"owner"`
-	Name      string              `json:"name"` // of the job, instance or image
+	Name      string              `json:"name"` // the job, instance or image name
 	CreatedAt time.Time           `json:"created_at"`
 	Metrics   *jobmetrics.Summary `json:"metrics,omitempty"`
-	Record    []byte              `json:"record,omitempty"` // see Head.Read
+	Record    []byte              `json:"record,omitempty"` // opaque data that Head.Read returns
 }
 
-// Output is the head of a stored output. The stream of results is a tar archive, and that of a log has a time before each line.
+// Output is the head object of a stored output. Results are stored as a tar archive, and logs with a timestamp before
+// each line.
 type Output struct {
 	Format int `json:"format"`
 	OutputDescription
 	Parts int   `json:"parts"`
 	Bytes int64 `json:"bytes"`
-	Lines int   `json:"lines,omitempty"` // of a log
+	Lines int   `json:"lines,omitempty"` // only set for logs
 
-	ID     string `json:"-"` // Backup.ID
+	ID     string `json:"-"` // same as Backup.ID
 	store  *Outputs
 	folder string
 }
 
-// OutputRequest describes an open backup of an output.
+// OutputRequest describes an output to back up.
 type OutputRequest struct {
 	ID string
 	OutputDescription
-	MaxMiB       int64 // of the stream
-	MaxStoredMiB int64
+	MaxMiB       int64 // limit before compression
+	MaxStoredMiB int64 // limit on the space used in the store
 	Send         func(io.Writer) error
 }
 
 // StoredOutput describes the data of a complete backup.
 type StoredOutput struct {
-	Folder string // empty: there was nothing to store
-	MiB    int64  // rounded down, so a small output always finds room
+	// Folder is the directory that Save wrote to, or empty if there was nothing to store.
+	Folder string
+
+	// MiB is the space used. It's rounded down, so that a small output always fits.
+	MiB int64
 }
 
 // outputSaver is the state of one Save.
@@ -80,10 +84,11 @@ type outputSaver struct {
 	head        *Output
 	storedBytes int64
 	isMidLine   bool
-	putErr      error // a sender may report it as its own error
+	putErr      error // kept separately, because Send may return it as an error of its own
 }
 
-// Save writes a durable backup. Without a stream and metrics, it stores nothing. After an error, it frees the space if it can.
+// Save writes a durable backup. It stores nothing if the stream is empty and there are no metrics. If it fails, it
+// tries to delete what it wrote.
 func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput, error) {
 	name := strings.ToLower(rand.Text()[:16])
 	head := &Output{
@@ -107,9 +112,10 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 	if err = cmp.Or(s.putErr, err); err == nil {
 		err = s.putHead(ctx)
 	}
-
 	if err != nil {
-		_ = o.deleteFolders(ctx, request.ID, name) // Delete removes the rest
+		// Delete only this attempt's directory, because another server may be saving the same backup. If this fails,
+		// Delete removes the rest later.
+		_ = o.deleteFolders(ctx, request.ID, name)
 		return StoredOutput{}, err
 	}
 	return StoredOutput{Folder: name, MiB: s.storedBytes >> 20}, nil
@@ -119,6 +125,7 @@ func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) err
 	if s.head.Bytes += int64(len(part)); s.head.Bytes>>20 > min(s.MaxMiB, maxOutputObjects/4) {
 		return model.Errorf(model.CodeConflict, "can't back up %s: too large (at least %s)", s.Kind, words.Bytes(s.head.Bytes))
 	}
+
 	if s.Kind == model.SubjectLog {
 		s.head.Lines, s.isMidLine = s.head.Lines+bytes.Count(part, newline), !bytes.HasSuffix(part, newline)
 	}
@@ -134,6 +141,7 @@ func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 	return folder.store.Put(ctx, folder.prefix+name, object)
 }
 
+// putHead completes the backup by writing its head, and then verifies it.
 func (s *outputSaver) putHead(ctx context.Context) error {
 	if s.isMidLine {
 		s.head.Lines++
@@ -166,7 +174,8 @@ func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) 
 	return head, err
 }
 
-// Find is Open for somebody who has no cluster. The result is nil if there is no such complete backup.
+// Find is like Open, for callers that don't know the directory because they have no cluster. It returns nil if there's
+// no complete backup with that ID.
 func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
 	complete := ""
 	err := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
@@ -181,12 +190,12 @@ func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
 	return o.Open(ctx, id, complete)
 }
 
-// Load writes the stream.
+// Load writes the output's content to a writer.
 func (o *Output) Load(ctx context.Context, to io.Writer) error {
 	return o.store.readParts(ctx, o.folder, o.Parts, to)
 }
 
-// ReadAt returns the bytes of a stream from an offset within it to the end of that part.
+// ReadAt returns an output's content from offset to the end of the part that contains offset.
 func (o *Outputs) ReadAt(ctx context.Context, id, folder string, offset int64) ([]byte, error) {
 	part, err := o.get(ctx, streamPart(id+"/"+folder, int(offset/chunks.Size)))
 	if err != nil {
@@ -215,10 +224,11 @@ func (o *Output) Check(ctx context.Context) error {
 	return err
 }
 
-// Delete removes a backup, complete or not. It can be repeated.
+// Delete removes a backup, complete or not. It's safe to call again.
 func (o *Outputs) Delete(ctx context.Context, id string) error { return o.deleteFolders(ctx, id, "") }
 
-// deleteFolders deletes the folders of a backup whose names have a prefix. The heads go first.
+// deleteFolders deletes a backup's directories whose names start with prefix. Heads go first, so a half-deleted
+// backup doesn't look complete.
 func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
 	var heads, parts []string
 	err := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
@@ -242,5 +252,5 @@ func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
 	return cmp.Or(o.deleteInOrder(ctx, heads, parts), err)
 }
 
-// maxDeletedParts limits the memory of a Delete. A larger output needs several calls.
+// maxDeletedParts limits how much memory Delete uses. Deleting a larger output takes several calls.
 const maxDeletedParts = 1 << 16

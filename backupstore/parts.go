@@ -9,14 +9,15 @@ import (
 	"berth/internal/chunks"
 )
 
-// A snapshot or an output is a stream in the objects FOLDER/part-0, FOLDER/part-1, and so on. FOLDER/head is written last.
+// Snapshots and outputs are streams, stored as the objects DIR/part-0, DIR/part-1, and so on. DIR/head is written last.
 const streamHead = "head"
 
 func streamPart(folder string, number int) string {
 	return folder + "/" + partPrefix + strconv.Itoa(number)
 }
 
-// writeParts cuts what write produces into parts, and returns their number. All parts but the last have chunks.Size bytes.
+// writeParts splits the stream that write produces into parts, and calls put for each. Every part but the last is
+// chunks.Size bytes long. It returns the number of parts, including one that failed.
 func writeParts(folder string, write func(io.Writer) error, put func(name string, part []byte) error) (count int, err error) {
 	out := &partWriter{put: func(part []byte) error {
 		count++
@@ -28,10 +29,11 @@ func writeParts(folder string, write func(io.Writer) error, put func(name string
 	return count, cmp.Or(err, out.err)
 }
 
+// partWriter buffers writes, and calls put whenever it has a full part.
 type partWriter struct {
 	put  func([]byte) error
 	part []byte
-	err  error // of put
+	err  error // the first error from put
 }
 
 func (w *partWriter) Write(data []byte) (n int, err error) {
@@ -44,6 +46,7 @@ func (w *partWriter) Write(data []byte) (n int, err error) {
 	return n, w.err
 }
 
+// readParts copies the first count parts of the stream in folder to a writer.
 func (f *sealedFolder) readParts(ctx context.Context, folder string, count int, to io.Writer) error {
 	for number := range count {
 		data, err := f.get(ctx, streamPart(folder, number))

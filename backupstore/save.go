@@ -18,33 +18,39 @@ import (
 	"berth/model"
 )
 
-// SaveRequest describes an open backup.
+// SaveRequest describes a volume backup to write.
 type SaveRequest struct {
 	ID string
-	// Base is the backup whose chunks may be shared; zero: none. Only chunks of backups with smaller ids are shared.
+
+	// Base is an earlier backup whose chunks can be shared, or the zero value if there is none. Only chunks stored by
+	// backups with smaller IDs are shared.
 	Base Ref
+
 	Description
 	MaxStoredMiB int64
-	// Received is shared by the attempts of a backup, so that the sender can skip what earlier ones have stored. It's optional.
+
+	// Received is optional. Pass the same list to every attempt at a backup, so that the sender can skip what earlier
+	// attempts stored.
 	Received *chunks.List
-	// Send works like DiskService.SendDisk, and must return when ctx ends. Save returns its error unchanged.
+
+	// Send works like DiskService.SendDisk, and must return when ctx is done. Save returns its error unchanged.
 	Send func(ctx context.Context, base io.Reader, stream io.Writer) error
 }
 
-// Saved has the fields of a complete backup.
+// Saved describes a backup that Save has completed.
 type Saved struct {
 	Sum                string
 	DataMiB, StoredMiB int64
-	// Age is how long ago the volume had the content of the backup.
+	// Age is how long ago the volume's content was captured.
 	Age time.Duration
 }
 
 const (
-	maxRecordsPerChunk = 16      // a running disk is sent in rounds
-	maxKeepAliveBytes  = 4 << 20 // between two records
+	maxRecordsPerChunk = 16      // a disk that's in use is sent in several rounds
+	maxKeepAliveBytes  = 4 << 20 // allowed between two records
 )
 
-// NoRoomError reports that a backup needs more than this many MiB, which is its limit.
+// NoRoomError reports that a backup exceeded its space limit. The value is the limit in MiB.
 type NoRoomError int64
 
 func (e NoRoomError) Error() string {
@@ -62,8 +68,8 @@ type saver struct {
 	capturedAt  time.Time
 }
 
-// Save writes a durable backup. It uses the chunks that an earlier attempt has stored. Several calls with one id don't
-// disturb each other, and each result can be loaded. After an error, Delete frees the space.
+// Save writes a durable backup, reusing any chunks that an earlier attempt stored. Calls with the same ID don't
+// interfere with each other, and each of their results can be loaded. If Save fails, call Delete to free the space.
 func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 	s := &saver{volume: v, SaveRequest: request, sums: &chunks.List{}, index: newChunkIndex()}
 	if err := s.readBase(ctx); err != nil {
@@ -87,6 +93,7 @@ func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 	return s.writeList(ctx)
 }
 
+// readBase loads the chunk list of the base backup, if there is one.
 func (s *saver) readBase(ctx context.Context) error {
 	if s.Base.ID == "" {
 		return nil
@@ -98,7 +105,6 @@ func (s *saver) readBase(ctx context.Context) error {
 			s.index.set(e.id, e.storedBy, false)
 		}
 	})
-
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 		s.sums, s.index = &chunks.List{}, newChunkIndex()
 		return ctx.Err()
@@ -107,7 +113,7 @@ func (s *saver) readBase(ctx context.Context) error {
 }
 
 // findStoredChunks adds the chunks of earlier attempts to the index, and removes missing chunks from the base.
-// Chunks of an older key have other names, so they count as missing: a backup never depends on two keys.
+// Chunks written with an older key have different names and count as missing, so a backup never depends on two keys.
 func (s *saver) findStoredChunks(ctx context.Context) error {
 	err := s.volume.listChunks(ctx, maxChunksOfVolume(s.SizeMiB), func(storedBy string, id objectID, bytes int64) error {
 		if storedBy != s.ID || bytes == 0 {
@@ -125,6 +131,7 @@ func (s *saver) findStoredChunks(ctx context.Context) error {
 	return err
 }
 
+// addOwnChunk records a chunk that this backup stores itself, as opposed to one that it shares.
 func (s *saver) addOwnChunk(id objectID) error {
 	if s.ownChunks++; s.ownChunks > maxChunksOfBackup(s.SizeMiB) {
 		return fmt.Errorf("backup is more than twice the size of its volume (%s)", words.Size(s.SizeMiB))
@@ -139,6 +146,8 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 	base, baseWriter := io.Pipe()
 	stream, streamWriter := io.Pipe()
 	context.AfterFunc(ctx, func() { streamWriter.CloseWithError(context.Cause(ctx)) })
+
+	// Tell the sender which chunks the store already has.
 	encoded := make(chan struct{})
 	go func() {
 		defer close(encoded)
@@ -155,7 +164,9 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 	group.Go(func() error {
 		limited := &io.LimitedReader{R: stream, N: maxKeepAliveBytes}
 		reader, err := chunks.NewReader(limited, s.sums, s.SizeMiB)
-		_ = baseWriter.Close() // a hostile sender may not have read the list, which the records are going to change
+
+		// Reading records modifies s.sums, so stop the encoder first. A hostile sender may never have read the list.
+		_ = baseWriter.Close()
 		<-encoded
 		if err == nil {
 			err = s.storeRecords(ctx, group, reader, limited)
@@ -168,13 +179,16 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 	return group.Wait()
 }
 
-// storeRecords reads the stream to its end, and starts the uploads in a group.
+// storeRecords reads the whole stream, and starts an upload in the uploads group for each new chunk.
 func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reader *chunks.Reader, limited *io.LimitedReader) error {
 	s.SizeMiB = reader.Chunks
+
+	// Write the marker before any chunk, so that a concurrent Delete knows to keep this backup's chunks.
 	if err := s.put(ctx, listName(s.ID, markerName), []byte(markerName)); err != nil {
 		return err
 	}
 
+	// The fixed pool of buffers limits the number of concurrent uploads.
 	buffers := make(chan []byte, parallelRequests)
 	for range parallelRequests {
 		buffers <- make([]byte, chunks.Size)
@@ -218,7 +232,7 @@ func (s *saver) put(ctx context.Context, name string, data []byte) error {
 	return s.volume.store.Put(ctx, s.volume.prefix+name, object)
 }
 
-// confirmChunks checks that the chunks are durable, and that neither a power failure nor a Delete has taken any meanwhile.
+// confirmChunks checks that the chunks are durable, and that none was lost to a power failure or a concurrent Delete.
 func (s *saver) confirmChunks(ctx context.Context) error {
 	if err := s.volume.store.Sync(ctx); err != nil {
 		return err
@@ -241,7 +255,7 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 	return err
 }
 
-// writeList writes the head last, so a backup with a head is complete.
+// writeList stores the backup's chunk list. It writes the head last, so a backup that has a head is complete.
 func (s *saver) writeList(ctx context.Context) (Saved, error) {
 	h := &head{
 		Format:      formatVersion,
@@ -254,10 +268,12 @@ func (s *saver) writeList(ctx context.Context) (Saved, error) {
 	if err := s.writeParts(ctx, h); err != nil {
 		return Saved{}, err
 	}
+
 	data, err := json.Marshal(h)
 	if err != nil {
 		return Saved{}, err
 	}
+
 	sum := fmt.Sprintf("%x", sha256.Sum256(data))
 	if err := s.put(ctx, listName(s.ID, headPrefix+sum), data); err != nil {
 		return Saved{}, err
@@ -274,6 +290,7 @@ func (s *saver) writeList(ctx context.Context) (Saved, error) {
 	}, nil
 }
 
+// writeParts stores the list's entries in parts of entriesPerPart each, and sets h.Parts and h.DataMiB.
 func (s *saver) writeParts(ctx context.Context, h *head) error {
 	var part []byte
 	putPart := func() error {

@@ -17,8 +17,8 @@ import (
 	"berth/model"
 )
 
-// ErrDamaged reports that the store has answered, but an object is missing or changed. All other errors say nothing about
-// the stored data.
+// ErrDamaged reports that the store responded, but an object is missing or was modified. No other error implies that
+// anything is wrong with the stored data.
 var ErrDamaged = errors.New("backup data is corrupt")
 
 // Keys is the keyring of the cluster.
@@ -33,8 +33,8 @@ const (
 	objectsPurpose = "storage: objects of "
 )
 
-// sealedFolder is a folder of a store whose objects are compressed, and encrypted with the folder's own keys. The methods
-// take names within the folder, and are safe for concurrent use.
+// sealedFolder is a directory in a store whose objects are compressed, and encrypted with keys derived for that
+// directory. Its methods take names relative to the directory, and are safe for concurrent use.
 type sealedFolder struct {
 	store   model.ObjectStore
 	prefix  string // ends with a slash
@@ -56,7 +56,7 @@ func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedF
 	}
 }
 
-// must is for constructors that fail only with wrong options.
+// must panics if err isn't nil. It's for calls that can only fail because of a programming error.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -64,17 +64,18 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// objectID names an object after its content, without revealing the content's sum.
+// objectID is a name derived from an object's content that doesn't reveal the content's checksum.
 type objectID [16]byte
 
 func (id objectID) String() string { return hex.EncodeToString(id[:]) }
 
 func objectIDOf(nameKey keyset.Key, sum chunks.Sum) objectID { return objectID(nameKey.MAC(sum[:])) }
 
-// idOf names an object of a new backup. Existing backups have their own name key: see entry.id.
+// idOf returns the ID of an object in a new backup, using the newest key. An existing backup may use an older key, so
+// use entry.id for its chunks.
 func (f *sealedFolder) idOf(sum chunks.Sum) objectID { return objectIDOf(f.names.Newest(), sum) }
 
-// decodeHex reports whether the text has filled the whole buffer.
+// decodeHex decodes text into buffer, and reports whether it was valid hex of exactly the right length.
 func decodeHex(buffer []byte, text string) bool {
 	if len(text) != 2*len(buffer) {
 		return false
@@ -83,7 +84,7 @@ func decodeHex(buffer []byte, text string) bool {
 	return err == nil
 }
 
-// seal returns the object for at most chunks.Size bytes. The object is valid only under its name.
+// seal compresses and encrypts up to chunks.Size bytes. The result can only be decrypted under the same name.
 func (f *sealedFolder) seal(name string, data []byte) []byte {
 	packed := f.encoder.EncodeAll(data, make([]byte, 0, f.encoder.MaxEncodedSize(len(data))+keyset.MaxOverhead))
 	return f.objects.Seal(packed, packed, f.prefix+name)
@@ -93,6 +94,7 @@ func (f *sealedFolder) put(ctx context.Context, name string, data []byte) error 
 	return f.store.Put(ctx, f.prefix+name, f.seal(name, data))
 }
 
+// get reads, decrypts and decompresses an object. It returns ErrDamaged if the object is missing or invalid.
 func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 	data, err := f.store.Get(ctx, f.prefix+name)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -120,7 +122,7 @@ func (f *sealedFolder) damageError(name, problem string) error {
 
 var errLongListing = errors.New("backup store listed more objects than expected")
 
-// list visits the objects FOLDER/GROUP/NAME, and fails after a limit of objects.
+// list calls visit for each object named folder/GROUP/NAME. It fails if the store lists more than limit objects.
 func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error) error {
 	ctx, cancel := context.WithTimeout(ctx, maxListingTime)
 	defer cancel()
@@ -130,6 +132,7 @@ func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, vis
 		if limit--; limit < 0 {
 			return errLongListing
 		}
+
 		rest, inside := strings.CutPrefix(path, prefix)
 		if group, name, _ := strings.Cut(rest, "/"); inside && isValidElement(group) && isValidElement(name) {
 			return visit(group, name, min(max(bytes, 0), model.MaxObjectBytes))

@@ -18,16 +18,16 @@ import (
 const (
 	snapshotsFolder = "snapshots"
 
-	// A series keeps its newest snapshots, and the last snapshot of some hours and days.
+	// Each series keeps its few newest snapshots, plus the last snapshot of each of several recent hours and days.
 	recentSnapshots = 3
 	snapshotHours   = 6
 	snapshotDays    = 7
 )
 
-// Snapshots has the snapshot files of clusters in a store.
+// Snapshots holds the snapshots of cluster state in a store.
 type Snapshots struct{ *sealedFolder }
 
-// OpenSnapshots sends no request.
+// OpenSnapshots returns the snapshots in a store. It doesn't contact the store.
 func OpenSnapshots(store model.ObjectStore, keys Keys) *Snapshots {
 	return &Snapshots{newSealedFolder(store, keys, snapshotsFolder)}
 }
@@ -38,20 +38,22 @@ type Snapshot struct {
 	ID     string               `json:"id"`
 	Header model.SnapshotHeader `json:"header"`
 	Parts  int                  `json:"parts"`
-	Target string               `json:"target,omitempty"` // the store, as in model.Backup
-	Claim  string               `json:"claim,omitempty"`  // id of the writer's claim on the bucket
+	Target string               `json:"target,omitempty"` // identifies the store, as in model.Backup
+	Claim  string               `json:"claim,omitempty"`  // ID of the writer's claim on the bucket
 	folder string
 }
 
 // Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
-// series, and begins another one with each restore. So neither a new cluster nor a wrong restore displaces a snapshot.
+// series, and starts a new one after each restore, so neither a new cluster nor a mistaken restore can displace an
+// existing snapshot.
 //
-// It returns the snapshot's folder, for Has.
+// It returns the snapshot's directory, which can be passed to Has.
 func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader, write func(io.Writer) error) (string, error) {
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
 	folder := series + "/" + name
+
 	parts, err := writeParts(folder, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
 	if err != nil {
 		return "", err
@@ -78,7 +80,7 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 	return folder, s.pruneSeries(ctx, series, name)
 }
 
-// Has reports whether the store has the snapshot in a folder.
+// Has reports whether the store contains the snapshot that Save wrote to folder.
 func (s *Snapshots) Has(ctx context.Context, folder string) (bool, error) {
 	_, err := s.store.Get(ctx, s.prefix+folder+"/"+streamHead)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -87,8 +89,9 @@ func (s *Snapshots) Has(ctx context.Context, folder string) (bool, error) {
 	return err == nil, err
 }
 
-// pruneSeries deletes old and incomplete snapshots. It ignores those after newest, which a later leader writes.
+// pruneSeries deletes old and incomplete snapshots. newest is the name of the snapshot that was just saved.
 func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) error {
+	// Collect the objects that are candidates for deletion, keyed by snapshot name.
 	heads := map[string][]string{}
 	parts := map[string][]string{}
 	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
@@ -101,16 +104,16 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 		}
 		return nil
 	})
-
 	if err != nil {
 		return err
 	}
 
+	// Go from newest to oldest, and take the snapshots to keep off the list of candidates.
 	complete := slices.Sorted(maps.Keys(heads))
 	hasHour := map[string]bool{}
 	hasDay := map[string]bool{}
 	for i, snapshot := range slices.Backward(complete) {
-		_, taken, _ := strings.Cut(snapshot, "-")
+		_, taken, _ := strings.Cut(snapshot, "-") // INDEX-YYYYMMDD-HHMMSS-ID
 		day := fmt.Sprintf("%.8s", taken)
 		hour := fmt.Sprintf("%.11s", taken)
 		if i >= len(complete)-recentSnapshots || !hasHour[hour] && len(hasHour) < snapshotHours || !hasDay[day] && len(hasDay) < snapshotDays {
@@ -125,7 +128,7 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	return s.deleteInOrder(ctx, slices.AppendSeq(slices.Collect(maps.Values(heads)), maps.Values(parts))...)
 }
 
-// Load writes a snapshot file.
+// Load writes a snapshot's content to file.
 func (s *Snapshots) Load(ctx context.Context, snapshot Snapshot, file io.Writer) error {
 	return s.readParts(ctx, snapshot.folder, snapshot.Parts, file)
 }

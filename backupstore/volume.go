@@ -26,11 +26,12 @@ const (
 	entriesPerPart = 4096
 )
 
-// Volume has the backups of one volume in one store. It is safe for concurrent use, also by several servers, with two
-// conditions: no backup is deleted while it is the base of a Save, and deletions take turns (or they may leave garbage).
+// Volume holds the backups of one volume in one store. It is safe for concurrent use, even by several servers, on two
+// conditions: a backup must not be deleted while it's the base of a Save, and Delete calls must not overlap, or they
+// may leave unused chunks behind.
 type Volume struct{ *sealedFolder }
 
-// OpenVolume sends no request. id is Backup.Volume.
+// OpenVolume returns the backups of the volume with the given ID (Backup.Volume). It doesn't contact the store.
 func OpenVolume(store model.ObjectStore, keys Keys, id string) *Volume {
 	return &Volume{newSealedFolder(store, keys, volumesFolder+"/"+id)}
 }
@@ -40,31 +41,31 @@ type Ref struct{ ID, Sum string }
 
 // Description lets a person find a backup without the cluster.
 type Description struct {
-	Workspace string             `json:"workspace"` // the slug
+	Workspace string             `json:"workspace"` // the workspace's slug
 	Owner     string             `json:"owner"`
-	Instance  string             `json:"instance"` // the name
+	Instance  string             `json:"instance"` // the instance's name
 	CreatedAt time.Time          `json:"created_at"`
 	SizeMiB   int64              `json:"size_mib"` // Save accepts a disk up to this size, and records its true size
 	Origin    model.BackupOrigin `json:"origin"`
-	Record    []byte             `json:"record,omitempty"` // see Head.Read
+	Record    []byte             `json:"record,omitempty"` // opaque data that Head.Read returns
 }
 
-// head is the root of a backup's list. Ref.Sum is the sum of its JSON.
+// head is the root object of a backup's chunk list. Ref.Sum is the SHA-256 of its JSON.
 type head struct {
 	Format int    `json:"format"`
-	KeyID  string `json:"key_id"` // of the key that names the chunks
+	KeyID  string `json:"key_id"` // identifies the key that chunk names are derived from
 	Description
 	CapturedAt  time.Time `json:"captured_at"`
 	CompletedAt time.Time `json:"completed_at"`
 	DataMiB     int64     `json:"data_mib"`
-	Parts       []string  `json:"parts"` // names of the objects with the entries
+	Parts       []string  `json:"parts"` // names of the objects that hold the entries
 }
 
-// entry is a chunk with data in a backup's list.
+// entry is one line of a backup's chunk list. Chunks that are all zeros have no entry.
 type entry struct {
 	index    int64
 	sum      chunks.Sum
-	storedBy string   // id of the backup in whose folder the chunk is
+	storedBy string   // ID of the backup whose directory holds the chunk
 	id       objectID // set by readEntries
 }
 
@@ -75,6 +76,7 @@ func (e entry) appendTo(part []byte) []byte {
 func parseEntry(line string) (e entry, ok bool) {
 	index, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 	sum, storedBy, _ := strings.Cut(rest, " ")
+
 	number, err := strconv.ParseInt(index, 10, 64)
 	e.index = number
 	e.storedBy = storedBy
@@ -93,6 +95,7 @@ func (v *Volume) readHead(ctx context.Context, ref Ref) (*head, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h := &head{}
 	if json.Unmarshal(data, h) != nil || h.Format != formatVersion {
 		return nil, formatError(ref.ID, h.Format)
@@ -104,7 +107,7 @@ func formatError(id string, format int) error {
 	return message.Errorf("backup %s uses format %d, but this berthd only supports format %d", id, format, formatVersion).Advise("Upgrade berthd")
 }
 
-// readEntries visits the entries of a list by index.
+// readEntries calls visit for each entry of a backup's list, in index order.
 func (v *Volume) readEntries(ctx context.Context, backupID string, h *head, visit func(entry) error) error {
 	nameKey, err := v.names.Find(h.KeyID)
 	if err != nil {
@@ -140,7 +143,7 @@ func (v *Volume) readList(ctx context.Context, ref Ref, visit func(entry)) (*hea
 	return h, v.readEntries(ctx, ref.ID, h, func(e entry) error { visit(e); return nil })
 }
 
-// listChunks visits the chunks of all backups.
+// listChunks calls visit for each chunk stored by any of the volume's backups.
 func (v *Volume) listChunks(ctx context.Context, limit int64, visit func(storedBy string, id objectID, bytes int64) error) error {
 	return v.list(ctx, chunksFolder, limit, func(storedBy, name string, bytes int64) error {
 		if id := (objectID{}); decodeHex(id[:], name) {
@@ -150,13 +153,16 @@ func (v *Volume) listChunks(ctx context.Context, limit int64, visit func(storedB
 	})
 }
 
-// maxChunksOfBackup limits what one backup stores. A running disk sends some chunks several times.
+// maxChunksOfBackup returns how many chunks one backup may store. It exceeds the volume's size because a disk that's in
+// use sends some chunks more than once.
 func maxChunksOfBackup(sizeMiB int64) int64 { return 2*sizeMiB + 4096 }
 
-// maxChunksOfVolume allows twice as many backups as the state does.
+// maxChunksOfVolume returns how many chunks all of a volume's backups may store together. It allows for twice as many
+// backups as the cluster state does.
 func maxChunksOfVolume(sizeMiB int64) int64 { return 64 * maxChunksOfBackup(sizeMiB) }
 
-// spaceOf returns the bytes that an object occupies in a file system.
+// spaceOf returns the space that an object takes up in a filesystem with 4 KiB blocks.
 func spaceOf(bytes int64) int64 { return (bytes + 4095) &^ 4095 }
 
+// toMiB converts bytes to MiB, rounding up.
 func toMiB(bytes int64) int64 { return (bytes + 1<<20 - 1) >> 20 }
