@@ -2,7 +2,6 @@ package backupstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -64,11 +63,20 @@ func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 		Transport:  BucketTransport,
 		MaxRetries: bucketAttempts,
 	})
-
-	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
+	if err != nil {
 		return nil, model.InvalidField("bucket", "%v", err)
 	}
-	return &Bucket{client, newBucketLink(), address, name, strings.TrimPrefix(prefix+"/", "/")}, nil
+	if err := s3utils.CheckValidBucketName(name); err != nil {
+		return nil, model.InvalidField("bucket", "%v", err)
+	}
+
+	return &Bucket{
+		client: client,
+		link:   newBucketLink(),
+		url:    address,
+		name:   name,
+		prefix: strings.TrimPrefix(prefix+"/", "/"),
+	}, nil
 }
 
 // Put implements model.ObjectStore.
@@ -79,10 +87,11 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 
 	// MD5 is the checksum that all servers verify.
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
-	return b.explainError("write to", b.link.do(ctx, func(ctx context.Context) (int, error) {
+	err := b.link.do(ctx, func(ctx context.Context) (int, error) {
 		_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), options)
 		return len(data), err
-	}))
+	})
+	return b.explainError("write to", err)
 }
 
 // Get implements model.ObjectStore.
@@ -93,7 +102,8 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 
 	var data []byte
 	err := b.link.do(ctx, func(ctx context.Context) (int, error) {
-		body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+		core := minio.Core{Client: b.client}
+		body, info, _, err := core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 		if err != nil {
 			return 0, err
 		}
@@ -129,9 +139,14 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 
 	for object := range b.listObjects(ctx, b.prefix+folder+"/") {
 		if object.Err != nil {
-			return b.explainError("list", cmp.Or(context.Cause(ctx), object.Err))
+			if cause := context.Cause(ctx); cause != nil {
+				return b.explainError("list", cause)
+			}
+			return b.explainError("list", object.Err)
 		}
-		if name := strings.TrimPrefix(object.Key, b.prefix); checkNames(name) == nil {
+
+		name := strings.TrimPrefix(object.Key, b.prefix)
+		if checkNames(name) == nil {
 			if err := visit(name, object.Size); err != nil {
 				return err
 			}
@@ -150,10 +165,13 @@ func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.
 		for again := true; again; {
 			again = false
 			for object := range b.client.ListObjectsIter(ctx, b.name, options) {
-				if again = b.link.shouldRetry(ctx, object.Err); again {
+				again = b.link.shouldRetry(ctx, object.Err)
+				if again {
 					break
 				}
-				if options.StartAfter = object.Key; !yield(object) {
+
+				options.StartAfter = object.Key
+				if !yield(object) {
 					return
 				}
 			}
@@ -173,10 +191,12 @@ func (b *Bucket) Delete(ctx context.Context, names ...string) error {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 			defer cancel()
-			if err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); !isMissingObject(err) {
-				return err
+
+			err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+			if isMissingObject(err) {
+				return nil
 			}
-			return nil
+			return err
 		})
 	}
 	return b.explainError("delete from", group.Wait())
@@ -201,7 +221,11 @@ func (b *Bucket) explainError(action string, err error) error {
 	}
 
 	answer := minio.ToErrorResponse(err)
-	switch status, code := answer.StatusCode, words.Sanitize(answer.Code); {
+	status := answer.StatusCode
+	code := words.Sanitize(answer.Code)
+	serverFault := status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage
+
+	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return fail(model.CodeUnavailable, "request timed out")
 	case status == 0:
@@ -211,8 +235,9 @@ func (b *Bucket) explainError(action string, err error) error {
 	case code == "RequestTimeTooSkewed":
 		return fail(model.CodeConflict, "clock skew between this node and the storage server is too large")
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return fail(model.CodeConflict, "access denied (%.60s)", code).Advise("Check the access key, the secret key and their permissions")
-	case status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage || status == http.StatusTooManyRequests:
+		return fail(model.CodeConflict, "access denied (%.60s)", code).
+			Advise("Check the access key, the secret key and their permissions")
+	case serverFault || status == http.StatusTooManyRequests:
 		return fail(model.CodeUnavailable, "server error (HTTP %d, %.60s)", status, code)
 	default:
 		return fail(model.CodeConflict, "request rejected (HTTP %d, %.60s)", status, code)

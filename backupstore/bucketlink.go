@@ -1,7 +1,6 @@
 package backupstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -18,9 +17,12 @@ import (
 // S3 can't resume a transfer, so an outage wastes every request in flight. The number of concurrent requests therefore
 // adapts to the link, so that transferring one chunk takes between fastTransfer and slowTransfer.
 const (
-	fastTransfer, slowTransfer = 500 * time.Millisecond, 1500 * time.Millisecond
-	smallObject                = 32 << 10 // shows the latency rather than the bandwidth
-	maxLatency                 = time.Second
+	fastTransfer = 500 * time.Millisecond
+	slowTransfer = 1500 * time.Millisecond
+
+	// Requests for objects below smallObject bytes measure latency rather than bandwidth.
+	smallObject = 32 << 10
+	maxLatency  = time.Second
 )
 
 // bucketLink throttles and retries a Bucket's requests, so that they get through a slow or flapping link.
@@ -48,12 +50,13 @@ func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int,
 		return ctx.Err()
 	}
 
-	for began := time.Now(); ; {
+	start := time.Now()
+	for {
 		attempt, cancel := context.WithTimeout(ctx, bucketTimeout)
 		size, err := request(attempt)
 		cancel()
 		if !l.shouldRetry(ctx, err) {
-			l.release(time.Since(began), size)
+			l.release(time.Since(start), size)
 			return err
 		}
 	}
@@ -66,8 +69,12 @@ func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 		l.progress.Note()
 		return false
 	}
-	_, isNetwork := errors.AsType[net.Error](err)
-	return (isNetwork || errors.Is(err, io.ErrUnexpectedEOF)) && l.progress.AwaitRetry(ctx)
+
+	_, networkError := errors.AsType[net.Error](err)
+	if !networkError && !errors.Is(err, io.ErrUnexpectedEOF) {
+		return false
+	}
+	return l.progress.AwaitRetry(ctx)
 }
 
 // release frees a request's slot, and adjusts the number of slots based on how long the request took.
@@ -75,14 +82,21 @@ func (l *bucketLink) release(took time.Duration, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	switch transfer := took - l.latency; {
+	transfer := took - l.latency
+	fast := transfer < fastTransfer*time.Duration(size)/chunks.Size
+
+	switch {
 	case size < smallObject:
-		l.latency = min(cmp.Or(l.latency, took), took, maxLatency)
+		if l.latency == 0 {
+			l.latency = took
+		}
+		l.latency = min(l.latency, took, maxLatency)
 	case transfer > slowTransfer && l.limit > 1:
 		// Drop the slot instead of handing it back.
 		l.limit--
 		return
-	case transfer < fastTransfer*time.Duration(size)/chunks.Size && l.limit < parallelRequests && len(l.slots) == 0:
+	case fast && l.limit < parallelRequests && len(l.slots) == 0:
+		// All slots are busy and the link keeps up, so add one.
 		l.limit++
 		l.slots <- struct{}{}
 	}

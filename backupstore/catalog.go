@@ -30,19 +30,29 @@ type StoredBackup struct {
 
 // FindBackups returns the backups of all volumes, sorted by workspace, instance and time.
 func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[StoredBackup], error) {
-	found, err := readCatalog(ctx, store, volumesFolder, "*/"+listName("*", headPrefix+"*"), func(name string) (StoredBackup, error) {
-		elements := strings.Split(name, "/")
-		c := StoredBackup{Volume: elements[0], Ref: Ref{elements[2], strings.TrimPrefix(elements[3], headPrefix)}}
-		h, err := OpenVolume(store, keys, c.Volume).readHead(ctx, c.Ref)
-		if err == nil {
-			c.Description = h.Description
-			c.DataMiB = h.DataMiB
+	pattern := "*/" + listName("*", headPrefix+"*")
+	found, err := readCatalog(ctx, store, volumesFolder, pattern, func(name string) (StoredBackup, error) {
+		elements := strings.Split(name, "/") // VOLUME/lists/ID/head-SUM
+		backup := StoredBackup{
+			Volume: elements[0],
+			Ref:    Ref{ID: elements[2], Sum: strings.TrimPrefix(elements[3], headPrefix)},
 		}
-		return c, err
+
+		h, err := OpenVolume(store, keys, backup.Volume).readHead(ctx, backup.Ref)
+		if err != nil {
+			return backup, err
+		}
+		backup.Description = h.Description
+		backup.DataMiB = h.DataMiB
+		return backup, nil
 	})
 
 	slices.SortFunc(found.Items, func(a, b StoredBackup) int {
-		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Instance, b.Instance), a.CreatedAt.Compare(b.CreatedAt))
+		return cmp.Or(
+			cmp.Compare(a.Workspace, b.Workspace),
+			cmp.Compare(a.Instance, b.Instance),
+			a.CreatedAt.Compare(b.CreatedAt),
+		)
 	})
 	return found, err
 }
@@ -56,7 +66,11 @@ func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 	})
 
 	slices.SortFunc(found.Items, func(a, b *Output) int {
-		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Name, b.Name), a.CreatedAt.Compare(b.CreatedAt))
+		return cmp.Or(
+			cmp.Compare(a.Workspace, b.Workspace),
+			cmp.Compare(a.Name, b.Name),
+			a.CreatedAt.Compare(b.CreatedAt),
+		)
 	})
 	return found, err
 }
@@ -67,29 +81,39 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
 		s := Snapshot{folder: path.Dir(name)}
 		data, err := folder.get(ctx, name)
-		if err == nil && (json.Unmarshal(data, &s) != nil || s.Format != formatVersion) {
-			err = formatError(s.folder, s.Format)
+		if err != nil {
+			return s, err
 		}
-		return s, err
+		if err := json.Unmarshal(data, &s); err != nil || s.Format != formatVersion {
+			return s, formatError(s.folder, s.Format)
+		}
+		return s, nil
 	})
 
 	// Within a series, sort by Raft index rather than time, because a clock may have been wrong. The directory name
 	// starts with the index.
 	slices.SortFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(a.folder, b.folder) })
-	endOf := map[string]int64{}
-	for _, s := range found.Items {
-		endOf[path.Dir(s.folder)] = s.Header.TakenAt.Unix()
-	}
 
-	slices.SortStableFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(endOf[path.Dir(a.folder)], endOf[path.Dir(b.folder)]) })
+	// Order the series by the time of their last snapshot.
+	seriesEnd := map[string]int64{}
+	for _, s := range found.Items {
+		seriesEnd[path.Dir(s.folder)] = s.Header.TakenAt.Unix()
+	}
+	slices.SortStableFunc(found.Items, func(a, b Snapshot) int {
+		return cmp.Compare(seriesEnd[path.Dir(a.folder)], seriesEnd[path.Dir(b.folder)])
+	})
 	return found, err
 }
 
 // readCatalog calls read for each object in folder whose relative name matches pattern, and collects the results.
-func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pattern string, read func(name string) (T, error)) (c Catalog[T], err error) {
+func readCatalog[T any](
+	ctx context.Context, store model.ObjectStore, folder, pattern string, read func(name string) (T, error),
+) (Catalog[T], error) {
+	var catalog Catalog[T]
 	var names []string
-	err = store.List(ctx, folder, func(name string, _ int64) error {
-		if matches, _ := path.Match(folder+"/"+pattern, name); matches { // the pattern is valid
+	err := store.List(ctx, folder, func(name string, _ int64) error {
+		matches, _ := path.Match(folder+"/"+pattern, name) // only fails for an invalid pattern
+		if matches {
 			names = append(names, strings.TrimPrefix(name, folder+"/"))
 		}
 		if len(names) > maxListObjects {
@@ -98,18 +122,19 @@ func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pa
 		return nil
 	})
 	if err != nil {
-		return c, err
+		return catalog, err
 	}
 
 	for _, name := range names {
-		switch item, err := read(name); {
-		case errors.Is(err, ErrDamaged):
-			c.Unreadable = append(c.Unreadable, err)
-		case err != nil:
-			return c, err
-		default:
-			c.Items = append(c.Items, item)
+		item, err := read(name)
+		if errors.Is(err, ErrDamaged) {
+			catalog.Unreadable = append(catalog.Unreadable, err)
+			continue
 		}
+		if err != nil {
+			return catalog, err
+		}
+		catalog.Items = append(catalog.Items, item)
 	}
-	return c, nil
+	return catalog, nil
 }

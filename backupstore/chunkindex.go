@@ -10,15 +10,17 @@ type copyNumbers struct {
 
 // numberOf returns the number for a backup ID, assigning one if the ID is new.
 func (c *copyNumbers) numberOf(id string) int32 {
-	number, known := c.numbers[id]
-	if !known {
-		if c.numbers == nil {
-			c.numbers = map[string]int32{}
-		}
-		id, number = strings.Clone(id), int32(len(c.ids)) // id may be a piece of a long text
-		c.ids = append(c.ids, id)
-		c.numbers[id] = number
+	if number, ok := c.numbers[id]; ok {
+		return number
 	}
+	if c.numbers == nil {
+		c.numbers = map[string]int32{}
+	}
+
+	id = strings.Clone(id) // id may be a slice of a long string, which shouldn't stay in memory
+	number := int32(len(c.ids))
+	c.ids = append(c.ids, id)
+	c.numbers[id] = number
 	return number
 }
 

@@ -28,10 +28,14 @@ func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.Bucket
 	if model.CodeOf(err) == model.CodeNotFound {
 		return claim, nil
 	}
-	if err == nil && json.Unmarshal(data, &claim) != nil {
-		err = message.Errorf("bucket object %q is corrupt", claimObject).Advise("Delete that object")
+	if err != nil {
+		return claim, err
 	}
-	return claim, err
+
+	if err := json.Unmarshal(data, &claim); err != nil {
+		return claim, message.Errorf("bucket object %q is corrupt", claimObject).Advise("Delete that object")
+	}
+	return claim, nil
 }
 
 // ownedStore only modifies a store while this cluster owns it. Otherwise, Put, Delete and Sync return ErrNotOwner.
@@ -42,7 +46,8 @@ type ownedStore struct {
 }
 
 func (s *ownedStore) Put(ctx context.Context, name string, data []byte) error {
-	if at := s.checkedAt.Load(); at == nil || time.Since(*at) > claimLifetime {
+	checkedAt := s.checkedAt.Load()
+	if checkedAt == nil || time.Since(*checkedAt) > claimLifetime {
 		if err := s.checkClaim(ctx); err != nil {
 			return err
 		}
@@ -71,18 +76,22 @@ func (s *ownedStore) checkClaim(ctx context.Context) error {
 		return ErrNotOwner
 	}
 
-	began := time.Now()
-	switch stored, err := ReadClaim(ctx, s.ObjectStore); {
-	case err != nil:
+	start := time.Now()
+	stored, err := ReadClaim(ctx, s.ObjectStore)
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case stored.ID == "" || stored.ID == s.claim.Replaces:
-		if err := s.ObjectStore.Put(ctx, claimObject, must(json.Marshal(s.claim))); err != nil {
+		data := must(json.Marshal(s.claim))
+		if err := s.ObjectStore.Put(ctx, claimObject, data); err != nil {
 			return err
 		}
 	case stored.ID != s.claim.ID:
 		return ErrNotOwner
 	}
 
-	s.checkedAt.Store(&began)
+	s.checkedAt.Store(&start)
 	return nil
 }

@@ -23,9 +23,13 @@ var maxPrunedChunks = 3 << 19
 // using such a chunk again, because Save only shares chunks that its base refers to, so Delete needs no lock.
 func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
 	d := &deletion{Volume: v, id: id}
-	if err = d.deleteLists(ctx); err == nil { // first, so that a recovery finds no head without its chunks
-		err = d.pruneChunks(ctx, 0, 256)
+
+	// Delete the lists first, so that a recovery never finds a head whose chunks are gone.
+	if err := d.deleteLists(ctx); err != nil {
+		return toMiB(d.freedBytes), err
 	}
+
+	err = d.pruneChunks(ctx, 0, 256)
 	return toMiB(d.freedBytes), err
 }
 
@@ -51,7 +55,8 @@ func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
 	// List the chunks before the lists. Save writes its marker before any chunk, so if we see the chunks of a backup
 	// in progress, we'll also see its marker and keep them.
 	err := d.findChunks(ctx, from, to)
-	if middle := (from + to) / 2; errors.Is(err, errTooManyChunks) && middle > from {
+	middle := (from + to) / 2
+	if errors.Is(err, errTooManyChunks) && middle > from {
 		if err := d.pruneChunks(ctx, from, middle); err != nil {
 			return err
 		}
@@ -75,10 +80,14 @@ func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 		if int(id[0]) < from || int(id[0]) >= to {
 			return nil
 		}
-		if count++; count > maxPrunedChunks || len(d.backups.ids) > maxListObjects {
+
+		count++
+		if count > maxPrunedChunks || len(d.backups.ids) > maxListObjects {
 			return errTooManyChunks
 		}
-		d.garbage[storedChunk{d.backups.numberOf(storedBy), id}] = int32(bytes)
+
+		chunk := storedChunk{d.backups.numberOf(storedBy), id}
+		d.garbage[chunk] = int32(bytes)
 		return nil
 	})
 }
@@ -90,50 +99,71 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 		others[backupID] = append(others[backupID], name)
 		return nil
 	})
-
+	if err != nil {
+		return err
+	}
 	delete(others, d.id)
+
+	// Keep everything that a remaining backup stored itself, because it may still be in progress.
 	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
 
 	for other, names := range others {
-		if err != nil || len(d.garbage) == 0 {
+		if len(d.garbage) == 0 {
 			break
 		}
-		// A damaged list may be repaired, so all that it can name stays until the list is deleted.
-		if err = d.spareNamedChunks(ctx, other, names); errors.Is(err, ErrDamaged) {
+
+		err := d.spareNamedChunks(ctx, other, names)
+		if errors.Is(err, ErrDamaged) {
+			// A damaged list may be repaired, so keep every chunk it could refer to until it's deleted. A backup
+			// only shares chunks with backups that have smaller IDs.
 			d.spareFolders(func(storedBy string) bool { return storedBy < other })
-			err = nil
+			continue
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // spareNamedChunks removes from d.garbage the chunks that one backup refers to. names are the backup's list objects.
 // It returns ErrDamaged if the list has parts but no head.
-func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names []string) (err error) {
-	if !slices.Equal(names, []string{markerName}) {
-		err = ErrDamaged
+func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names []string) error {
+	spare := func(e entry) {
+		chunk := storedChunk{d.backups.numberOf(e.storedBy), e.id}
+		delete(d.garbage, chunk)
 	}
 
-	spare := func(e entry) { delete(d.garbage, storedChunk{d.backups.numberOf(e.storedBy), e.id}) }
+	foundHead := false
 	for _, name := range names {
-		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead {
-			if _, err = d.readList(ctx, Ref{backupID, sum}, spare); err != nil {
-				return err
-			}
+		sum, ok := strings.CutPrefix(name, headPrefix)
+		if !ok {
+			continue
 		}
+		if _, err := d.readList(ctx, Ref{backupID, sum}, spare); err != nil {
+			return err
+		}
+		foundHead = true
 	}
-	return err
+
+	onlyMarker := slices.Equal(names, []string{markerName})
+	if !foundHead && !onlyMarker {
+		return ErrDamaged
+	}
+	return nil
 }
 
-func (d *deletion) spareFolders(isSpared func(storedBy string) bool) {
-	maps.DeleteFunc(d.garbage, func(c storedChunk, _ int32) bool { return isSpared(d.backups.ids[c.storedBy]) })
+// spareFolders removes from d.garbage all chunks that were stored by a backup for which keep returns true.
+func (d *deletion) spareFolders(keep func(storedBy string) bool) {
+	maps.DeleteFunc(d.garbage, func(c storedChunk, _ int32) bool { return keep(d.backups.ids[c.storedBy]) })
 }
 
 func (d *deletion) deleteGarbage(ctx context.Context) error {
 	var names []string
 	for c, bytes := range d.garbage {
 		d.freedBytes += spaceOf(int64(bytes))
-		if names = append(names, d.prefix+chunkName(d.backups.ids[c.storedBy], c.id)); len(names) == deleteBatch {
+		names = append(names, d.prefix+chunkName(d.backups.ids[c.storedBy], c.id))
+		if len(names) == deleteBatch {
 			if err := d.deleteInOrder(ctx, names); err != nil {
 				return err
 			}
@@ -147,12 +177,14 @@ func (d *deletion) deleteGarbage(ctx context.Context) error {
 func (d *deletion) deleteLists(ctx context.Context) error {
 	var heads, rest []string
 	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, bytes int64) error {
-		switch path := d.prefix + listName(backupID, name); {
-		case backupID != d.id:
+		if backupID != d.id {
 			return nil
-		case strings.HasPrefix(name, headPrefix):
+		}
+
+		path := d.prefix + listName(backupID, name)
+		if strings.HasPrefix(name, headPrefix) {
 			heads = append(heads, path)
-		default:
+		} else {
 			rest = append(rest, path)
 		}
 		d.freedBytes += spaceOf(bytes)

@@ -24,9 +24,14 @@ const (
 	// maxReserveBytes is the space that a Dir leaves free. On a small disk, it leaves a fifth of the disk instead.
 	// That's more than a node needs in order to accept runs (see agent/hostcheck).
 	maxReserveBytes = 4 << 30
-	draftPattern    = ".new-*"
-	maxDraftAge     = time.Hour
-	renameAttempts  = 5
+
+	// A draft is the temporary file that Put writes and then renames.
+	draftPattern   = ".new-*"
+	maxDraftAge    = time.Hour
+	renameAttempts = 5
+
+	// readDirBatch is how many directory entries are read at a time.
+	readDirBatch = 1024
 )
 
 // Dir is a model.ObjectStore with a file for each object. It is safe for concurrent use.
@@ -62,7 +67,12 @@ func (d *Dir) addFolders(folder string) {
 	}
 	defer dir.Close()
 
-	for entries, _ := dir.ReadDir(1024); len(entries) > 0; entries, _ = dir.ReadDir(1024) {
+	for {
+		entries, _ := dir.ReadDir(readDirBatch) // the end of the directory and an error both yield no entries
+		if len(entries) == 0 {
+			return
+		}
+
 		for _, entry := range entries {
 			if entry.IsDir() {
 				d.addFolders(filepath.Join(folder, entry.Name()))
@@ -96,7 +106,8 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	}
 
 	_, err = draft.Write(data)
-	if err = errors.Join(err, draft.Sync(), draft.Close()); err == nil {
+	err = errors.Join(err, draft.Sync(), draft.Close())
+	if err == nil {
 		err = d.renameDraft(draft.Name(), name)
 	}
 	if err != nil {
@@ -154,7 +165,8 @@ func (d *Dir) Sync(context.Context) error {
 	defer d.mu.Unlock()
 
 	for folder := range d.unsynced {
-		if err := ignoreMissing(durablefile.SyncFolder(d.pathOf(folder))); err != nil {
+		err := durablefile.SyncFolder(d.pathOf(folder))
+		if ignoreMissing(err) != nil {
 			return err
 		}
 		delete(d.unsynced, folder)
@@ -194,7 +206,8 @@ func (d *Dir) Get(ctx context.Context, name string) ([]byte, error) {
 // readObject reads an object's content. It truncates an oversized object, which then fails to decrypt and is reported
 // as damaged.
 func readObject(from io.Reader, expectedBytes int64) ([]byte, error) {
-	data := bytes.NewBuffer(make([]byte, 0, min(max(expectedBytes, 0), model.MaxObjectBytes)+bytes.MinRead))
+	capacity := clampObjectSize(expectedBytes) + bytes.MinRead
+	data := bytes.NewBuffer(make([]byte, 0, capacity))
 	_, err := data.ReadFrom(io.LimitReader(from, model.MaxObjectBytes))
 	return data.Bytes(), err
 }
@@ -212,23 +225,29 @@ func (d *Dir) List(ctx context.Context, folder string, visit func(name string, b
 	defer dir.Close()
 
 	for ctx.Err() == nil {
-		entries, err := dir.Readdir(1024)
+		entries, err := dir.Readdir(readDirBatch)
 		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+		if err != nil {
+			return err
+		}
 
 		for _, entry := range entries {
-			switch name := folder + "/" + entry.Name(); {
-			case err != nil || !isValidElement(entry.Name()):
+			if !isValidElement(entry.Name()) {
+				continue
+			}
+
+			name := folder + "/" + entry.Name()
+			switch {
 			case entry.IsDir():
 				err = d.List(ctx, name, visit)
 			case entry.Mode().IsRegular():
 				err = visit(name, entry.Size())
 			}
-		}
-
-		if err != nil {
-			return err
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return ctx.Err()
@@ -241,28 +260,39 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 	}
 
 	for _, name := range names {
-		if err := ignoreMissing(os.Remove(d.pathOf(name))); err != nil {
+		err := os.Remove(d.pathOf(name))
+		if ignoreMissing(err) != nil {
 			return err
 		}
-		d.size.Changed(d.pathOf(path.Dir(name)))
-		d.removeEmptyFolders(path.Dir(name))
+
+		parent := path.Dir(name)
+		d.size.Changed(d.pathOf(parent))
+		d.removeEmptyFolders(parent)
 	}
 
 	// Keep recent drafts, because a Put may still be writing them.
 	drafts, err := fs.Glob(os.DirFS(d.root), draftPattern)
+	if err != nil {
+		return err
+	}
 	for _, draft := range drafts {
-		if info, err := os.Stat(d.pathOf(draft)); err == nil && time.Since(info.ModTime()) > maxDraftAge {
-			os.RemoveAll(d.pathOf(draft))
+		info, err := os.Stat(d.pathOf(draft))
+		if err == nil && time.Since(info.ModTime()) > maxDraftAge {
+			os.RemoveAll(d.pathOf(draft)) // if this fails, the next Delete tries again
 		}
 	}
-	return err
+	return nil
 }
 
 // removeEmptyFolders removes folder and its parents below the root, stopping at the first one that isn't empty.
 func (d *Dir) removeEmptyFolders(folder string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for folder != "." && unix.Rmdir(d.pathOf(folder)) == nil {
+
+	for folder != "." {
+		if err := unix.Rmdir(d.pathOf(folder)); err != nil {
+			return
+		}
 		folder = path.Dir(folder)
 	}
 }

@@ -1,7 +1,6 @@
 package backupstore
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -26,24 +25,31 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 	bytes := map[string]int64{} // keyed by backup ID
 	visit := func(name string, size int64) error {
 		id := ""
-		switch e := strings.Split(name, "/"); {
-		case len(e) == 5 && e[0] == volumesFolder:
-			if id = e[3]; e[2] == listsFolder && strings.HasPrefix(e[4], headPrefix) {
-				heads = append(heads, Head{ID: id, Name: strings.TrimPrefix(e[4], headPrefix), volume: e[1]})
+		parts := strings.Split(name, "/")
+		switch {
+		case len(parts) == 5 && parts[0] == volumesFolder: // volumes/VOLUME/{lists,chunks}/ID/OBJECT
+			id = parts[3]
+			if sum, ok := strings.CutPrefix(parts[4], headPrefix); ok && parts[2] == listsFolder {
+				heads = append(heads, Head{ID: id, Name: sum, volume: parts[1]})
 			}
-		case len(e) == 4 && e[0] == outputsFolder:
-			if id = e[1]; e[3] == streamHead {
-				heads = append(heads, Head{ID: id, Name: e[2]})
+		case len(parts) == 4 && parts[0] == outputsFolder: // outputs/ID/NAME/OBJECT
+			id = parts[1]
+			if parts[3] == streamHead {
+				heads = append(heads, Head{ID: id, Name: parts[2]})
 			}
 		}
 
-		if bytes[id] += spaceOf(min(max(size, 0), model.MaxObjectBytes)); max(len(heads), len(bytes)) > maxHeads {
+		bytes[id] += spaceOf(clampObjectSize(size))
+		if len(heads) > maxHeads || len(bytes) > maxHeads {
 			return errLongListing
 		}
 		return nil
 	}
 
-	if err := cmp.Or(store.List(ctx, volumesFolder, visit), store.List(ctx, outputsFolder, visit)); err != nil {
+	if err := store.List(ctx, volumesFolder, visit); err != nil {
+		return nil, err
+	}
+	if err := store.List(ctx, outputsFolder, visit); err != nil {
 		return nil, err
 	}
 
@@ -54,7 +60,9 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 }
 
 // Read returns the record that was saved in the head, and fills in the fields of b that only the store knows.
-func (h Head) Read(ctx context.Context, store model.ObjectStore, keys Keys, b *model.Backup) (record []byte, err error) {
+func (h Head) Read(
+	ctx context.Context, store model.ObjectStore, keys Keys, b *model.Backup,
+) (record []byte, err error) {
 	b.Head = h.Name
 	b.StoredMiB = h.Bytes >> 20
 

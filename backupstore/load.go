@@ -53,7 +53,9 @@ func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
 	if err := image.Truncate(h.SizeMiB * chunks.Size); err != nil {
 		return err
 	}
-	return v.readChunks(ctx, ref.ID, h, func(entry) bool { return true }, func(index int64, _ chunks.Sum, data []byte) error {
+
+	all := func(entry) bool { return true }
+	return v.readChunks(ctx, ref.ID, h, all, func(index int64, _ chunks.Sum, data []byte) error {
 		_, err := image.WriteAt(data, index*chunks.Size)
 		return err
 	})
@@ -69,7 +71,10 @@ type download struct {
 
 // readChunks downloads the chunks of a backup for which isNeeded returns true, in parallel, and passes them to visit.
 // Both callbacks run in index order, in the caller's goroutine.
-func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNeeded func(entry) bool, visit func(int64, chunks.Sum, []byte) error) error {
+func (v *Volume) readChunks(
+	ctx context.Context, backupID string, h *head,
+	isNeeded func(entry) bool, visit func(int64, chunks.Sum, []byte) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var queue []*download
 	defer func() {
@@ -79,15 +84,21 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 		}
 	}()
 
-	shortenQueue := func(length int) (err error) {
-		for ; err == nil && len(queue) > length; queue = queue[1:] {
+	// shortenQueue waits for the oldest downloads and visits them, until at most length remain.
+	shortenQueue := func(length int) error {
+		for len(queue) > length {
 			d := queue[0]
+			queue = queue[1:]
+
 			d.done.Wait()
-			if err = d.err; err == nil {
-				err = visit(d.index, d.sum, d.data)
+			if d.err != nil {
+				return d.err
+			}
+			if err := visit(d.index, d.sum, d.data); err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	}
 
 	err := v.readEntries(ctx, backupID, h, func(e entry) error {

@@ -42,7 +42,8 @@ func (f *logFilter) Write(p []byte) (int, error) {
 		// Collect the timestamp at the start of the line.
 		missing := len(model.LogTimeLayout) - len(f.time)
 		taken := min(missing, len(piece))
-		if f.time = append(f.time, piece[:taken]...); missing > 0 && taken == missing {
+		f.time = append(f.time, piece[:taken]...)
+		if missing > 0 && taken == missing {
 			out = f.beginLine(out)
 		}
 

@@ -33,7 +33,8 @@ func CheckMounted(dir, dataDir string) error {
 			return err
 		}
 		if device == otherDevice {
-			return model.Errorf(model.CodeConflict, "backup directory %s isn't mounted: it's on the same filesystem as %s", dir, other).
+			const format = "backup directory %s isn't mounted: it's on the same filesystem as %s"
+			return model.Errorf(model.CodeConflict, format, dir, other).
 				Advise("Mount a second disk or a network share there")
 		}
 	}
@@ -62,7 +63,9 @@ func ClaimDirectory(ctx context.Context, dir string, claim model.BucketClaim) er
 	if err := Probe(ctx, store); err != nil {
 		return err
 	}
-	if err := store.Put(ctx, claimObject, must(json.Marshal(claim))); err != nil {
+
+	data := must(json.Marshal(claim))
+	if err := store.Put(ctx, claimObject, data); err != nil {
 		return err
 	}
 	return store.Sync(ctx)
@@ -96,7 +99,8 @@ func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {
 func (m mountedDir) Get(ctx context.Context, name string) ([]byte, error) {
 	var data []byte
 	err := UnlessHung(ctx, m.dir.root, func() (err error) {
-		if data, err = m.dir.Get(ctx, name); err != nil {
+		data, err = m.dir.Get(ctx, name)
+		if err != nil {
 			return m.checkAfter(err)
 		}
 		return nil

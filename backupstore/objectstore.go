@@ -15,10 +15,24 @@ const (
 
 // isValidElement reports whether element can be used between the slashes of an object name. Only ASCII letters, digits
 // and hyphens are allowed.
-func isValidElement(text string) bool {
-	return text != "" && len(text) <= maxElementLength && !strings.ContainsFunc(text, func(c rune) bool {
-		return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z')
-	})
+func isValidElement(element string) bool {
+	if element == "" || len(element) > maxElementLength {
+		return false
+	}
+
+	for _, c := range element {
+		letter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+		digit := '0' <= c && c <= '9'
+		if !letter && !digit && c != '-' {
+			return false
+		}
+	}
+	return true
+}
+
+// clampObjectSize limits a size reported by a store, which isn't trusted, to the range of valid object sizes.
+func clampObjectSize(bytes int64) int64 {
+	return min(max(bytes, 0), model.MaxObjectBytes)
 }
 
 func checkNames(names ...string) error {
@@ -34,7 +48,8 @@ func checkNames(names ...string) error {
 
 func checkObject(name string, data []byte) error {
 	if len(data) > model.MaxObjectBytes {
-		return model.Errorf(model.CodeInvalid, "object %.100q is too large: %d bytes (max %d)", name, len(data), model.MaxObjectBytes)
+		return model.Errorf(model.CodeInvalid, "object %.100q is too large: %d bytes (max %d)",
+			name, len(data), model.MaxObjectBytes)
 	}
 	return checkNames(name)
 }
@@ -96,14 +111,20 @@ func readProbe(ctx context.Context, store model.ObjectStore, name string) error 
 		return err
 	}
 
-	isListed := false
-	err = store.List(ctx, "probes", func(listed string, _ int64) error {
-		isListed = isListed || listed == name
+	listed := false
+	err = store.List(ctx, "probes", func(object string, _ int64) error {
+		if object == name {
+			listed = true
+		}
 		return nil
 	})
-
-	if err == nil && (!isListed || string(data) != name) {
-		return model.Errorf(model.CodeConflict, "backup store is unreliable: a test object was written but couldn't be listed or read back")
+	if err != nil {
+		return err
 	}
-	return err
+
+	if !listed || string(data) != name {
+		return model.Errorf(model.CodeConflict,
+			"backup store is unreliable: a test object was written but couldn't be listed or read back")
+	}
+	return nil
 }

@@ -2,7 +2,6 @@ package backupstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -104,12 +103,15 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 		s.putErr = s.putPart(ctx, name, part)
 		return s.putErr
 	})
-
-	if head.Parts = parts; parts == 0 && (err != nil || request.Metrics == nil) {
+	head.Parts = parts
+	if parts == 0 && (err != nil || request.Metrics == nil) {
 		return StoredOutput{}, err
 	}
 
-	if err = cmp.Or(s.putErr, err); err == nil {
+	if s.putErr != nil {
+		err = s.putErr
+	}
+	if err == nil {
 		err = s.putHead(ctx)
 	}
 	if err != nil {
@@ -122,12 +124,16 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 }
 
 func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) error {
-	if s.head.Bytes += int64(len(part)); s.head.Bytes>>20 > min(s.MaxMiB, maxOutputObjects/4) {
-		return model.Errorf(model.CodeConflict, "can't back up %s: too large (at least %s)", s.Kind, words.Bytes(s.head.Bytes))
+	s.head.Bytes += int64(len(part))
+	maxMiB := min(s.MaxMiB, maxOutputObjects/4)
+	if s.head.Bytes>>20 > maxMiB {
+		return model.Errorf(model.CodeConflict, "can't back up %s: too large (at least %s)",
+			s.Kind, words.Bytes(s.head.Bytes))
 	}
 
 	if s.Kind == model.SubjectLog {
-		s.head.Lines, s.isMidLine = s.head.Lines+bytes.Count(part, newline), !bytes.HasSuffix(part, newline)
+		s.head.Lines += bytes.Count(part, newline)
+		s.isMidLine = !bytes.HasSuffix(part, newline)
 	}
 	return s.put(ctx, name, part)
 }
@@ -135,7 +141,9 @@ func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) err
 func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 	folder := s.head.store
 	object := folder.seal(name, data)
-	if s.storedBytes += spaceOf(int64(len(object))); s.storedBytes>>20 > s.MaxStoredMiB {
+
+	s.storedBytes += spaceOf(int64(len(object)))
+	if s.storedBytes>>20 > s.MaxStoredMiB {
 		return NoRoomError(max(1, s.MaxStoredMiB))
 	}
 	return folder.store.Put(ctx, folder.prefix+name, object)
@@ -158,7 +166,9 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 		return err
 	}
 
-	if err = s.head.Check(ctx); errors.Is(err, ErrDamaged) { // as after a power failure
+	// The store may have lost parts in the meantime, for example in a power failure.
+	err = s.head.Check(ctx)
+	if errors.Is(err, ErrDamaged) {
 		return errors.New("backup store lost part of the backup during upload")
 	}
 	return err
@@ -168,10 +178,13 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) {
 	head := &Output{ID: id, store: o, folder: id + "/" + folder}
 	data, err := o.get(ctx, head.folder+"/"+streamHead)
-	if err == nil && (json.Unmarshal(data, head) != nil || head.Format != formatVersion) {
-		err = formatError(id, head.Format)
+	if err != nil {
+		return head, err
 	}
-	return head, err
+	if err := json.Unmarshal(data, head); err != nil || head.Format != formatVersion {
+		return head, formatError(id, head.Format)
+	}
+	return head, nil
 }
 
 // Find is like Open, for callers that don't know the directory because they have no cluster. It returns nil if there's
@@ -197,31 +210,49 @@ func (o *Output) Load(ctx context.Context, to io.Writer) error {
 
 // ReadAt returns an output's content from offset to the end of the part that contains offset.
 func (o *Outputs) ReadAt(ctx context.Context, id, folder string, offset int64) ([]byte, error) {
-	part, err := o.get(ctx, streamPart(id+"/"+folder, int(offset/chunks.Size)))
+	number := int(offset / chunks.Size)
+	part, err := o.get(ctx, streamPart(id+"/"+folder, number))
 	if err != nil {
 		return nil, err
 	}
-	return part[min(len(part), int(offset%chunks.Size)):], nil
+
+	start := min(len(part), int(offset%chunks.Size))
+	return part[start:], nil
 }
 
 // Check makes sure that all parts exist, and reads a random one.
 func (o *Output) Check(ctx context.Context) error {
-	isListed := make([]bool, o.Parts)
+	listed := make([]bool, o.Parts)
 	err := o.store.list(ctx, o.ID, maxOutputObjects, func(folder, name string, _ int64) error {
+		if folder != path.Base(o.folder) {
+			return nil
+		}
+
 		var number int
-		if _, err := fmt.Sscanf(name, partPrefix+"%d", &number); err == nil && folder == path.Base(o.folder) && number >= 0 && number < o.Parts {
-			isListed[number] = true
+		_, err := fmt.Sscanf(name, partPrefix+"%d", &number)
+		if err == nil && number >= 0 && number < o.Parts {
+			listed[number] = true
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	if o.Parts == 0 {
+		return nil
+	}
 
-	sample := mathrand.IntN(max(1, o.Parts))
-	for number := 0; number < o.Parts && err == nil; number++ {
-		if number == sample || !isListed[number] {
-			_, err = o.store.get(ctx, streamPart(o.folder, number))
+	// Also read any part that's missing from the listing, so a faulty listing can't condemn a good backup.
+	sample := mathrand.IntN(o.Parts)
+	for number := range o.Parts {
+		if number != sample && listed[number] {
+			continue
+		}
+		if _, err := o.store.get(ctx, streamPart(o.folder, number)); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // Delete removes a backup, complete or not. It's safe to call again.
@@ -231,12 +262,15 @@ func (o *Outputs) Delete(ctx context.Context, id string) error { return o.delete
 // backup doesn't look complete.
 func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
 	var heads, parts []string
-	err := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
-		switch object := o.prefix + path.Join(id, folder, name); {
-		case !strings.HasPrefix(folder, prefix):
-		case name == streamHead:
+	listErr := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
+		if !strings.HasPrefix(folder, prefix) {
+			return nil
+		}
+
+		object := o.prefix + path.Join(id, folder, name)
+		if name == streamHead {
 			heads = append(heads, object)
-		default:
+		} else {
 			parts = append(parts, object)
 		}
 
@@ -245,11 +279,15 @@ func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
 		}
 		return nil
 	})
+	if listErr != nil && !errors.Is(listErr, errLongListing) {
+		return listErr
+	}
 
-	if err != nil && !errors.Is(err, errLongListing) {
+	// If the listing was cut short, delete what it found and return its error, so that the caller tries again.
+	if err := o.deleteInOrder(ctx, heads, parts); err != nil {
 		return err
 	}
-	return cmp.Or(o.deleteInOrder(ctx, heads, parts), err)
+	return listErr
 }
 
 // maxDeletedParts limits how much memory Delete uses. Deleting a larger output takes several calls.

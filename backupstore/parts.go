@@ -1,7 +1,6 @@
 package backupstore
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"strconv"
@@ -18,15 +17,25 @@ func streamPart(folder string, number int) string {
 
 // writeParts splits the stream that write produces into parts, and calls put for each. Every part but the last is
 // chunks.Size bytes long. It returns the number of parts, including one that failed.
-func writeParts(folder string, write func(io.Writer) error, put func(name string, part []byte) error) (count int, err error) {
+func writeParts(
+	folder string, write func(io.Writer) error, put func(name string, part []byte) error,
+) (count int, err error) {
 	out := &partWriter{put: func(part []byte) error {
+		name := streamPart(folder, count)
 		count++
-		return put(streamPart(folder, count-1), part)
+		return put(name, part)
 	}}
-	if err = write(out); err == nil && len(out.part) > 0 {
-		err = out.put(out.part)
+	if err := write(out); err != nil {
+		return count, err
 	}
-	return count, cmp.Or(err, out.err)
+
+	// Flush the last part, which isn't full.
+	if len(out.part) > 0 {
+		if err := out.put(out.part); err != nil {
+			return count, err
+		}
+	}
+	return count, out.err
 }
 
 // partWriter buffers writes, and calls put whenever it has a full part.
@@ -39,8 +48,12 @@ type partWriter struct {
 func (w *partWriter) Write(data []byte) (n int, err error) {
 	for w.err == nil && n < len(data) {
 		taken := min(len(data)-n, chunks.Size-len(w.part))
-		if w.part, n = append(w.part, data[n:n+taken]...), n+taken; len(w.part) == chunks.Size {
-			w.part, w.err = w.part[:0], w.put(w.part)
+		w.part = append(w.part, data[n:n+taken]...)
+		n += taken
+
+		if len(w.part) == chunks.Size {
+			w.err = w.put(w.part)
+			w.part = w.part[:0]
 		}
 	}
 	return n, w.err

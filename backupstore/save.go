@@ -76,7 +76,9 @@ func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 		return Saved{}, err
 	}
 
-	s.Received = cmp.Or(s.Received, &chunks.List{})
+	if s.Received == nil {
+		s.Received = &chunks.List{}
+	}
 	for index, sum := range s.Received.All() {
 		s.sums.Set(index, sum)
 	}
@@ -106,7 +108,9 @@ func (s *saver) readBase(ctx context.Context) error {
 		}
 	})
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
-		s.sums, s.index = &chunks.List{}, newChunkIndex()
+		// The base is unusable, so make a full backup instead.
+		s.sums = &chunks.List{}
+		s.index = newChunkIndex()
 		return ctx.Err()
 	}
 	return err
@@ -115,7 +119,8 @@ func (s *saver) readBase(ctx context.Context) error {
 // findStoredChunks adds the chunks of earlier attempts to the index, and removes missing chunks from the base.
 // Chunks written with an older key have different names and count as missing, so a backup never depends on two keys.
 func (s *saver) findStoredChunks(ctx context.Context) error {
-	err := s.volume.listChunks(ctx, maxChunksOfVolume(s.SizeMiB), func(storedBy string, id objectID, bytes int64) error {
+	limit := maxChunksOfVolume(s.SizeMiB)
+	err := s.volume.listChunks(ctx, limit, func(storedBy string, id objectID, bytes int64) error {
 		if storedBy != s.ID || bytes == 0 {
 			return s.index.noteListed(storedBy, id, bytes)
 		}
@@ -133,7 +138,8 @@ func (s *saver) findStoredChunks(ctx context.Context) error {
 
 // addOwnChunk records a chunk that this backup stores itself, as opposed to one that it shares.
 func (s *saver) addOwnChunk(id objectID) error {
-	if s.ownChunks++; s.ownChunks > maxChunksOfBackup(s.SizeMiB) {
+	s.ownChunks++
+	if s.ownChunks > maxChunksOfBackup(s.SizeMiB) {
 		return fmt.Errorf("backup is more than twice the size of its volume (%s)", words.Size(s.SizeMiB))
 	}
 	s.index.set(id, s.ID, true)
@@ -168,10 +174,11 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 		// Reading records modifies s.sums, so stop the encoder first. A hostile sender may never have read the list.
 		_ = baseWriter.Close()
 		<-encoded
-		if err == nil {
-			err = s.storeRecords(ctx, group, reader, limited)
-		}
 		if err != nil {
+			return err
+		}
+
+		if err := s.storeRecords(ctx, group, reader, limited); err != nil {
 			return err
 		}
 		return stream.Close()
@@ -180,7 +187,9 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 }
 
 // storeRecords reads the whole stream, and starts an upload in the uploads group for each new chunk.
-func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reader *chunks.Reader, limited *io.LimitedReader) error {
+func (s *saver) storeRecords(
+	ctx context.Context, uploads *errgroup.Group, reader *chunks.Reader, limited *io.LimitedReader,
+) error {
 	s.SizeMiB = reader.Chunks
 
 	// Write the marker before any chunk, so that a concurrent Delete knows to keep this backup's chunks.
@@ -226,7 +235,9 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 
 func (s *saver) put(ctx context.Context, name string, data []byte) error {
 	object := s.volume.seal(name, data)
-	if toMiB(s.storedBytes.Add(spaceOf(int64(len(object))))) > s.MaxStoredMiB {
+
+	storedBytes := s.storedBytes.Add(spaceOf(int64(len(object))))
+	if toMiB(storedBytes) > s.MaxStoredMiB {
 		return NoRoomError(s.MaxStoredMiB)
 	}
 	return s.volume.store.Put(ctx, s.volume.prefix+name, object)
@@ -294,7 +305,8 @@ func (s *saver) writeList(ctx context.Context) (Saved, error) {
 func (s *saver) writeParts(ctx context.Context, h *head) error {
 	var part []byte
 	putPart := func() error {
-		name := partPrefix + s.volume.idOf(sha256.Sum256(part)).String()
+		id := s.volume.idOf(sha256.Sum256(part))
+		name := partPrefix + id.String()
 		h.Parts = append(h.Parts, name)
 		return s.put(ctx, listName(s.ID, name), part)
 	}
@@ -304,8 +316,10 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 			return fmt.Errorf("volume is smaller than its last backup: %w", chunks.ErrInvalid)
 		}
 
-		part = entry{index: index, sum: sum, storedBy: s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
-		if h.DataMiB++; h.DataMiB%entriesPerPart == 0 {
+		storedBy := s.index.storedBy(s.volume.idOf(sum))
+		part = entry{index: index, sum: sum, storedBy: storedBy}.appendTo(part)
+		h.DataMiB++ // a chunk is 1 MiB
+		if h.DataMiB%entriesPerPart == 0 {
 			if err := putPart(); err != nil {
 				return err
 			}

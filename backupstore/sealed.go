@@ -50,9 +50,16 @@ func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedF
 		prefix:  folder + "/",
 		names:   keys.DeriveKeys(namesPurpose + folder),
 		objects: keys.DeriveKeys(objectsPurpose + folder),
-		encoder: must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelCoders),
-			zstd.WithWindowSize(chunks.Size), zstd.WithEncoderCRC(false))),
-		decoder: must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(parallelCoders), zstd.WithDecoderMaxMemory(chunks.Size))),
+		encoder: must(zstd.NewWriter(nil,
+			zstd.WithEncoderLevel(zstd.SpeedFastest),
+			zstd.WithEncoderConcurrency(parallelCoders),
+			zstd.WithWindowSize(chunks.Size),
+			zstd.WithEncoderCRC(false),
+		)),
+		decoder: must(zstd.NewReader(nil,
+			zstd.WithDecoderConcurrency(parallelCoders),
+			zstd.WithDecoderMaxMemory(chunks.Size),
+		)),
 	}
 }
 
@@ -86,7 +93,8 @@ func decodeHex(buffer []byte, text string) bool {
 
 // seal compresses and encrypts up to chunks.Size bytes. The result can only be decrypted under the same name.
 func (f *sealedFolder) seal(name string, data []byte) []byte {
-	packed := f.encoder.EncodeAll(data, make([]byte, 0, f.encoder.MaxEncodedSize(len(data))+keyset.MaxOverhead))
+	capacity := f.encoder.MaxEncodedSize(len(data)) + keyset.MaxOverhead
+	packed := f.encoder.EncodeAll(data, make([]byte, 0, capacity))
 	return f.objects.Seal(packed, packed, f.prefix+name)
 }
 
@@ -104,13 +112,17 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 
-	if data, err = f.objects.Open(data, f.prefix+name); errors.Is(err, keyset.ErrInvalid) {
+	data, err = f.objects.Open(data, f.prefix+name)
+	if errors.Is(err, keyset.ErrInvalid) {
 		return nil, f.damageError(name, "was modified")
-	} else if err != nil { // an unknown key or format counts as damage too: the store can forge both
+	}
+	if err != nil {
+		// An unknown key or format counts as damage too, because the store could forge either.
 		return nil, f.damageError(name, "can't be decrypted: "+err.Error())
 	}
 
-	if data, err = f.decoder.DecodeAll(data, nil); err != nil {
+	data, err = f.decoder.DecodeAll(data, nil)
+	if err != nil {
 		return nil, f.damageError(name, "can't be decompressed")
 	}
 	return data, nil
@@ -123,20 +135,24 @@ func (f *sealedFolder) damageError(name, problem string) error {
 var errLongListing = errors.New("backup store listed more objects than expected")
 
 // list calls visit for each object named folder/GROUP/NAME. It fails if the store lists more than limit objects.
-func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error) error {
+func (f *sealedFolder) list(
+	ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, maxListingTime)
 	defer cancel()
 
 	prefix := f.prefix + folder + "/"
 	return f.store.List(ctx, f.prefix+folder, func(path string, bytes int64) error {
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			return errLongListing
 		}
 
 		rest, inside := strings.CutPrefix(path, prefix)
-		if group, name, _ := strings.Cut(rest, "/"); inside && isValidElement(group) && isValidElement(name) {
-			return visit(group, name, min(max(bytes, 0), model.MaxObjectBytes))
+		group, name, _ := strings.Cut(rest, "/")
+		if !inside || !isValidElement(group) || !isValidElement(name) {
+			return nil
 		}
-		return nil
+		return visit(group, name, clampObjectSize(bytes))
 	})
 }

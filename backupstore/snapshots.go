@@ -1,7 +1,6 @@
 package backupstore
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -48,8 +47,12 @@ type Snapshot struct {
 // existing snapshot.
 //
 // It returns the snapshot's directory, which can be passed to Has.
-func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader, write func(io.Writer) error) (string, error) {
-	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
+func (s *Snapshots) Save(
+	ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader,
+	write func(io.Writer) error,
+) (string, error) {
+	since := max(0, cluster.IncarnationSince.Unix()) // negative for the zero time
+	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, since)
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
 	folder := series + "/" + name
@@ -59,15 +62,18 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 		return "", err
 	}
 
-	data, err := json.Marshal(Snapshot{
+	snapshot := Snapshot{
 		Format: formatVersion,
 		ID:     id,
 		Header: header,
 		Parts:  parts,
 		Target: target,
-		Claim:  cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID,
-	})
+	}
+	if cluster.Bucket != nil {
+		snapshot.Claim = cluster.Bucket.Claim.ID
+	}
 
+	data, err := json.Marshal(snapshot)
 	if err != nil {
 		return "", err
 	}
@@ -95,11 +101,14 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	heads := map[string][]string{}
 	parts := map[string][]string{}
 	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
-		switch object := s.prefix + path.Join(series, snapshot, name); {
-		case snapshot > newest:
-		case name == streamHead:
+		if snapshot > newest {
+			return nil // a later leader wrote it, and may not be done yet
+		}
+
+		object := s.prefix + path.Join(series, snapshot, name)
+		if name == streamHead {
 			heads[snapshot] = []string{object}
-		default:
+		} else {
 			parts[snapshot] = append(parts[snapshot], object)
 		}
 		return nil
@@ -110,22 +119,31 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 
 	// Go from newest to oldest, and take the snapshots to keep off the list of candidates.
 	complete := slices.Sorted(maps.Keys(heads))
-	hasHour := map[string]bool{}
-	hasDay := map[string]bool{}
+	keptHours := map[string]bool{}
+	keptDays := map[string]bool{}
 	for i, snapshot := range slices.Backward(complete) {
 		_, taken, _ := strings.Cut(snapshot, "-") // INDEX-YYYYMMDD-HHMMSS-ID
 		day := fmt.Sprintf("%.8s", taken)
 		hour := fmt.Sprintf("%.11s", taken)
-		if i >= len(complete)-recentSnapshots || !hasHour[hour] && len(hasHour) < snapshotHours || !hasDay[day] && len(hasDay) < snapshotDays {
-			hasHour[hour] = true
-			hasDay[day] = true
+
+		recent := i >= len(complete)-recentSnapshots
+		hourly := !keptHours[hour] && len(keptHours) < snapshotHours
+		daily := !keptDays[day] && len(keptDays) < snapshotDays
+		if recent || hourly || daily {
+			keptHours[hour] = true
+			keptDays[day] = true
 			delete(heads, snapshot)
 			delete(parts, snapshot)
 		}
 	}
 
-	delete(parts, newest) // even if the listing lacks its head
-	return s.deleteInOrder(ctx, slices.AppendSeq(slices.Collect(maps.Values(heads)), maps.Values(parts))...)
+	// Always keep the snapshot that was just saved, even if its head is missing from the listing.
+	delete(parts, newest)
+
+	// Heads go first, so a half-deleted snapshot doesn't look complete.
+	groups := slices.Collect(maps.Values(heads))
+	groups = slices.AppendSeq(groups, maps.Values(parts))
+	return s.deleteInOrder(ctx, groups...)
 }
 
 // Load writes a snapshot's content to file.

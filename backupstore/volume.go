@@ -78,9 +78,12 @@ func parseEntry(line string) (e entry, ok bool) {
 	sum, storedBy, _ := strings.Cut(rest, " ")
 
 	number, err := strconv.ParseInt(index, 10, 64)
-	e.index = number
-	e.storedBy = storedBy
-	ok = err == nil && decodeHex(e.sum[:], sum)
+	e = entry{index: number, storedBy: storedBy}
+	if err != nil {
+		return e, false
+	}
+
+	ok = decodeHex(e.sum[:], sum)
 	return e, ok
 }
 
@@ -97,14 +100,15 @@ func (v *Volume) readHead(ctx context.Context, ref Ref) (*head, error) {
 	}
 
 	h := &head{}
-	if json.Unmarshal(data, h) != nil || h.Format != formatVersion {
+	if err := json.Unmarshal(data, h); err != nil || h.Format != formatVersion {
 		return nil, formatError(ref.ID, h.Format)
 	}
 	return h, nil
 }
 
 func formatError(id string, format int) error {
-	return message.Errorf("backup %s uses format %d, but this berthd only supports format %d", id, format, formatVersion).Advise("Upgrade berthd")
+	return message.Errorf("backup %s uses format %d, but this berthd only supports format %d",
+		id, format, formatVersion).Advise("Upgrade berthd")
 }
 
 // readEntries calls visit for each entry of a backup's list, in index order.
@@ -140,13 +144,21 @@ func (v *Volume) readList(ctx context.Context, ref Ref, visit func(entry)) (*hea
 	if err != nil {
 		return nil, err
 	}
-	return h, v.readEntries(ctx, ref.ID, h, func(e entry) error { visit(e); return nil })
+
+	err = v.readEntries(ctx, ref.ID, h, func(e entry) error {
+		visit(e)
+		return nil
+	})
+	return h, err
 }
 
 // listChunks calls visit for each chunk stored by any of the volume's backups.
-func (v *Volume) listChunks(ctx context.Context, limit int64, visit func(storedBy string, id objectID, bytes int64) error) error {
+func (v *Volume) listChunks(
+	ctx context.Context, limit int64, visit func(storedBy string, id objectID, bytes int64) error,
+) error {
 	return v.list(ctx, chunksFolder, limit, func(storedBy, name string, bytes int64) error {
-		if id := (objectID{}); decodeHex(id[:], name) {
+		var id objectID
+		if decodeHex(id[:], name) {
 			return visit(storedBy, id, bytes)
 		}
 		return nil
