@@ -45,8 +45,8 @@ func runTarOut(path string, w io.Writer) (code int) {
 	return code
 }
 
-// runTarIn unpacks a tar archive, which may be compressed with gzip, in an existing directory as the
-// current user. The sender of the archive may run any command in this container, so the archive is trusted.
+// runTarIn unpacks a tar archive, optionally gzipped, into an existing directory as the current user. The archive is
+// trusted, because its sender can already run any command in this container.
 func runTarIn(dir string, r io.Reader) error {
 	plain, err := decompress(r)
 	if err == nil {

@@ -19,8 +19,8 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// The guard is a small process on the host that ends containers at their deadline, also while berthd is down (package
-// guard). With --daemon, this program starts a copy of itself with --detached, waits until the copy answers, and exits.
+// The guard (package guard) is a small process on the host that stops containers at their deadline, even while berthd
+// is down. With --daemon, this program starts a copy of itself with --detached, waits for it to respond, and exits.
 
 type guardArgs struct {
 	dir, socket string
@@ -37,9 +37,10 @@ func runGuard(args []string) error {
 	flags.StringVar(&a.socket, "socket", "", "")
 	flags.BoolVar(&a.daemon, "daemon", false, "")
 	flags.BoolVar(&a.detached, "detached", false, "")
+
 	err := flags.Parse(args)
 	switch {
-	case err != nil:
+	case err != nil: // returned below
 	case !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || flags.NArg() > 0:
 		err = errors.New("--dir and --socket are required and must be absolute paths (the only other flag is --daemon)")
 	case a.daemon:
@@ -54,8 +55,7 @@ func runGuard(args []string) error {
 	return nil
 }
 
-// guardLogMax limits the log of a guard in the background, in bytes. There may be
-// one rotated log of the same size.
+// guardLogMax is the size limit in bytes for a background guard's log. One rotated log of the same size may also exist.
 const guardLogMax = 1 << 20
 
 func guardLog(dir string) string { return filepath.Join(dir, "guard.log") }
@@ -68,11 +68,13 @@ func runGuardServer(a guardArgs) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	unix.Umask(0o022) // all users of a container must be able to read its notice.json
 	protection := guard.Protect()
+
 	out := io.Writer(os.Stderr)
 	var cgroupErr error
 	if a.detached {
 		cgroupErr = guard.EnterOwnCgroup()
-		defer func() { _ = guard.LeaveOwnCgroup() }()
+		defer func() { _ = guard.LeaveOwnCgroup() }() // best effort, since the process is exiting
+
 		file := &logwriter.CappedFile{Path: guardLog(a.dir), Limit: guardLogMax}
 		defer file.Close()
 		out = file
@@ -89,8 +91,8 @@ func runGuardServer(a guardArgs) error {
 	return server.Run(ctx)
 }
 
-// notifyReady reports the start to systemd. If systemd has a watchdog, a goroutine resets the watchdog until the
-// process exits.
+// notifyReady tells systemd that the guard has started. If systemd's watchdog is enabled, it starts a goroutine that
+// pings the watchdog until the process exits. Errors are ignored, because the guard works without systemd.
 func notifyReady() {
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady)
 	if timeout, _ := daemon.SdWatchdogEnabled(false); timeout > 0 {

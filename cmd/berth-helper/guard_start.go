@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// guardStartTimeout limits the wait until a new guard answers.
+	// guardStartTimeout is how long to wait for a new guard to respond.
 	guardStartTimeout = 5 * time.Second
 	guardPollInterval = 10 * time.Millisecond
 )
 
-// startGuard starts a guard (the process that ends containers at their deadline) for the directory, unless a guard is
+// startGuard starts a guard (the process that stops containers at their deadline) for a.dir, unless one is already
 // running. A new guard has its own session, cgroup and log, and is reparented to init when this process exits.
 //
-// A running guard holds the lock of the directory. If no guard answers after the first attempt, the second attempt kills
-// the holder of the lock first. The next guard loads the stored deadlines.
+// A running guard holds a lock on the directory. If no guard responds after the first attempt, the second attempt kills
+// the lock's holder first. No deadlines are lost, because the new guard loads them from disk.
 func startGuard(a guardArgs) error {
 	ctx := context.Background()
 	client := guard.NewClient(a.socket)
@@ -86,7 +86,6 @@ func startDetached(a guardArgs) (pid int, err error) {
 		Stderr:      out,
 		SysProcAttr: &unix.SysProcAttr{Setsid: true},
 	}
-
 	if err := child.Start(); err != nil {
 		return 0, err
 	}
@@ -95,6 +94,7 @@ func startDetached(a guardArgs) (pid int, err error) {
 	return child.Process.Pid, nil
 }
 
+// logTail returns the end of a log file for use in an error message, or the reason that it can't be read.
 func logTail(file string) string {
 	const maxBytes = 1000
 	text, err := os.ReadFile(file) // #nosec G304 -- the guard's own log

@@ -83,6 +83,8 @@ func main() {
 	os.Exit(run(os.Args[1:]))
 }
 
+// run runs a subcommand and returns its exit code. It handles the subcommands that take part in starting a container,
+// and leaves the rest, including invalid arguments, to runTool.
 func run(args []string) int {
 	switch {
 	case len(args) > 1 && args[0] == "init":
@@ -117,7 +119,7 @@ func run(args []string) int {
 	return runTool(args)
 }
 
-// runTool runs the commands that aren't a part of the start of a container.
+// runTool runs the subcommands that aren't part of starting a container. It prints the usage if none matches.
 func runTool(args []string) int {
 	switch {
 	case len(args) == 1 && args[0] == "pause":

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/sys/user"
 )
 
-// runUser looks up USER or USER:GROUP as Docker does. runUser prints a user.ExecUser as JSON, or the error.
+// runUser looks up USER or USER:GROUP the way Docker does, and prints either a user.ExecUser as JSON or the error.
 func runUser(spec string) int {
 	found, err := user.GetExecUserPath(spec, &user.ExecUser{Home: "/"}, "/etc/passwd", "/etc/group")
 	if err != nil {
