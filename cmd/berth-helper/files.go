@@ -35,7 +35,8 @@ func runTarOut(path string, w io.Writer) (code int) {
 		name = "."
 	}
 
-	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name, ContainerPath: path})
+	report := func(err error) { code = exitCodeOf(err) }
+	_, err := archive.Pack(w, report, archive.Source{Path: path, Name: name, ContainerPath: path})
 	if errors.Is(err, fs.ErrNotExist) {
 		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
 	}
@@ -48,18 +49,24 @@ func runTarOut(path string, w io.Writer) (code int) {
 // runTarIn unpacks a tar archive, optionally gzipped, into an existing directory as the current user. The archive is
 // trusted, because its sender can already run any command in this container.
 func runTarIn(dir string, r io.Reader) error {
+	fail := func(err error) error { return fmt.Errorf("extract to %s: %w", dir, err) }
+
 	plain, err := decompress(r)
-	if err == nil {
-		_, err = archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
-	}
-	if err == nil { // the sender may delete its copy next
-		err = durablefile.SyncFilesystem(dir)
-	}
 	if err != nil {
-		return fmt.Errorf("extract to %s: %w", dir, err)
+		return fail(err)
 	}
 
-	// Read the padding, so that the sender doesn't fail.
+	options := archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}}
+	if _, err := archive.Unpack(plain, dir, options); err != nil {
+		return fail(err)
+	}
+
+	// Make the files durable, because the sender may delete its copy next.
+	if err := durablefile.SyncFilesystem(dir); err != nil {
+		return fail(err)
+	}
+
+	// Drain the padding, so that the sender's writes don't fail. The files are complete, so errors don't matter.
 	_, _ = io.Copy(io.Discard, plain)
 	_, _ = io.Copy(io.Discard, r)
 	return nil
@@ -77,7 +84,9 @@ func exitCodeOfTarIn(err error) int {
 // decompress returns the content of an archive that may be compressed.
 func decompress(r io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReader(r)
-	if magic, _ := buffered.Peek(2); string(magic) != "\x1f\x8b" { // error ignored: the next Read returns it again
+	const gzipMagic = "\x1f\x8b"
+	magic, _ := buffered.Peek(len(gzipMagic)) // the next Read returns any error again
+	if string(magic) != gzipMagic {
 		return buffered, nil
 	}
 	return gzip.NewReader(buffered)

@@ -95,11 +95,14 @@ func runGuardServer(a guardArgs) error {
 // pings the watchdog until the process exits. Errors are ignored, because the guard works without systemd.
 func notifyReady() {
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady)
-	if timeout, _ := daemon.SdWatchdogEnabled(false); timeout > 0 {
-		go func() {
-			for range time.Tick(timeout / 3) {
-				_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
-			}
-		}()
+
+	timeout, _ := daemon.SdWatchdogEnabled(false)
+	if timeout <= 0 {
+		return
 	}
+	go func() {
+		for range time.Tick(timeout / 3) {
+			_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
+		}
+	}()
 }

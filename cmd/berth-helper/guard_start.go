@@ -29,23 +29,28 @@ const (
 func startGuard(a guardArgs) error {
 	ctx := context.Background()
 	client := guard.NewClient(a.socket)
-	s, err := client.Status(ctx)
+	status, err := client.Status(ctx)
+
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
-		if pid := guard.LockHolder(a.dir); pid > 1 && attempt > 0 {
-			fmt.Printf("killing unresponsive guard for %s (pid %d)\n", a.dir, pid)
-			_ = unix.Kill(pid, unix.SIGKILL)
+		holder := guard.LockHolder(a.dir)
+		if holder > 1 && attempt > 0 {
+			fmt.Printf("killing unresponsive guard for %s (pid %d)\n", a.dir, holder)
+			_ = unix.Kill(holder, unix.SIGKILL) // it may have just exited
 			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
 		}
 
-		started, failed := startDetached(a)
-		if failed != nil {
-			return failed
+		pid, startErr := startDetached(a)
+		if startErr != nil {
+			return startErr
 		}
 
 		retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool {
-			s, err = client.Status(ctx)
-			// The new process is the guard, or has exited because another guard has the lock.
-			return err == nil && (s.Pid == started || unix.Kill(started, 0) != nil)
+			status, err = client.Status(ctx)
+			if err != nil {
+				return false
+			}
+			// Wait until the new process is the guard, or has exited because another guard holds the lock.
+			return status.Pid == pid || unix.Kill(pid, 0) != nil
 		})
 	}
 
@@ -53,7 +58,7 @@ func startGuard(a guardArgs) error {
 		return fmt.Errorf("guard isn't responding: %w (last log lines: %s)", err, logTail(guardLog(a.dir)))
 	}
 
-	fmt.Printf("guard for %s is running (pid %d)\n", a.dir, s.Pid)
+	fmt.Printf("guard for %s is running (pid %d)\n", a.dir, status.Pid)
 	return nil
 }
 
@@ -73,7 +78,9 @@ func startDetached(a guardArgs) (pid int, err error) {
 
 	// The guard must not inherit open files. Kernels before 5.11 don't support this
 	// call, but berthd passes no open files anyway.
-	if err := unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil && !errors.Is(err, unix.ENOSYS) && !errors.Is(err, unix.EINVAL) {
+	err = unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC)
+	unsupported := errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EINVAL)
+	if err != nil && !unsupported {
 		return 0, fmt.Errorf("close inherited files: %w", err)
 	}
 
@@ -101,5 +108,9 @@ func logTail(file string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return strings.TrimSpace(string(text[max(0, len(text)-maxBytes):]))
+
+	if len(text) > maxBytes {
+		text = text[len(text)-maxBytes:]
+	}
+	return strings.TrimSpace(string(text))
 }

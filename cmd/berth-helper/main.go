@@ -94,7 +94,9 @@ func run(args []string) int {
 	case len(args) > 3 && args[0] == "driver" && args[2] == "--":
 		return pid1.RunWithDriver(filepath.SplitList(args[1]), args[3:])
 	case len(args) > 3 && args[0] == "models":
-		if end := slices.Index(args[:len(args)-1], "--"); end > 0 {
+		// Leave out the last argument, because a command must follow the "--".
+		end := slices.Index(args[:len(args)-1], "--")
+		if end > 0 {
 			return pid1.RunWithModels(args[1:end], args[end+1:])
 		}
 	case len(args) > 1 && args[0] == "gang":
@@ -172,7 +174,8 @@ func runTool(args []string) int {
 }
 
 func runSSHD(port, dir string) int {
-	if number, err := strconv.Atoi(port); err != nil || number < 0 || number > 65535 {
+	number, err := strconv.Atoi(port)
+	if err != nil || number < 0 || number > 65535 {
 		fmt.Fprintf(os.Stderr, "berth-helper sshd: invalid port %q\n", port)
 		return 2
 	}
