@@ -14,20 +14,20 @@ var pages embed.FS
 
 // Runbook is one page.
 type Runbook struct {
-	Name  string   `json:"name"` // of the file, without .md
+	Name  string   `json:"name"` // the file name without .md
 	Title string   `json:"title"`
-	Codes []string `json:"codes,omitempty"` // of the warnings of berth status that the page is for
-	Text  string   `json:"text"`            // Markdown
+	Codes []string `json:"codes,omitempty"` // the `berth status` warnings that the page covers
+	Text  string   `json:"text"`            // in Markdown
 }
 
-// codesMark ends the line that lists the codes of a runbook, each in backquotes.
+// codesMark marks the end of the line that lists a runbook's warning codes, each in backquotes.
 const codesMark = " <!-- codes -->"
 
 var code = regexp.MustCompile("`\\w+`")
 
-// All returns the runbooks in the order of their names.
+// All returns the runbooks, sorted by name.
 func All() (all []Runbook) {
-	files, _ := fs.Glob(pages, "*.md") // embedded files have no errors
+	files, _ := fs.Glob(pages, "*.md") // reading embedded files can't fail
 	for _, file := range files {
 		text, _ := pages.ReadFile(file)
 		heading, _, _ := strings.Cut(string(text), "\n")
@@ -49,7 +49,7 @@ func All() (all []Runbook) {
 	return all
 }
 
-// Find returns the runbook with a name, or the runbook for the code of a warning.
+// Find returns the runbook that has the given name or covers the given warning code.
 func Find(nameOrCode string) (Runbook, bool) {
 	for _, r := range All() {
 		if r.Name == nameOrCode || slices.Contains(r.Codes, nameOrCode) {
