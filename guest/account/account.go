@@ -14,8 +14,8 @@ import (
 
 const defaultShell = "/bin/sh"
 
-// FindShell returns the path of bash, or of sh if the image has no bash. People write their command lines for bash: the
-// sh of Debian and Ubuntu doesn't even know "source".
+// FindShell returns the path of bash, or of sh if the image has no bash. People write their commands for bash, and sh
+// on Debian and Ubuntu doesn't even support "source".
 func FindShell() string {
 	for _, name := range []string{"/bin/bash", "bash", defaultShell, "sh"} {
 		if found, err := exec.LookPath(name); err == nil {
@@ -25,17 +25,18 @@ func FindShell() string {
 	return defaultShell
 }
 
-// Account is the user of this process, and so of all its children and SSH sessions.
+// Account describes the user that this process runs as. Its children and SSH sessions run as the same user.
 type Account struct {
 	Name, Home, Shell string
 }
 
-// Current reads /etc/passwd of the image. HOME of the environment takes precedence,
-// because it may be on the volume.
+// Current looks up the current user in the image's /etc/passwd. $HOME overrides the home directory listed there,
+// because it may point to the volume.
 func Current() Account {
 	uid := strconv.Itoa(os.Getuid())
+
 	var entry Account
-	passwd, _ := os.ReadFile("/etc/passwd") // an image needn't have the file
+	passwd, _ := os.ReadFile("/etc/passwd") // not every image has one
 	for line := range strings.Lines(string(passwd)) {
 		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) == 7 && fields[2] == uid && line[0] != '#' {
 			entry = Account{Name: fields[0], Home: fields[5], Shell: fields[6]}
@@ -43,7 +44,8 @@ func Current() Account {
 		}
 	}
 
-	if !isUsableShell(entry.Shell) || entry.Shell == defaultShell { // useradd writes /bin/sh if nobody chooses a shell
+	// Treat /bin/sh as no preference, because that's what useradd writes if nobody chooses a shell.
+	if !isUsableShell(entry.Shell) || entry.Shell == defaultShell {
 		entry.Shell = FindShell()
 	}
 
@@ -60,13 +62,13 @@ func isUsableShell(shell string) bool {
 	return path.Base(shell) != "nologin" && path.Base(shell) != "false" && unix.Access(shell, unix.X_OK) == nil
 }
 
-// Environment returns the container's environment with the variables of a login.
+// Environment returns the container's environment plus the variables that a login sets.
 func (a Account) Environment() []string {
 	return append(os.Environ(), "USER="+a.Name, "LOGNAME="+a.Name, "HOME="+a.Home, "SHELL="+a.Shell)
 }
 
-// Directory returns the working directory of new sessions: the home directory if the user can enter it. Clients rely on
-// this rule of OpenSSH: scp sends ~/x as the relative path x.
+// Directory returns the working directory for new sessions: the home directory if the user can enter it, or else "/".
+// OpenSSH does the same, and clients rely on it. For example, scp sends ~/x as the relative path x.
 func (a Account) Directory() string {
 	if unix.Access(a.Home+"/.", unix.X_OK) == nil {
 		return a.Home

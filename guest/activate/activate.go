@@ -29,7 +29,7 @@ func current() variables {
 
 func (v variables) path() []string { return filepath.SplitList(v["PATH"]) }
 
-// dirOf returns the first directory in PATH that has one of the programs, or "".
+// dirOf returns the first directory in PATH that contains one of the programs, or "" if none does.
 func (v variables) dirOf(programs ...string) string {
 	for _, dir := range v.path() {
 		if slices.ContainsFunc(programs, func(program string) bool { return exists(dir, program) }) {
@@ -47,6 +47,7 @@ func (v variables) customPython() string {
 	return ""
 }
 
+// isEnvironment reports whether bin is the bin directory of a virtualenv or a conda environment.
 func isEnvironment(bin string) bool {
 	return exists(bin, "../pyvenv.cfg") || exists(bin, "../conda-meta")
 }
@@ -85,6 +86,7 @@ func restore(container, now variables, force bool) variables {
 	return result
 }
 
+// without returns a copy of dirs that leaves out everything in others.
 func without(dirs, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool { return slices.Contains(others, dir) })
 }

@@ -32,7 +32,7 @@ func runsArguments(entrypoint []string) bool {
 	var script []byte
 	switch isShell := program == "bash" || program == "sh"; {
 	case len(entrypoint) == 1:
-		file, _ := exec.LookPath(entrypoint[0])
+		file, _ := exec.LookPath(entrypoint[0]) // a missing file counts as an empty script
 		script = readSmallFile(file)
 	case isShell && len(entrypoint) == 2:
 		script = readSmallFile(entrypoint[1])
@@ -40,6 +40,7 @@ func runsArguments(entrypoint []string) bool {
 		script = []byte(entrypoint[len(entrypoint)-2])
 	}
 
+	// The script must run "$@" or an array as a command, and must not inspect or change its arguments.
 	runs := regexp.MustCompile(`(?m)(^|[;&]|\bexec)\s*"?\$\{?(@|\w+\[@\])`)
 	examines := regexp.MustCompile(`(\bcase|\[|\btest|=) *"?\$\{?1|\bshift\b|\bset -- `)
 	script = bytes.ReplaceAll(script, []byte("\\\n"), nil)

@@ -31,9 +31,11 @@ func Install() error {
 	if os.Args[0] != process.HelperPath { // not in a container
 		return nil
 	}
+
 	if current().needsKernel() {
 		_ = os.Setenv("JUPYTER_PATH", strings.TrimSuffix(process.ActivateDir+"/jupyter:"+os.Getenv("JUPYTER_PATH"), ":"))
 	}
+
 	container := current()
 	if err := writeFiles(container); err != nil && container.customPython() != "" {
 		return err
@@ -50,16 +52,18 @@ func (v variables) needsKernel() bool {
 	})
 }
 
-// expectsEnvironment reports whether PATH leads to an environment that doesn't exist yet.
+// expectsEnvironment reports whether PATH includes an environment that doesn't exist yet.
 func (v variables) expectsEnvironment() bool {
 	return slices.ContainsFunc(v.path(), func(dir string) bool { return strings.Contains(dir, "env") && !exists(dir, ".") })
 }
 
-// writeFiles gives the files to root, because root's login shells run them too.
+// writeFiles installs the hooks and records the container's variables. The files are owned by root, because root's
+// login shells run them too.
 func writeFiles(container variables) error {
 	err := fs.WalkDir(files, "files", func(name string, entry fs.DirEntry, _ error) error {
 		target := process.ActivateDir + strings.TrimPrefix(name, "files")
-		if entry.Name() == "jupyter" && !container.needsKernel() { // every exec has it in JUPYTER_PATH
+		if entry.Name() == "jupyter" && !container.needsKernel() {
+			// Every exec has this directory in JUPYTER_PATH, so try to remove one left by an earlier run.
 			_ = os.RemoveAll(target)
 			return fs.SkipDir
 		}
@@ -70,7 +74,6 @@ func writeFiles(container variables) error {
 		content, _ := files.ReadFile(name) // embedded files are always readable
 		return update(target, content)
 	})
-
 	if err != nil {
 		return err
 	}
@@ -87,7 +90,8 @@ func writeFiles(container variables) error {
 	return update(variablesFile, encoded)
 }
 
-// hookSystemBashrc reaches the non-login shells that berth doesn't start, if the image has the file.
+// hookSystemBashrc appends a hook to the system's bashrc, to cover non-login shells that berth doesn't start. It's best
+// effort, and does nothing if the image has no such file.
 func hookSystemBashrc() {
 	if content := readSmallFile(systemBashrc); content == nil || bytes.Contains(content, []byte(bashrcHook)) {
 		return
@@ -98,16 +102,16 @@ func hookSystemBashrc() {
 	}
 }
 
-// update leaves an unchanged file alone, so a restart works on a full disk.
+// update replaces a file with one owned by root. It leaves an unchanged file alone, so a restart works on a full disk.
 func update(name string, content []byte) error {
 	if bytes.Equal(readSmallFile(name), content) {
 		return nil
 	}
-	_ = os.Remove(name)
+	_ = os.Remove(name)                                                           // it may not exist
 	return errors.Join(os.WriteFile(name, content, 0o644), os.Lchown(name, 0, 0)) // #nosec G306 -- for all users
 }
 
-// readSmallFile returns nil for anything but a readable regular file of up to 1 MiB.
+// readSmallFile returns a file's content, or nil unless it's a readable regular file of up to 1 MiB.
 func readSmallFile(name string) (content []byte) {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && info.Size() <= 1<<20 {
 		content, _ = os.ReadFile(name) // #nosec G304 -- in the user's container
@@ -115,7 +119,7 @@ func readSmallFile(name string) (content []byte) {
 	return content
 }
 
-// load returns what Install recorded, or nil.
+// load returns the variables that Install recorded, or nil if they can't be read.
 func load() (container variables) {
 	_ = json.Unmarshal(readSmallFile(variablesFile), &container)
 	return container

@@ -15,8 +15,8 @@ import (
 	"berth/guest/account"
 )
 
-// sshClientConfig has the settings of OpenSSH's client for the ranks of a gang. ConnectionAttempts, with one attempt a
-// second, covers a rank that starts a moment later. The last line ends the section.
+// sshClientConfig is the ssh_config section for connecting to a gang's ranks. ssh makes one connection attempt per
+// second, so ConnectionAttempts covers a rank that starts a little late. The final "Host *" closes the section.
 const sshClientConfig = `# berth: the jobs of this gang
 Host %s
 	Port %s
@@ -28,13 +28,14 @@ Host %s
 Host *
 `
 
-// configureSSHClient lets OpenSSH's client log in to the ranks of a gang without a prompt. root is the root directory
-// of the container. The files are written inside of the container, because ssh refuses a key or an included file with
-// another owner.
+// configureSSHClient lets OpenSSH's client log in to a gang's ranks without a prompt. root is the container's root
+// directory. The files are written from inside the container, because ssh rejects a key or an included file that's
+// owned by another user.
 func configureSSHClient(root string, ranks []gangRank, port, secret string) error {
 	dir := filepath.Join(root, "etc/ssh/berth")
 	keyPath := filepath.Join(dir, "key")
 	knownHostsPath := filepath.Join(dir, "known_hosts")
+
 	key, err := ssh.MarshalPrivateKey(gangKey(secret, clientRole), "berth")
 	if err != nil {
 		return err
@@ -56,9 +57,9 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 	)
 }
 
-// addToSSHConfig puts a section at the beginning of ssh_config, where the section has precedence and needs no Include. If
-// the image has no SSH client yet, the section goes to ssh_config.d: a package manager would ask what to do with an
-// ssh_config that exists already.
+// addToSSHConfig prepends a section to ssh_config, where it takes precedence and needs no Include. If the image has no
+// SSH client yet, the section goes in ssh_config.d instead, because an existing ssh_config would make the package
+// manager prompt when the client is installed.
 func addToSSHConfig(root, section string) error {
 	path := filepath.Join(root, "etc/ssh/ssh_config")
 	old, err := os.ReadFile(path)
@@ -71,22 +72,24 @@ func addToSSHConfig(root, section string) error {
 	return writeImageFile(path, section+string(old), 0o644)
 }
 
-// nameUser adds a user to the passwd file below root if the file lacks the user id. ssh doesn't run without the entry.
+// nameUser adds an entry for uid to the passwd file under root, unless there is one. ssh won't run without it.
 func nameUser(root string, uid, gid int) error {
 	path := filepath.Join(root, "etc/passwd")
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	found, err := user.ParsePasswdFilter(strings.NewReader(string(old)), func(u user.User) bool { return u.Uid == uid })
 	if err != nil || len(found) > 0 {
 		return err
 	}
+
 	a := account.Current()
 	return writeImageFile(path, fmt.Sprintf("%s:x:%d:%d::%s:%s\n%s", a.Name, uid, gid, a.Home, a.Shell, old), 0o644)
 }
 
-// linkHostFile makes /job/hostfile below root, where DeepSpeed looks for the host file. An existing file stays.
+// linkHostFile links /job/hostfile under root to hostFile, because DeepSpeed looks there. It keeps an existing file.
 func linkHostFile(root, hostFile string) error {
 	dir := filepath.Join(root, "job")
 	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- for all users of the container
@@ -98,7 +101,7 @@ func linkHostFile(root, hostFile string) error {
 	return nil
 }
 
-// writeImageFile writes a file of the container, and creates its directory. An existing file keeps its owner and mode.
+// writeImageFile writes a file in the container, creating its directory. An existing file keeps its owner and mode.
 func writeImageFile(path, text string, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- for all users of the container
 		return err

@@ -15,10 +15,10 @@ import (
 	"berth/guest/pid1"
 )
 
-// Environment variables of a rank of a gang.
+// Environment variables that are set in every rank.
 const (
 	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all ranks derive their SSH keys from the value
-	hostsVariable      = "BERTH_HOSTS"       // names of all ranks, separated by blanks
+	hostsVariable      = "BERTH_HOSTS"       // names of all ranks, separated by spaces
 	hostFileVariable   = "BERTH_HOSTFILE"    // path of the host file
 )
 
@@ -27,13 +27,13 @@ const (
 	maxGangLogins = 512
 	// rankDialInterval is the time between two attempts to reach the SSH server of a rank.
 	rankDialInterval = 100 * time.Millisecond
-	// rankWaitNotice is the time after which the log says for which rank the launcher waits.
+	// rankWaitNotice is how long the launcher waits for a rank before it logs which one it's waiting for.
 	rankWaitNotice = 10 * time.Second
 )
 
-// Args has the arguments of `berth-helper gang`.
+// Args are the arguments of `berth-helper gang`.
 type Args struct {
-	port       string // of the SSH servers of all ranks
+	port       string // the port that every rank's SSH server listens on
 	isLauncher bool   // this rank runs a command, such as mpirun, that logs in to all ranks
 	command    []string
 }
@@ -43,24 +43,28 @@ func ParseArgs(args []string) (g Args, ok bool) {
 	if len(args) < 4 || args[0] != "--port" {
 		return g, false
 	}
+
 	g.port = args[1]
 	args = args[2:]
+
 	g.isLauncher = args[0] == "--launcher"
 	if g.isLauncher {
 		args = args[1:]
 	}
+
 	g.command = args[1:]
 	return g, args[0] == "--" && len(g.command) > 0
 }
 
-// Run is the first process in a rank of a gang. Run configures the SSH client, starts the SSH server for the
-// other ranks, and replaces this process by the command. Run returns only after an error or SIGTERM.
+// Run is the first process in each rank. It configures the SSH client, starts an SSH server for the other ranks, and
+// replaces this process with the command. It only returns after an error or SIGTERM.
 func Run(g Args) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
 
 	ranks := findRanks("/", strings.Fields(os.Getenv(hostsVariable)))
-	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
+
+	// These steps modify the image's files. Most commands don't need them, so errors are only printed.
 	if err := configureSSHClient("/", ranks, g.port, os.Getenv(gangSecretVariable)); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: failed to set up SSH to the other ranks:", err)
 	}
@@ -74,7 +78,7 @@ func Run(g Args) int {
 		return 1
 	}
 
-	_ = os.Unsetenv(gangSecretVariable)
+	_ = os.Unsetenv(gangSecretVariable) // hides the secret from the command, and can't fail
 	if g.isLauncher {
 		awaitRanks(ctx, ranks, g.port)
 	}

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// The roles of the SSH keys of a gang.
+// A gang has one SSH key for each of these roles.
 const (
 	clientRole = "client"
 	hostRole   = "host"

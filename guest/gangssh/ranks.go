@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// gangRank is a rank of the gang, as the hosts file of the container describes the rank.
+// gangRank is a rank's name and address, as listed in the container's /etc/hosts.
 type gangRank struct {
 	name    string
-	address string // the name, if the hosts file lacks the rank
+	address string // same as name if the rank isn't in /etc/hosts
 }
 
-// findRanks looks up names in the hosts file below root. A resolver might ask the DNS first.
+// findRanks looks up names in the hosts file under root. It avoids the resolver, which might ask DNS first.
 func findRanks(root string, names []string) []gangRank {
 	hosts, _ := os.ReadFile(root + "/etc/hosts") // a missing file counts as empty
 	ranks := make([]gangRank, len(names))
@@ -32,8 +32,8 @@ func findRanks(root string, names []string) []gangRank {
 	return ranks
 }
 
-// awaitRanks waits until the SSH ports of all ranks are open, or ctx ends. The wait needs no time limit: if a rank
-// can't start or ends, the cluster stops the whole gang.
+// awaitRanks waits until every rank's SSH port is open or ctx is done. It needs no timeout, because the cluster stops
+// the whole gang if a rank exits or can't start.
 func awaitRanks(ctx context.Context, ranks []gangRank, port string) {
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, m := range ranks {

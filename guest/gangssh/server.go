@@ -17,8 +17,7 @@ import (
 	"berth/guest/sshd"
 )
 
-// startGangServer starts `berth-helper sshd --gang` with the rights of the user. The port is open when startGangServer
-// returns.
+// startGangServer starts `berth-helper sshd --gang` with the user's privileges. The port is open when it returns.
 func startGangServer(port string) error {
 	listener, err := sshd.Listen(port)
 	if err != nil {
@@ -36,6 +35,7 @@ func startGangServer(port string) error {
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+
 	started := make(chan error)
 	go func() {
 		goruntime.LockOSThread() // never unlocked, so that no other goroutine gets the thread without capabilities

@@ -27,14 +27,15 @@ func Dir() string {
 	return filepath.Clean(os.ExpandEnv(dir))
 }
 
-// Link gives a cache a link to each blob of the shares that the cache lacks. Link goes on after an error, and returns the first.
+// Link adds a symlink to cache for each blob in shares that the cache doesn't have. If a repository fails, Link
+// continues with the others and returns the first error.
 func Link(cache string, shares []string) error {
 	var disk unix.Statfs_t
 	if err := cmp.Or(os.MkdirAll(cache, 0o777), unix.Statfs(cache, &disk)); err != nil {
 		return err
 	}
 	l := linker{cache: cache, room: int64(disk.Bavail / 10)}
-	if disk.Files > 0 { // some file systems have no limit
+	if disk.Files > 0 { // some filesystems have no inode limit
 		l.room = min(l.room, int64(disk.Ffree/10))
 	}
 	return l.linkShares(shares)
@@ -42,7 +43,9 @@ func Link(cache string, shares []string) error {
 
 type linker struct {
 	cache string
-	room  int64 // for links and directories, each of which takes a block and an inode
+
+	// room is how many more links and directories may be created. Each takes a block and an inode.
+	room int64
 }
 
 func (l *linker) linkShares(shares []string) (first error) {
@@ -60,9 +63,10 @@ func (l *linker) linkShares(shares []string) (first error) {
 	return first
 }
 
+// linkRepository links the blobs of one shared model or dataset into its directory in the private cache.
 func (l *linker) linkRepository(shared, private string) error {
 	blobs, err := os.ReadDir(shared + "/blobs")
-	if errors.Is(err, fs.ErrNotExist) { // the download has just begun
+	if errors.Is(err, fs.ErrNotExist) { // the download has just started
 		return nil
 	}
 
@@ -83,12 +87,13 @@ func (l *linker) linkRepository(shared, private string) error {
 	return err
 }
 
-// countMissing returns how many links and directories a private repository lacks.
+// countMissing returns how many links and directories have to be created for a private repository.
 func countMissing(private string, blobs []fs.DirEntry) (count int64) {
 	names := []string{"", "/blobs", "/snapshots"}
 	for _, blob := range blobs {
 		names = append(names, "/blobs/"+blob.Name())
 	}
+
 	for _, name := range names {
 		if _, err := os.Lstat(private + name); err != nil {
 			count++
@@ -97,13 +102,15 @@ func countMissing(private string, blobs []fs.DirEntry) (count int64) {
 	return count
 }
 
-// linkBlob replaces only a link that dangles, as it does when the share has a new place in the container.
+// linkBlob creates a symlink to a shared blob. It keeps whatever the user already has there, except for a dangling
+// link, which is left behind when the share moves to a different path in the container.
 func linkBlob(target, link string) error {
 	if old, err := os.Readlink(link); err == nil && old != target {
 		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
 			_ = os.Remove(link) // a link that stays is harmless
 		}
 	}
+
 	if err := os.Symlink(target, link); !errors.Is(err, fs.ErrExist) {
 		return err
 	}

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DropCapabilities prepares the current thread to start a program of the user. The thread loses CAP_DAC_OVERRIDE, so it
-// searches for the program with the user's file permissions, and the program inherits no capabilities. For root, nothing
-// changes. Only PID 1 needs its capabilities, to signal all processes of the container and to write files of root.
+// DropCapabilities prepares the current thread to start a user's program. The thread loses CAP_DAC_OVERRIDE, so it
+// searches for the program with the user's file permissions, and the program inherits no capabilities. It does nothing
+// for root. Only PID 1 needs capabilities, to signal every process in the container and to write files owned by root.
 func DropCapabilities() error {
 	if os.Getuid() == 0 {
 		return nil

@@ -16,11 +16,12 @@ import (
 // ldconfigTimeout is enough for thousands of libraries on a slow disk.
 const ldconfigTimeout = 30 * time.Second
 
-// RunWithDriver is the first process of a container with a GPU. It tells the dynamic loader about the driver's libraries
-// in dirs, and replaces this process by the command. RunWithDriver returns only after an error or SIGTERM.
+// RunWithDriver is the first process in a container with a GPU. It tells the dynamic loader about the driver libraries
+// in dirs, and replaces this process with the command. It only returns after an error or SIGTERM.
 func RunWithDriver(dirs, command []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
+
 	linkDriver("/", goruntime.GOARCH)
 	err := updateLoaderCache(ctx, dirs)
 	if ctx.Err() != nil {
@@ -33,8 +34,8 @@ func RunWithDriver(dirs, command []string) int {
 }
 
 // updateLoaderCache adds the libraries in dirs to /etc/ld.so.cache, where Triton and Python's ctypes look for the
-// driver. ldconfig is a program of the image, and reads files of the image. Therefore it runs here, with the complete
-// isolation and the limits of the container, and never in berthd or in a hook of runc.
+// driver. ldconfig and the files it reads come from the untrusted image. That's why it runs here, with the container's
+// full isolation and limits, and never in berthd or a runc hook.
 func updateLoaderCache(ctx context.Context, dirs []string) error {
 	program := findLdconfig()
 	if program == "" {
@@ -50,12 +51,14 @@ func updateLoaderCache(ctx context.Context, dirs []string) error {
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	err := cmd.Run()
 
-	// The owner of the cache chooses the libraries of setuid programs. Error ignored: musl has no cache.
+	// Root must own the cache, because it decides which libraries setuid programs load. The error is ignored because
+	// musl has no cache.
 	_ = os.Lchown("/etc/ld.so.cache", 0, 0)
 	return err
 }
 
-// findLdconfig ignores PATH, which may have directories of the container's user. Empty: the image has no ldconfig.
+// findLdconfig returns the path of ldconfig, or "" if the image has none. It ignores PATH, which may include
+// directories that the container's user controls.
 func findLdconfig() string {
 	for _, path := range []string{"/sbin/ldconfig", "/usr/sbin/ldconfig", "/usr/bin/ldconfig"} {
 		if _, err := os.Stat(path); err == nil {

@@ -9,21 +9,22 @@ import (
 // driverLibraries is the directory of the GPU driver's libraries, as in gpu.DriverLibDir.
 const driverLibraries = "/.berth/driver"
 
-// debianDirs has Debian's directory of libraries for each architecture. An image with a cross compiler has several.
+// debianDirs maps each architecture to Debian's library directory. An image with a cross compiler contains several.
 var debianDirs = map[string]string{"amd64": "usr/lib/x86_64-linux-gnu", "arm64": "usr/lib/aarch64-linux-gnu"}
 
-// linkDriver adds links to the libraries of the GPU driver to the directory of the dynamic loader below root. Without
-// the links, programs lose the driver when a user replaces LD_LIBRARY_PATH, and under sudo and su, which reset the
-// variable. Existing files stay. In a later run without a GPU the links lead nowhere, and the loader ignores them.
-// Errors are ignored, because LD_LIBRARY_PATH contains the directory of the driver too.
+// linkDriver symlinks the GPU driver's libraries into the dynamic loader's default directory under root. Without the
+// links, programs lose the driver when a user replaces LD_LIBRARY_PATH, or runs sudo or su, which reset it.
+//
+// Existing files are kept. In a later run without a GPU the links dangle, and the loader ignores them. Errors are
+// ignored, because the driver's directory is also in LD_LIBRARY_PATH.
 func linkDriver(root, architecture string) {
 	libraries, err := os.ReadDir(filepath.Join(root, driverLibraries))
 	if err != nil {
 		return // the container has no GPU
 	}
 
-	// glibc and compilers search these directories without any setting. usr/lib64 is for Red Hat, and comes last because
-	// it also exists on Debian.
+	// glibc and compilers search these directories by default. usr/lib64 is for Red Hat, and comes last because it
+	// also exists on Debian.
 	loaderDirs := []string{debianDirs[architecture], "usr/lib64"}
 	dir := slices.IndexFunc(loaderDirs, func(dir string) bool {
 		_, err := os.Stat(filepath.Join(root, dir))

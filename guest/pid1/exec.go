@@ -17,6 +17,7 @@ import (
 // programs of the user.
 func Exec(command []string) int {
 	goruntime.LockOSThread() // capabilities are per thread
+
 	var err error
 	needsCapabilities := len(command) > 1 && command[0] == os.Args[0] && slices.Contains([]string{"init", "gang", "models", "restore", "cd"}, command[1])
 	if !needsCapabilities {

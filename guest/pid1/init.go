@@ -22,18 +22,19 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// leftoverGrace is the time that the other processes have to end after the command has ended by
-// itself.
+// leftoverGrace is how long the remaining processes get to exit after the command exits on its own.
 const leftoverGrace = 5 * time.Second
 
-// stopInterval is the time between two checks of the processes of a stopping container. For most
-// changes, SIGCHLD causes an earlier check.
+// stopInterval is how often init checks the processes of a stopping container. For most changes, SIGCHLD triggers an
+// earlier check.
 const stopInterval = 50 * time.Millisecond
 
 // Args are the arguments of `berth-helper init`.
 type Args struct {
-	stop                unix.Signal
-	entrypoint, command []string // entrypoint is the image's, and only set if the command is the user's
+	stop unix.Signal
+
+	// entrypoint is the image's entrypoint. It's only set if command comes from the user.
+	entrypoint, command []string
 }
 
 // ParseArgs parses the arguments of `berth-helper init`.
@@ -104,9 +105,9 @@ type containerInit struct {
 	killAt        time.Time        // end of leftoverGrace; zero: the agent decides when to kill the container
 }
 
-// run handles signals until the container can end, and returns the exit code of the container.
+// run handles signals until the container can exit, and returns its exit code.
 func (c *containerInit) run(signals <-chan os.Signal) int {
-	var ticks <-chan time.Time // nil while the container doesn't stop
+	var ticks <-chan time.Time // nil until the container starts stopping
 	for {
 		select {
 		case s := <-signals:
@@ -124,7 +125,7 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 	}
 }
 
-// handle handles a signal to init.
+// handle acts on a signal that init received, or forwards it to the command.
 func (c *containerInit) handle(s unix.Signal) {
 	switch {
 	case s == unix.SIGCHLD:
@@ -142,7 +143,7 @@ func (c *containerInit) handle(s unix.Signal) {
 		if s == unix.SIGTERM {
 			s = c.stop
 		}
-		_ = unix.Kill(c.command, s) // ESRCH: the command has exited, and SIGCHLD follows
+		_ = unix.Kill(c.command, s) // fails if the command just exited, in which case SIGCHLD follows
 	}
 }
 
@@ -158,11 +159,11 @@ func (c *containerInit) recordEnd(pid int, status unix.WaitStatus) {
 	}
 }
 
-// mustStop reports whether all processes must end: init has got SIGTERM, or the command has ended.
+// mustStop reports whether all processes must stop, because init received SIGTERM or the command exited.
 func (c *containerInit) mustStop() bool { return c.plan != nil || c.status != nil }
 
-// stopProcesses sends the signals that are due. The result is true if init can exit: no other process
-// is running, or the time for the end of the other processes is over.
+// stopProcesses sends the signals that are due. It reports whether init can exit, which is when no other process is
+// running or their grace period is over.
 func (c *containerInit) stopProcesses() (done bool) {
 	if !c.seesAll {
 		return true
@@ -179,14 +180,13 @@ func (c *containerInit) stopProcesses() (done bool) {
 	}
 
 	for _, order := range c.plan.next(live, time.Now()) {
-		_ = unix.Kill(order.pid, order.signal) // ESRCH: the process has just ended
+		_ = unix.Kill(order.pid, order.signal) // fails if the process just exited
 	}
 	return !c.killAt.IsZero() && time.Now().After(c.killAt)
 }
 
-// exitCode returns the exit code of the container: the exit code of the command. Exception: the command is a wrapper
-// such as "sh -c train", the program below the wrapper has handled the stop signal, and init has killed the wrapper.
-// Then the result is the exit code of the program.
+// exitCode returns the container's exit code, which is normally the command's. The exception is a wrapper such as
+// "sh -c train" that init killed after the program inside it handled the stop signal. Then it's that program's code.
 func (c *containerInit) exitCode() int {
 	if c.plan != nil && c.handlerStatus != nil {
 		if _, wasTerminated := c.plan.terminated[c.command]; wasTerminated && c.status.Signaled() {
@@ -196,6 +196,7 @@ func (c *containerInit) exitCode() int {
 	return diagnose.ShellCode(*c.status)
 }
 
+// spawn starts a command without init's capabilities. If that fails, it prints why and returns a nonzero exit code.
 func spawn(args []string) (pid, code int) {
 	if os.Getenv("HOME") == "" {
 		_ = os.Setenv("HOME", account.Current().Home) // as images expect
@@ -225,8 +226,8 @@ func spawn(args []string) (pid, code int) {
 	return 0, diagnose.ExitCannotRun
 }
 
-// reap waits for all children that have exited and passes them to record. One SIGCHLD can stand for
-// several children. The result is true if other children are running.
+// reap passes every child that has exited to record, since one SIGCHLD can stand for several. It reports whether any
+// children are still running.
 func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 	for {
 		var status unix.WaitStatus

@@ -15,17 +15,18 @@ import (
 	"berth/guest/hubcache"
 )
 
-// linkTimeout limits the delay of a start by a slow file server.
+// linkTimeout limits how long a slow file server can delay the container's start.
 const linkTimeout = 5 * time.Second
 
-// RunWithModels links the models of some shares into the user's Hugging Face cache, and replaces this process by the
-// command. RunWithModels returns only after SIGTERM, or if the command can't run.
+// RunWithModels links the models in shares into the user's Hugging Face cache, and replaces this process with the
+// command. It only returns after SIGTERM, or if the command can't run.
 func RunWithModels(shares, command []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
 
 	result := make(chan error, 1)
 	go func() { result <- linkAsUser(hubcache.Dir(), shares) }()
+
 	var err error
 	select {
 	case err = <-result:
@@ -44,15 +45,16 @@ func RunWithModels(shares, command []string) int {
 	return Exec(command)
 }
 
-// linkAsUser changes the rights of its thread, which ends with the goroutine.
+// linkAsUser calls hubcache.Link with the user's permissions. It permanently changes its thread's credentials, so run
+// it in a new goroutine, and the thread will exit with it.
 func linkAsUser(cache string, shares []string) error {
 	goruntime.LockOSThread()
 	if err := DropCapabilities(); err != nil {
 		return err
 	}
 
-	// Some images start as root and then become the owner of the home directory, who must be able to write to the cache.
-	// For other users than root, the calls change nothing.
+	// Some images start as root and then switch to the owner of the home directory, who must be able to write to the
+	// cache. So act as the owner of the cache's closest existing ancestor.
 	var owner unix.Stat_t
 	for dir := cache; unix.Stat(dir, &owner) != nil && dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)

@@ -14,6 +14,7 @@ func Pause(note string) int {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGCHLD)
 	fmt.Println("berth:", note)
+
 	for <-signals == unix.SIGCHLD {
 		reap(func(int, unix.WaitStatus) {})
 	}

@@ -22,10 +22,12 @@ type process struct {
 	guard.ProcessStat
 	pid             int
 	isShell         bool
-	isSessionServer bool // an SSH server, or a process of a terminal that goes on after its client disconnects
-	// handled is the signal for which the program has a handler: the container's stop signal, or else SIGTERM; 0:
-	// neither.
-	handled      unix.Signal
+	isSessionServer bool // an SSH server, or part of a terminal that outlives its client
+
+	// handled is the container's stop signal if the program handles it, or else SIGTERM if it handles that. It's 0 if
+	// the program handles neither.
+	handled unix.Signal
+
 	ignoresTerm  bool
 	readsPipe    bool // the standard input is a pipe
 	isBackground bool // ignores SIGINT or SIGQUIT, like a background job of a shell without job control
@@ -42,16 +44,16 @@ func seesOwnProcesses() bool {
 	return err == nil && self == "1" && os.Getpid() == 1
 }
 
-// readProcesses returns the processes of /proc except this one, ordered by PID.
+// readProcesses returns all processes in /proc except this one, sorted by PID.
 func readProcesses(stop unix.Signal) []process {
-	names, _ := filepath.Glob("/proc/[0-9]*")
+	names, _ := filepath.Glob("/proc/[0-9]*") // only fails for an invalid pattern
 	var all []process
 	for _, name := range names {
 		pid, err := strconv.Atoi(filepath.Base(name))
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		if p, err := readProcess(pid, stop); err == nil { // otherwise the process has just ended
+		if p, err := readProcess(pid, stop); err == nil { // fails if the process just exited
 			all = append(all, p)
 		}
 	}
@@ -71,7 +73,9 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 
 	p := process{pid: pid, ProcessStat: stat}
 	p.readCommand(string(command))
-	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") { // like any Go program, it catches signals only to drop them
+
+	// Like any Go program, berth-helper catches signals only to drop them, so it doesn't handle a custom stop signal.
+	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") {
 		stop = unix.SIGTERM
 	}
 

@@ -10,8 +10,9 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// A batch script with "srun train >log 2>&1 & wait" exits with 0 and prints nothing. So every bash gets a hook that records
-// the call. Unlike a stand-in for srun, the hook doesn't make "command -v srun" or submitit believe in Slurm.
+// Without Slurm, a batch script with "srun train >log 2>&1 & wait" exits with 0 and prints nothing. To catch that,
+// every bash gets a hook that records calls to srun. Unlike a fake srun, the hook doesn't make "command -v srun" or
+// submitit think that Slurm is installed.
 
 const (
 	srunHook   = spec.ActivateDir + "/srun.sh"
@@ -23,7 +24,8 @@ const (
 	srunAdvice = "Remove srun and its options from the script. If it has a fallback, add -e " + srunOptionalVariable + "=1"
 )
 
-// watchSrun must follow activate.Install, which writes the hook.
+// watchSrun makes every bash that the command starts load the hook. Call it after activate.Install, which writes the
+// hook.
 func watchSrun() {
 	_, bashErr := exec.LookPath("bash")
 	if hook, _ := os.ReadFile(srunHook); len(hook) > 0 && bashErr == nil && os.Getenv(srunOptionalVariable) != "1" && os.Getenv("BASH_ENV") != srunHook {
@@ -31,12 +33,14 @@ func watchSrun() {
 	}
 }
 
-// blameSrun returns the command's exit code, which can't be 0 if the hook recorded a call.
+// blameSrun returns the container's exit code, given the command's. If the hook recorded a call to srun, it prints the
+// call and turns success into failure.
 func blameSrun(code int) int {
 	call, err := os.ReadFile(srunRecord)
 	if err != nil {
 		return code
 	}
+
 	fmt.Fprintf(os.Stderr, "berth: a step never ran: %s%s\n", call, srunAdvice)
 	return cmp.Or(code, diagnose.ExitNotFound)
 }

@@ -17,8 +17,8 @@ const (
 	terminals  = "/dev/pts/[0-9]*"
 )
 
-// notifyTerminals writes the reason of the stop to all terminals of the container, because the shells in
-// the terminals end without a message.
+// notifyTerminals tells every terminal in the container why it's stopping, because their shells would otherwise exit
+// without a message. It's best effort.
 func notifyTerminals(noticePath, terminals string) {
 	text := "berth: " + readStopReason(noticePath)
 	names, _ := filepath.Glob(terminals)
@@ -26,13 +26,14 @@ func notifyTerminals(noticePath, terminals string) {
 		// Without O_NONBLOCK, a terminal whose output is stopped would block init.
 		terminal, err := os.OpenFile(name, os.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY, 0)
 		if err != nil {
-			continue // the terminal has ended, or belongs to another user
+			continue // the terminal was closed, or belongs to another user
 		}
 		_, _ = io.WriteString(terminal, "\r\n"+text+"\r\n")
 		terminal.Close()
 	}
 }
 
+// readStopReason returns the stop message from the agent's notice file, made safe to print to a terminal.
 func readStopReason(path string) string {
 	var notice struct {
 		Stopping struct {

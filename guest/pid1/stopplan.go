@@ -9,11 +9,11 @@ import (
 
 // stopPlan decides which processes of a stopping container get which signal, and when:
 //
-//  1. Each program with a handler for the signal gets the signal once. The processes below the program
-//     don't: a launcher such as torchrun passes the signal on, and a program that saves its work still
-//     needs its children. All other processes continue, because they may be the other end of a pipe.
-//     Only the processes above the programs are suspended, such as the shell of "train; next".
-//     If the stop signal isn't SIGTERM, a launcher that only handles SIGTERM can't pass it on, so the programs below it go first.
+//  1. Each program that handles the signal gets it once. Its descendants don't, because a launcher such as torchrun
+//     passes the signal on, and a program that's saving its work still needs its children. Its ancestors, such as
+//     the shell in "train; next", are suspended. All other processes keep running, since they may be the other end
+//     of a pipe. A launcher that only handles SIGTERM can't pass on a custom stop signal, so in that case its
+//     descendants are signaled first.
 //  2. A shell can run its trap only after its foreground job has ended. If the job has no handler, the
 //     job gets SIGTERM.
 //  3. When all these programs and shells have ended, all remaining processes get SIGTERM.
@@ -22,17 +22,19 @@ import (
 // contain the last output of a program, as in "train | tee log". Such a process usually ends by itself at the
 // end of the pipe.
 type stopPlan struct {
-	signaled       map[int]process // programs that handle the signal and have got it, by PID
-	suspended      startTimes      // processes that have got SIGSTOP
-	foregroundJobs startTimes      // of the shells in signaled
-	terminated     startTimes      // processes that have got SIGTERM in step 2 or 3
-	programsEnded  time.Time       // end of step 1; zero: programs are still running
+	signaled       map[int]process // programs that were sent the signal in step 1, keyed by PID
+	suspended      startTimes      // processes that were sent SIGSTOP
+	foregroundJobs startTimes      // foreground jobs of the shells in signaled
+	terminated     startTimes      // processes that were sent SIGTERM in step 2 or 3
+
+	// programsEnded is when step 1 finished, or zero while its programs are still running.
+	programsEnded time.Time
 }
 
-// pipeGrace is the time that processes have to read their pipes to the end.
+// pipeGrace is how long processes get to drain their pipes.
 const pipeGrace = 2 * time.Second
 
-// startTimes is a set of processes: the start times by PID.
+// startTimes is a set of processes. It maps each PID to the process's start time, because PIDs can be reused.
 type startTimes map[int]uint64
 
 func (s startTimes) has(p *process) bool { start, ok := s[p.pid]; return ok && start == p.Start }
@@ -53,14 +55,14 @@ func newStopPlan() *stopPlan {
 	}
 }
 
-// isSignaled reports whether a program has got the signal of step 1. A child that a shell has just
-// created looks like the shell until the child starts its program, which hasn't got the signal.
+// isSignaled reports whether p was sent the signal in step 1. A child that a shell has just forked looks like the shell
+// until it execs. The program that it then runs counts as a new one, which hasn't been signaled.
 func (s *stopPlan) isSignaled(p *process) bool {
 	signaled, ok := s.signaled[p.pid]
 	return ok && signaled.Start == p.Start && signaled.isShell == p.isShell
 }
 
-// next returns the signals that are due. live has all processes of the container except zombies.
+// next returns the signals that are due. live is all of the container's processes except zombies.
 func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
 	r.signalPrograms(r.children[0])
@@ -72,7 +74,6 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 		s.programsEnded = time.Time{}
 		return r.orders
 	}
-
 	if s.programsEnded.IsZero() {
 		s.programsEnded = now
 	}
@@ -84,8 +85,8 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	return r.orders
 }
 
-// childrenByParent returns the processes by the PID of their parent. Processes whose parent isn't in
-// the list have the key 0: their parent is PID 1, or a process of the host for `berth exec`.
+// childrenByParent groups processes by their parent's PID. Those whose parent isn't in live go under the key 0. Their
+// parent is PID 1 or, for `berth exec`, a process on the host.
 func childrenByParent(live []process) map[int][]*process {
 	pids := map[int]bool{}
 	for i := range live {
@@ -103,11 +104,11 @@ func childrenByParent(live []process) map[int][]*process {
 	return children
 }
 
-// stopRound has the state of one call of stopPlan.next.
+// stopRound is the state of one call to stopPlan.next.
 type stopRound struct {
 	*stopPlan
 	now      time.Time
-	children map[int][]*process // see childrenByParent
+	children map[int][]*process // the result of childrenByParent
 	orders   []signalOrder
 }
 
@@ -125,8 +126,8 @@ func (r *stopRound) signalPrograms(list []*process) (running bool) {
 	return running
 }
 
-// signalFirst sends the signal to p if p handles the signal, and otherwise to the first programs with
-// a handler on each branch below p. The result is true while such a program is running.
+// signalFirst signals p if it has a handler, and otherwise the topmost descendants that have one. It reports whether
+// any such program is still running.
 func (r *stopRound) signalFirst(p *process) (running bool) {
 	switch {
 	case r.isSignaled(p):
@@ -146,8 +147,8 @@ func (r *stopRound) signalFirst(p *process) (running bool) {
 	return running
 }
 
-// signalPastLauncher sends a custom stop signal to the programs below p that handle it, unless p does. The result is true
-// while such a program is running.
+// signalPastLauncher sends a custom stop signal to the descendants of p that handle it, unless p handles it too. It
+// reports whether any of them is still running.
 func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	if p.handlesCustomSignal() {
 		return false
@@ -164,13 +165,12 @@ func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 
 func (p *process) handlesCustomSignal() bool { return p.handled != 0 && p.handled != unix.SIGTERM }
 
-// hostsSessions reports whether the end of the process would end programs that users have started there: the process is
-// an interactive shell, an SSH server or part of a terminal that berth keeps open after its client disconnects.
+// hostsSessions reports whether programs that users started would die with p. That's true of an interactive shell, an
+// SSH server, and the processes behind a terminal that berth keeps open after its client disconnects.
 func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSessionServer }
 
-// signalTerminals sends the signal to the programs in the terminals below p, such as the terminals of
-// tmux or Jupyter, because these programs would end with p. The result is true while such a program is
-// running.
+// signalTerminals signals the programs running in terminals that p provides, as tmux and Jupyter do, because they would
+// die with p. It reports whether any of them is still running.
 func (r *stopRound) signalTerminals(p *process) (running bool) {
 	for _, child := range r.children[p.pid] {
 		if child.leadsTerminal() {
@@ -198,8 +198,7 @@ func (r *stopRound) signal(p *process) {
 	}
 }
 
-// terminateJobs terminates the foreground jobs of shells that are still running. The result is false if
-// there was nothing to terminate.
+// terminateJobs terminates the shells' foreground jobs that are still running, and reports whether it sent any signal.
 func (r *stopRound) terminateJobs(live []process) bool {
 	before := len(r.orders)
 	for i := range live {

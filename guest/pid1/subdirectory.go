@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// RunInSubdirectory is `berth-helper cd`. It must be the last prelude, and returns only after an error.
+// RunInSubdirectory implements `berth-helper cd`: it changes to dir and replaces this process with the command. It must
+// be the last step before init, and only returns after an error.
 func RunInSubdirectory(dir string, command []string) int {
 	root, err := os.Getwd()
 	if err = cmp.Or(err, os.Chdir(dir), os.Setenv("PWD", filepath.Join(root, dir))); err != nil {
@@ -16,7 +17,8 @@ func RunInSubdirectory(dir string, command []string) int {
 		return 1
 	}
 	if len(command) > 2 && command[0] == os.Args[0] && command[1] == "init" {
-		args, _ := ParseArgs(command[2:]) // its slices are parts of command
+		// args.entrypoint is a slice of command, so anchorFiles edits the command in place.
+		args, _ := ParseArgs(command[2:])
 		anchorFiles(args.entrypoint, root)
 	}
 	return Exec(command)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Start starts the leader of a new session in a new pseudoterminal. If nameVariable isn't empty, the process
-// gets the path of the terminal in this environment variable.
+// Start starts cmd in a new pseudoterminal and returns the master side. cmd must be set up to lead a new session. If
+// nameVariable isn't empty, that environment variable is set to the terminal's path.
 func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File, err error) {
 	master, terminal, err := openPTY()
 	if err != nil {
@@ -18,7 +18,7 @@ func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File
 	}
 	defer terminal.Close()
 
-	_ = size.Apply(master)
+	_ = size.Apply(master) // the terminal works without a size
 	cmd.Stdin = terminal
 	cmd.Stdout = terminal
 	cmd.Stderr = terminal
@@ -34,8 +34,7 @@ func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File
 	return master, nil
 }
 
-// openPTY opens a pseudoterminal. When the caller closes the master, blocked reads of the master
-// end.
+// openPTY opens a pseudoterminal. Closing the master interrupts any blocked reads from it.
 func openPTY() (master, terminal *os.File, err error) {
 	master, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -50,11 +49,9 @@ func openPTY() (master, terminal *os.File, err error) {
 		number, err = unix.IoctlGetInt(fd, unix.TIOCGPTN)
 		return err
 	})
-
 	if err == nil {
 		terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	}
-
 	if err != nil {
 		master.Close()
 		return nil, nil, fmt.Errorf("open pty: %w", err)
@@ -79,14 +76,14 @@ func (w WindowSize) Apply(master *os.File) error {
 	})
 }
 
-// WithFD calls action with the file descriptor. Unlike File.Fd, WithFD keeps the file in
-// non-blocking mode. Without this mode, deadlines have no effect and Close doesn't end blocked
-// reads.
+// WithFD calls action with the file's descriptor. Unlike File.Fd, it leaves the file in non-blocking mode, which is
+// needed for deadlines to work and for Close to interrupt blocked reads.
 func WithFD(file *os.File, action func(fd int) error) error {
 	raw, err := file.SyscallConn()
 	if err != nil {
 		return err
 	}
+
 	var failure error
 	if err := raw.Control(func(fd uintptr) { failure = action(int(fd)) }); err != nil {
 		return err
