@@ -38,7 +38,8 @@ func Current() Account {
 	var entry Account
 	passwd, _ := os.ReadFile("/etc/passwd") // not every image has one
 	for line := range strings.Lines(string(passwd)) {
-		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) == 7 && fields[2] == uid && line[0] != '#' {
+		fields := strings.Split(strings.TrimSpace(line), ":") // name:password:uid:gid:comment:home:shell
+		if len(fields) == 7 && fields[2] == uid && line[0] != '#' {
 			entry = Account{Name: fields[0], Home: fields[5], Shell: fields[6]}
 			break
 		}
@@ -59,7 +60,11 @@ func Current() Account {
 // isUsableShell reports whether a shell can be started. Images often give service
 // users nologin or false, but a client with a valid key gets a shell.
 func isUsableShell(shell string) bool {
-	return path.Base(shell) != "nologin" && path.Base(shell) != "false" && unix.Access(shell, unix.X_OK) == nil
+	name := path.Base(shell)
+	if name == "nologin" || name == "false" {
+		return false
+	}
+	return unix.Access(shell, unix.X_OK) == nil
 }
 
 // Environment returns the container's environment plus the variables that a login sets.

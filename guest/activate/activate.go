@@ -14,7 +14,9 @@ import (
 // selectors are the variables besides PATH that say which environment is active.
 var selectors = []string{"VIRTUAL_ENV", "CONDA_PREFIX", "CONDA_DEFAULT_ENV", "CONDA_SHLVL"}
 
-var systemDirs = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/local/games", "/usr/games"}
+var systemDirs = []string{
+	"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/local/games", "/usr/games",
+}
 
 // variables holds PATH, JUPYTER_PATH and the selectors. An empty value means unset.
 type variables map[string]string
@@ -41,10 +43,11 @@ func (v variables) dirOf(programs ...string) string {
 
 // customPython returns the active Python's directory, or "" if it's the system's or conda's base.
 func (v variables) customPython() string {
-	if dir := v.dirOf("python3", "python"); !slices.Contains(systemDirs, dir) && !exists(dir, "../condabin") {
-		return dir
+	dir := v.dirOf("python3", "python")
+	if slices.Contains(systemDirs, dir) || exists(dir, "../condabin") {
+		return ""
 	}
-	return ""
+	return dir
 }
 
 // isEnvironment reports whether bin is the bin directory of a virtualenv or a conda environment.
@@ -63,26 +66,33 @@ func restore(container, now variables, force bool) variables {
 	bin := container.customPython()
 	active := now.customPython()
 	otherActive := active != bin && isEnvironment(active)
-	mustActivate := bin != "" && (!otherActive || force && isEnvironment(bin))
+	mustActivate := bin != "" && (!otherActive || (force && isEnvironment(bin)))
+
 	result := maps.Clone(now)
-	original := container.path()
-	first := 0
 	if now["JUPYTER_PATH"] == "" {
 		result["JUPYTER_PATH"] = container["JUPYTER_PATH"]
 	}
 
-	if mustActivate {
-		first = slices.Index(original, bin) + 1
-		for _, name := range selectors {
-			result[name] = container[name]
-		}
-	} else if len(without(original, now.path())) == 0 {
+	original := container.path()
+	missing := without(original, now.path())
+	if !mustActivate && len(missing) == 0 {
 		return result
 	}
 
+	// Directories that were added to PATH go first, but not ahead of an environment that's being activated.
+	insertAt := 0
+	if mustActivate {
+		insertAt = slices.Index(original, bin) + 1
+		for _, name := range selectors {
+			result[name] = container[name]
+		}
+	}
 	added := without(now.path(), original)
-	path := slices.Concat(original[:first], without(added, systemDirs), original[first:])
-	result["PATH"] = strings.Join(append(path, without(added, path)...), ":")
+	path := slices.Concat(original[:insertAt], without(added, systemDirs), original[insertAt:])
+
+	// Added system directories go last.
+	path = append(path, without(added, path)...)
+	result["PATH"] = strings.Join(path, ":")
 	return result
 }
 
@@ -96,7 +106,10 @@ func Script() string {
 	now := current()
 	want := restore(load(), now, false)
 	var script strings.Builder
-	if prefix := want["CONDA_PREFIX"]; prefix != now["CONDA_PREFIX"] { // conda also updates the prompt and runs packages' hooks
+
+	// Let conda do the switch if it's available, because it also updates the prompt and runs packages' hooks.
+	prefix := want["CONDA_PREFIX"]
+	if prefix != now["CONDA_PREFIX"] {
 		action := "deactivate"
 		if prefix != "" {
 			action = "activate " + quote(prefix)
@@ -118,7 +131,9 @@ func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\'
 
 // Apply activates the container's environment in this process.
 func Apply() {
-	for name, value := range restore(load(), current(), true) {
+	want := restore(load(), current(), true)
+	for name, value := range want {
+		// These calls only fail for invalid names or values.
 		if value == "" {
 			_ = os.Unsetenv(name)
 		} else {

@@ -33,11 +33,13 @@ func Install() error {
 	}
 
 	if current().needsKernel() {
-		_ = os.Setenv("JUPYTER_PATH", strings.TrimSuffix(process.ActivateDir+"/jupyter:"+os.Getenv("JUPYTER_PATH"), ":"))
+		jupyterPath := process.ActivateDir + "/jupyter:" + os.Getenv("JUPYTER_PATH")
+		_ = os.Setenv("JUPYTER_PATH", strings.TrimSuffix(jupyterPath, ":")) // only fails for invalid input
 	}
 
 	container := current()
-	if err := writeFiles(container); err != nil && container.customPython() != "" {
+	err := writeFiles(container)
+	if err != nil && container.customPython() != "" {
 		return err
 	}
 	return nil
@@ -46,15 +48,26 @@ func Install() error {
 // needsKernel reports whether Jupyter may be running on a different Python than the active one.
 func (v variables) needsKernel() bool {
 	python := v.dirOf("python3")
-	return slices.ContainsFunc([]string{"jupyter-lab", "jupyter-notebook", "jupyter-nbconvert", "jupyter-execute", "papermill"}, func(program string) bool {
+	if python == "" {
+		return false
+	}
+
+	programs := []string{"jupyter-lab", "jupyter-notebook", "jupyter-nbconvert", "jupyter-execute", "papermill"}
+	return slices.ContainsFunc(programs, func(program string) bool {
 		dir := v.dirOf(program)
-		return dir != "" && python != "" && (python != dir && python != "/usr/bin" || v.expectsEnvironment())
+		if dir == "" {
+			return false
+		}
+		otherPython := python != dir && python != "/usr/bin"
+		return otherPython || v.expectsEnvironment()
 	})
 }
 
 // expectsEnvironment reports whether PATH includes an environment that doesn't exist yet.
 func (v variables) expectsEnvironment() bool {
-	return slices.ContainsFunc(v.path(), func(dir string) bool { return strings.Contains(dir, "env") && !exists(dir, ".") })
+	return slices.ContainsFunc(v.path(), func(dir string) bool {
+		return strings.Contains(dir, "env") && !exists(dir, ".")
+	})
 }
 
 // writeFiles installs the hooks and records the container's variables. The files are owned by root, because root's
@@ -93,13 +106,17 @@ func writeFiles(container variables) error {
 // hookSystemBashrc appends a hook to the system's bashrc, to cover non-login shells that berth doesn't start. It's best
 // effort, and does nothing if the image has no such file.
 func hookSystemBashrc() {
-	if content := readSmallFile(systemBashrc); content == nil || bytes.Contains(content, []byte(bashrcHook)) {
+	content := readSmallFile(systemBashrc)
+	if content == nil || bytes.Contains(content, []byte(bashrcHook)) {
 		return
 	}
-	if file, err := os.OpenFile(systemBashrc, os.O_WRONLY|os.O_APPEND, 0); err == nil {
-		_, _ = file.WriteString(bashrcHook)
-		_ = file.Close()
+
+	file, err := os.OpenFile(systemBashrc, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return
 	}
+	_, _ = file.WriteString(bashrcHook)
+	_ = file.Close()
 }
 
 // update replaces a file with one owned by root. It leaves an unchanged file alone, so a restart works on a full disk.
@@ -112,10 +129,13 @@ func update(name string, content []byte) error {
 }
 
 // readSmallFile returns a file's content, or nil unless it's a readable regular file of up to 1 MiB.
-func readSmallFile(name string) (content []byte) {
-	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && info.Size() <= 1<<20 {
-		content, _ = os.ReadFile(name) // #nosec G304 -- in the user's container
+func readSmallFile(name string) []byte {
+	info, err := os.Stat(name)
+	if err != nil || !info.Mode().IsRegular() || info.Size() > 1<<20 {
+		return nil
 	}
+
+	content, _ := os.ReadFile(name) // #nosec G304 -- in the user's container
 	return content
 }
 

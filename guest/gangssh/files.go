@@ -42,12 +42,14 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 	}
 
 	var patterns []string
-	for _, m := range ranks {
-		patterns = append(patterns, m.name, m.address)
+	for _, rank := range ranks {
+		patterns = append(patterns, rank.name, rank.address)
 	}
-
 	config := fmt.Sprintf(sshClientConfig, strings.Join(patterns, " "), port, keyPath, knownHostsPath)
-	knownHosts := "* " + string(ssh.MarshalAuthorizedKey(signerOf(gangKey(secret, hostRole)).PublicKey()))
+
+	hostKey := signerOf(gangKey(secret, hostRole)).PublicKey()
+	knownHosts := "* " + string(ssh.MarshalAuthorizedKey(hostKey))
+
 	return errors.Join(
 		writeImageFile(keyPath, string(pem.EncodeToMemory(key)), 0o600),
 		writeImageFile(knownHostsPath, knownHosts, 0o644),
@@ -63,10 +65,10 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 func addToSSHConfig(root, section string) error {
 	path := filepath.Join(root, "etc/ssh/ssh_config")
 	old, err := os.ReadFile(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	if errors.Is(err, fs.ErrNotExist) {
 		return writeImageFile(path+".d/00-berth.conf", section, 0o644)
-	case err != nil:
+	}
+	if err != nil {
 		return err
 	}
 	return writeImageFile(path, section+string(old), 0o644)

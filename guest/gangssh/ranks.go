@@ -23,7 +23,8 @@ func findRanks(root string, names []string) []gangRank {
 	for i, name := range names {
 		ranks[i] = gangRank{name, name}
 		for line := range strings.Lines(string(hosts)) {
-			if fields := strings.Fields(line); len(fields) > 1 && slices.Contains(fields[1:], name) {
+			fields := strings.Fields(line)
+			if len(fields) > 1 && slices.Contains(fields[1:], name) {
 				ranks[i].address = fields[0]
 				break
 			}
@@ -36,13 +37,15 @@ func findRanks(root string, names []string) []gangRank {
 // the whole gang if a rank exits or can't start.
 func awaitRanks(ctx context.Context, ranks []gangRank, port string) {
 	dialer := net.Dialer{Timeout: time.Second}
-	for _, m := range ranks {
+	for _, rank := range ranks {
 		notice := time.AfterFunc(rankWaitNotice, func() {
-			fmt.Fprintf(os.Stderr, "berth: waiting for %s to accept SSH connections\nTo check on it: berth get %[1]s\n", m.name)
+			fmt.Fprintf(os.Stderr,
+				"berth: waiting for %s to accept SSH connections\nTo check on it: berth get %[1]s\n", rank.name)
 		})
 
 		for ctx.Err() == nil {
-			if conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(m.address, port)); err == nil {
+			conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(rank.address, port))
+			if err == nil {
 				conn.Close()
 				break
 			}

@@ -38,12 +38,13 @@ func startGangServer(port string) error {
 
 	started := make(chan error)
 	go func() {
-		goruntime.LockOSThread() // never unlocked, so that no other goroutine gets the thread without capabilities
-		err := pid1.DropCapabilities()
-		if err == nil {
-			err = cmd.Start()
+		// Capabilities are per thread. Never unlock this one, so that no other goroutine ends up running on it.
+		goruntime.LockOSThread()
+		if err := pid1.DropCapabilities(); err != nil {
+			started <- err
+			return
 		}
-		started <- err
+		started <- cmd.Start()
 	}()
 	return <-started
 }
@@ -58,8 +59,8 @@ func RunServer() error {
 	if secret == "" {
 		return fmt.Errorf("%s isn't set", gangSecretVariable)
 	}
+	_ = os.Unsetenv(gangSecretVariable) // hides the secret from sessions, and can't fail
 
-	_ = os.Unsetenv(gangSecretVariable)
 	socket := os.NewFile(3, "socket")
 	listener, err := net.FileListener(socket)
 	if err := errors.Join(err, socket.Close()); err != nil {

@@ -19,7 +19,8 @@ var errTooMany = errors.New("links to the shared cache would use more than 10% o
 
 // Dir returns the cache that huggingface_hub uses in the environment of this process.
 func Dir() string {
-	home := cmp.Or(os.Getenv("HF_HOME"), cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")+"/huggingface")
+	cacheHome := cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")
+	home := cmp.Or(os.Getenv("HF_HOME"), cacheHome+"/huggingface")
 	dir := cmp.Or(os.Getenv("HF_HUB_CACHE"), os.Getenv("HUGGINGFACE_HUB_CACHE"), home+"/hub")
 	if strings.HasPrefix(dir+"/", "~/") {
 		dir = "${HOME}" + dir[1:]
@@ -30,10 +31,15 @@ func Dir() string {
 // Link adds a symlink to cache for each blob in shares that the cache doesn't have. If a repository fails, Link
 // continues with the others and returns the first error.
 func Link(cache string, shares []string) error {
-	var disk unix.Statfs_t
-	if err := cmp.Or(os.MkdirAll(cache, 0o777), unix.Statfs(cache, &disk)); err != nil {
+	if err := os.MkdirAll(cache, 0o777); err != nil {
 		return err
 	}
+	var disk unix.Statfs_t
+	if err := unix.Statfs(cache, &disk); err != nil {
+		return err
+	}
+
+	// Use at most a tenth of the free blocks and inodes.
 	l := linker{cache: cache, room: int64(disk.Bavail / 10)}
 	if disk.Files > 0 { // some filesystems have no inode limit
 		l.room = min(l.room, int64(disk.Ffree/10))
@@ -48,19 +54,30 @@ type linker struct {
 	room int64
 }
 
-func (l *linker) linkShares(shares []string) (first error) {
-	for _, kind := range []string{"models--", "datasets--"} { // a dataset can have enough files to use up the room
+func (l *linker) linkShares(shares []string) error {
+	var firstErr error
+
+	// Link models first, because a single dataset can have enough files to use up the budget.
+	for _, kind := range []string{"models--", "datasets--"} {
 		for _, share := range shares {
 			repositories, err := os.ReadDir(share)
-			first = cmp.Or(first, err)
+			if firstErr == nil {
+				firstErr = err
+			}
+
 			for _, repository := range repositories {
-				if strings.HasPrefix(repository.Name(), kind) {
-					first = cmp.Or(first, l.linkRepository(filepath.Join(share, repository.Name()), filepath.Join(l.cache, repository.Name())))
+				name := repository.Name()
+				if !strings.HasPrefix(name, kind) {
+					continue
+				}
+				err := l.linkRepository(filepath.Join(share, name), filepath.Join(l.cache, name))
+				if firstErr == nil {
+					firstErr = err
 				}
 			}
 		}
 	}
-	return first
+	return firstErr
 }
 
 // linkRepository links the blobs of one shared model or dataset into its directory in the private cache.
@@ -69,22 +86,33 @@ func (l *linker) linkRepository(shared, private string) error {
 	if errors.Is(err, fs.ErrNotExist) { // the download has just started
 		return nil
 	}
+	if err != nil {
+		return err
+	}
 
 	needed := countMissing(private, blobs)
-	if err != nil || needed > l.room {
-		return cmp.Or(err, errTooMany)
+	if needed > l.room {
+		return errTooMany
 	}
-
 	l.room -= needed
 
-	// Without the directory for snapshots, the library calls the cache corrupted.
-	err = cmp.Or(os.MkdirAll(private+"/blobs", 0o777), os.MkdirAll(private+"/snapshots", 0o777))
+	// Without a snapshots directory, huggingface_hub reports the cache as corrupted.
+	if err := os.MkdirAll(private+"/blobs", 0o777); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(private+"/snapshots", 0o777); err != nil {
+		return err
+	}
+
 	for _, blob := range blobs {
-		if complete := !strings.Contains(blob.Name(), "."); complete && err == nil {
-			err = linkBlob(shared+"/blobs/"+blob.Name(), private+"/blobs/"+blob.Name())
+		if strings.Contains(blob.Name(), ".") {
+			continue // an incomplete download
+		}
+		if err := linkBlob(shared+"/blobs/"+blob.Name(), private+"/blobs/"+blob.Name()); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // countMissing returns how many links and directories have to be created for a private repository.

@@ -21,7 +21,9 @@ func DropCapabilities() error {
 		return fmt.Errorf("read capabilities: %w", err)
 	}
 
-	sets[0].Inheritable, sets[1].Inheritable = 0, 0 // the kernel drops the ambient capabilities too
+	// Clearing the inheritable set makes the kernel drop the ambient capabilities too.
+	sets[0].Inheritable = 0
+	sets[1].Inheritable = 0
 	sets[0].Effective &^= 1 << unix.CAP_DAC_OVERRIDE
 	if err := unix.Capset(&header, &sets[0]); err != nil {
 		return fmt.Errorf("drop capabilities: %w", err)

@@ -45,8 +45,11 @@ func updateLoaderCache(ctx context.Context, dirs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, ldconfigTimeout)
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, program, append([]string{"-X"}, dirs...)...) // #nosec G204 -- see above; -X changes no links
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}                     // no LD_PRELOAD, because the program inherits capabilities
+	args := append([]string{"-X"}, dirs...)
+	cmd := exec.CommandContext(ctx, program, args...) // #nosec G204 -- see above; -X changes no links
+
+	// Don't pass on variables such as LD_PRELOAD, because ldconfig inherits our capabilities.
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	err := cmd.Run()

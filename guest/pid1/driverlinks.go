@@ -26,16 +26,17 @@ func linkDriver(root, architecture string) {
 	// glibc and compilers search these directories by default. usr/lib64 is for Red Hat, and comes last because it
 	// also exists on Debian.
 	loaderDirs := []string{debianDirs[architecture], "usr/lib64"}
-	dir := slices.IndexFunc(loaderDirs, func(dir string) bool {
+	i := slices.IndexFunc(loaderDirs, func(dir string) bool {
 		_, err := os.Stat(filepath.Join(root, dir))
 		return err == nil
 	})
-
-	if dir < 0 {
+	if i < 0 {
 		return
 	}
 
 	for _, library := range libraries {
-		_ = os.Symlink(filepath.Join(driverLibraries, library.Name()), filepath.Join(root, loaderDirs[dir], library.Name()))
+		target := filepath.Join(driverLibraries, library.Name())
+		link := filepath.Join(root, loaderDirs[i], library.Name())
+		_ = os.Symlink(target, link)
 	}
 }

@@ -12,20 +12,25 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// Exec replaces this process by a command, and returns only after an error. Only `berth-helper init` and the
-// preludes inherit the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
-// programs of the user.
+// privilegedSubcommands are the berth-helper subcommands that inherit this process's capabilities: init, and the steps
+// that run before it. Others, such as sh, would pass the capabilities on to the user's programs.
+var privilegedSubcommands = []string{"init", "gang", "models", "restore", "cd"}
+
+// Exec replaces this process with a command, and only returns if that fails. It drops this process's capabilities
+// unless the command is `berth-helper init` or one of the steps that run before it.
 func Exec(command []string) int {
 	goruntime.LockOSThread() // capabilities are per thread
 
 	var err error
-	needsCapabilities := len(command) > 1 && command[0] == os.Args[0] && slices.Contains([]string{"init", "gang", "models", "restore", "cd"}, command[1])
+	runsHelper := len(command) > 1 && command[0] == os.Args[0]
+	needsCapabilities := runsHelper && slices.Contains(privilegedSubcommands, command[1])
 	if !needsCapabilities {
 		err = DropCapabilities()
 	}
 
 	path, lookErr := exec.LookPath(command[0])
-	if err = errors.Join(err, lookErr); err == nil {
+	err = errors.Join(err, lookErr)
+	if err == nil {
 		err = syscall.Exec(path, command, os.Environ()) // #nosec G204 -- the user's command in the user's container
 	}
 

@@ -29,6 +29,9 @@ const leftoverGrace = 5 * time.Second
 // earlier check.
 const stopInterval = 50 * time.Millisecond
 
+// maxSignal is the highest signal number on Linux.
+const maxSignal = 64
+
 // Args are the arguments of `berth-helper init`.
 type Args struct {
 	stop unix.Signal
@@ -40,22 +43,25 @@ type Args struct {
 // ParseArgs parses the arguments of `berth-helper init`.
 func ParseArgs(args []string) (parsed Args, ok bool) {
 	stop := unix.SIGTERM
-	words := 0
+	entrypointLen := 0
 	for ; len(args) > 2 && args[0] != "--"; args = args[2:] {
-		switch number, _ := strconv.Atoi(args[1]); {
-		case args[0] == "--stop-signal" && number >= 1 && number <= 64:
+		number, _ := strconv.Atoi(args[1]) // yields 0 for a non-number, which no flag accepts
+		switch {
+		case args[0] == "--stop-signal" && number >= 1 && number <= maxSignal:
 			stop = unix.Signal(number)
 		case args[0] == "--entrypoint" && number >= 1:
-			words = number
+			entrypointLen = number
 		default:
 			return Args{}, false
 		}
 	}
 
-	if len(args)-1 <= words || args[0] != "--" {
+	// What's left must be "--", the entrypoint and a command of at least one word.
+	if len(args)-1 <= entrypointLen || args[0] != "--" {
 		return Args{}, false
 	}
-	return Args{stop: stop, entrypoint: args[1 : 1+words], command: args[1+words:]}, true
+	args = args[1:]
+	return Args{stop: stop, entrypoint: args[:entrypointLen], command: args[entrypointLen:]}, true
 }
 
 // Run runs a command, reaps orphaned processes, and returns the exit code of the command, or 128
@@ -82,8 +88,9 @@ func Run(args Args) int {
 		code = c.run(signals)
 	}
 
-	if sentence := diagnose.Explain(slices.Concat(args.entrypoint, args.command), code); sentence != "" {
-		fmt.Fprintln(os.Stderr, "berth:", sentence)
+	explanation := diagnose.Explain(slices.Concat(args.entrypoint, args.command), code)
+	if explanation != "" {
+		fmt.Fprintln(os.Stderr, "berth:", explanation)
 	}
 
 	code = blameSrun(code)
@@ -95,14 +102,23 @@ func Run(args Args) int {
 
 // containerInit is PID 1 of a container.
 type containerInit struct {
-	command int         // PID
-	stop    unix.Signal // that the command gets instead of SIGTERM
-	seesAll bool        // /proc has the processes of the container; false: init stops only the command
+	command int         // the command's PID
+	stop    unix.Signal // sent to the command instead of SIGTERM
 
-	status        *unix.WaitStatus // of the command; nil: running
-	handlerStatus *unix.WaitStatus // of the last program that handled the signal to stop
-	plan          *stopPlan        // nil: not stopping
-	killAt        time.Time        // end of leftoverGrace; zero: the agent decides when to kill the container
+	// seesAll is true if /proc shows the container's processes. Otherwise, init can only stop the command.
+	seesAll bool
+
+	// status is the command's exit status, or nil while it's running.
+	status *unix.WaitStatus
+
+	// handlerStatus is the exit status of the last program that exited after handling the stop signal.
+	handlerStatus *unix.WaitStatus
+
+	// plan is nil until the container starts stopping.
+	plan *stopPlan
+
+	// killAt is when leftoverGrace runs out. If it's zero, the agent decides when to kill the container.
+	killAt time.Time
 }
 
 // run handles signals until the container can exit, and returns its exit code.
@@ -115,8 +131,10 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 		case <-ticks:
 		}
 
-		if c.mustStop() && c.stopProcesses() {
-			return c.exitCode()
+		if c.mustStop() {
+			if done := c.stopProcesses(); done {
+				return c.exitCode()
+			}
 		}
 
 		if c.plan != nil && ticks == nil {
@@ -130,7 +148,7 @@ func (c *containerInit) handle(s unix.Signal) {
 	switch {
 	case s == unix.SIGCHLD:
 		reap(c.recordEnd)
-	case s == unix.SIGURG, s == unix.SIGPIPE:
+	case s == unix.SIGURG || s == unix.SIGPIPE:
 		// These signals are for init: the Go runtime sends SIGURG to its own process, and the
 		// kernel sends SIGPIPE when nobody reads the output of init.
 	case s == unix.SIGTERM && c.seesAll:
@@ -171,7 +189,9 @@ func (c *containerInit) stopProcesses() (done bool) {
 
 	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
 	if len(live) == 0 {
-		return !reap(c.recordEnd) // threads of a zombie may still end
+		// A zombie may still have threads that are exiting, so wait until it can be reaped.
+		hasChildren := reap(c.recordEnd)
+		return !hasChildren
 	}
 
 	if c.plan == nil {
@@ -189,7 +209,8 @@ func (c *containerInit) stopProcesses() (done bool) {
 // "sh -c train" that init killed after the program inside it handled the stop signal. Then it's that program's code.
 func (c *containerInit) exitCode() int {
 	if c.plan != nil && c.handlerStatus != nil {
-		if _, wasTerminated := c.plan.terminated[c.command]; wasTerminated && c.status.Signaled() {
+		_, terminated := c.plan.terminated[c.command]
+		if terminated && c.status.Signaled() {
 			return diagnose.ShellCode(*c.handlerStatus)
 		}
 	}
@@ -217,7 +238,8 @@ func spawn(args []string) (pid, code int) {
 		return pid, 0
 	}
 
-	if errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist)) {
+	notFound := errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist))
+	if notFound {
 		fmt.Fprintf(os.Stderr, "berth: can't run %q: %v. Check that the command is spelled correctly and installed in the image\n", args[0], err)
 		return 0, diagnose.ExitNotFound
 	}
@@ -232,12 +254,15 @@ func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 	for {
 		var status unix.WaitStatus
 		pid, err := unix.Wait4(-1, &status, unix.WNOHANG, nil)
-		switch {
-		case errors.Is(err, unix.EINTR):
-		case err != nil || pid == 0:
-			return err == nil
-		default:
-			record(pid, status)
+		if errors.Is(err, unix.EINTR) {
+			continue
 		}
+		if err != nil {
+			return false
+		}
+		if pid == 0 {
+			return true
+		}
+		record(pid, status)
 	}
 }

@@ -56,10 +56,15 @@ func linkAsUser(cache string, shares []string) error {
 	// Some images start as root and then switch to the owner of the home directory, who must be able to write to the
 	// cache. So act as the owner of the cache's closest existing ancestor.
 	var owner unix.Stat_t
-	for dir := cache; unix.Stat(dir, &owner) != nil && dir != filepath.Dir(dir); {
-		dir = filepath.Dir(dir)
+	for dir := cache; ; dir = filepath.Dir(dir) {
+		err := unix.Stat(dir, &owner)
+		if err == nil || dir == filepath.Dir(dir) {
+			break
+		}
 	}
 
-	_, _ = unix.Setfsgid(int(owner.Gid)), unix.Setfsuid(int(owner.Uid))
+	// These calls have no effect unless we're root.
+	_ = unix.Setfsgid(int(owner.Gid))
+	_ = unix.Setfsuid(int(owner.Uid))
 	return hubcache.Link(cache, shares)
 }

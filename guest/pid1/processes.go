@@ -78,8 +78,8 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") {
 		stop = unix.SIGTERM
 	}
-
 	p.readSignals(string(status), stop)
+
 	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users
 	p.readsPipe = strings.HasPrefix(input, "pipe:")
 	return p, nil
@@ -119,5 +119,7 @@ func (p *process) readCommand(command string) {
 	name, rest, _ := strings.Cut(command, "\x00")
 	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell begins with a minus sign
 	p.isShell = diagnose.IsShell(name)
-	p.isSessionServer = strings.HasPrefix(name, "sshd") || name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
+
+	helperSession := name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
+	p.isSessionServer = strings.HasPrefix(name, "sshd") || helperSession
 }

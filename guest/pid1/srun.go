@@ -1,7 +1,6 @@
 package pid1
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,10 +26,20 @@ const (
 // watchSrun makes every bash that the command starts load the hook. Call it after activate.Install, which writes the
 // hook.
 func watchSrun() {
-	_, bashErr := exec.LookPath("bash")
-	if hook, _ := os.ReadFile(srunHook); len(hook) > 0 && bashErr == nil && os.Getenv(srunOptionalVariable) != "1" && os.Getenv("BASH_ENV") != srunHook {
-		_, _ = os.Setenv("BERTH_BASH_ENV", os.Getenv("BASH_ENV")), os.Setenv("BASH_ENV", srunHook)
+	if os.Getenv(srunOptionalVariable) == "1" || os.Getenv("BASH_ENV") == srunHook {
+		return
 	}
+	if _, err := exec.LookPath("bash"); err != nil {
+		return
+	}
+	hook, _ := os.ReadFile(srunHook) // an unreadable hook counts as empty
+	if len(hook) == 0 {
+		return
+	}
+
+	// Save the user's own BASH_ENV for the hook. Setenv only fails for invalid input.
+	_ = os.Setenv("BERTH_BASH_ENV", os.Getenv("BASH_ENV"))
+	_ = os.Setenv("BASH_ENV", srunHook)
 }
 
 // blameSrun returns the container's exit code, given the command's. If the hook recorded a call to srun, it prints the
@@ -42,5 +51,8 @@ func blameSrun(code int) int {
 	}
 
 	fmt.Fprintf(os.Stderr, "berth: a step never ran: %s%s\n", call, srunAdvice)
-	return cmp.Or(code, diagnose.ExitNotFound)
+	if code == 0 {
+		return diagnose.ExitNotFound
+	}
+	return code
 }

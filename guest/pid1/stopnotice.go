@@ -46,10 +46,11 @@ func readStopReason(path string) string {
 		return "container is stopping"
 	}
 
-	return "container is stopping: " + strings.Map(func(c rune) rune {
+	reason := strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return ' '
 		}
 		return c
 	}, notice.Stopping.Message)
+	return "container is stopping: " + reason
 }

@@ -1,7 +1,6 @@
 package pid1
 
 import (
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,10 +36,14 @@ const pipeGrace = 2 * time.Second
 // startTimes is a set of processes. It maps each PID to the process's start time, because PIDs can be reused.
 type startTimes map[int]uint64
 
-func (s startTimes) has(p *process) bool { start, ok := s[p.pid]; return ok && start == p.Start }
-func (s startTimes) add(p *process)      { s[p.pid] = p.Start }
+func (s startTimes) has(p *process) bool {
+	start, ok := s[p.pid]
+	return ok && start == p.Start
+}
 
-// signalOrder is a signal that a process must get.
+func (s startTimes) add(p *process) { s[p.pid] = p.Start }
+
+// signalOrder is a signal to send to a process.
 type signalOrder struct {
 	pid    int
 	signal unix.Signal
@@ -66,11 +69,22 @@ func (s *stopPlan) isSignaled(p *process) bool {
 func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
 	r.signalPrograms(r.children[0])
-	isRunning := func(isShell bool) bool {
-		return slices.ContainsFunc(live, func(p process) bool { return p.isShell == isShell && s.isSignaled(&p) })
+
+	var programsRunning, shellsRunning bool
+	for i := range live {
+		p := &live[i]
+		if !s.isSignaled(p) {
+			continue
+		}
+		if p.isShell {
+			shellsRunning = true
+		} else {
+			programsRunning = true
+		}
 	}
 
-	if isRunning(false) { // programs other than shells are still saving their work
+	// Step 1 lasts while programs are saving their work.
+	if programsRunning {
 		s.programsEnded = time.Time{}
 		return r.orders
 	}
@@ -78,8 +92,9 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 		s.programsEnded = now
 	}
 
-	hasTerminatedJobs := r.terminateJobs(live)
-	if !hasTerminatedJobs && !isRunning(true) { // no shell runs its trap any more
+	// Do step 2, and then step 3 once no shell is left to run its trap.
+	terminatedJobs := r.terminateJobs(live)
+	if !terminatedJobs && !shellsRunning {
 		r.terminate(r.children[0])
 	}
 	return r.orders
@@ -129,18 +144,25 @@ func (r *stopRound) signalPrograms(list []*process) (running bool) {
 // signalFirst signals p if it has a handler, and otherwise the topmost descendants that have one. It reports whether
 // any such program is still running.
 func (r *stopRound) signalFirst(p *process) (running bool) {
-	switch {
-	case r.isSignaled(p):
+	if r.isSignaled(p) {
 		return true
-	case p.handled != 0 && !p.hostsSessions():
-		if !r.signalPastLauncher(p) && !r.signalTerminals(p) {
+	}
+
+	if p.handled != 0 && !p.hostsSessions() {
+		// Signal p only after the descendants that must go before it have exited.
+		waiting := r.signalPastLauncher(p)
+		if !waiting {
+			waiting = r.signalTerminals(p)
+		}
+		if !waiting {
 			r.signal(p)
 		}
 		return true
 	}
 
 	running = r.signalPrograms(r.children[p.pid])
-	if running && p.handled == 0 && !p.ignoresTerm && !r.suspended.has(p) {
+	killedBySIGTERM := p.handled == 0 && !p.ignoresTerm
+	if running && killedBySIGTERM && !r.suspended.has(p) {
 		r.suspended.add(p)
 		r.send(p, unix.SIGSTOP)
 	}
@@ -167,7 +189,7 @@ func (p *process) handlesCustomSignal() bool { return p.handled != 0 && p.handle
 
 // hostsSessions reports whether programs that users started would die with p. That's true of an interactive shell, an
 // SSH server, and the processes behind a terminal that berth keeps open after its client disconnects.
-func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSessionServer }
+func (p *process) hostsSessions() bool { return (p.isShell && p.HasTerminal) || p.isSessionServer }
 
 // signalTerminals signals the programs running in terminals that p provides, as tmux and Jupyter do, because they would
 // die with p. It reports whether any of them is still running.
@@ -202,7 +224,8 @@ func (r *stopRound) signal(p *process) {
 func (r *stopRound) terminateJobs(live []process) bool {
 	before := len(r.orders)
 	for i := range live {
-		if p := &live[i]; r.foregroundJobs.has(p) {
+		p := &live[i]
+		if r.foregroundJobs.has(p) {
 			r.terminate([]*process{p})
 		}
 	}
@@ -213,8 +236,8 @@ func (r *stopRound) terminateJobs(live []process) bool {
 // SIGTERM, but not SIGHUP. A suspended process handles signals only after SIGCONT.
 func (r *stopRound) terminate(list []*process) {
 	for _, p := range list {
-		mayFinish := p.readsPipe && r.now.Before(r.programsEnded.Add(pipeGrace))
-		if !mayFinish && !r.terminated.has(p) && !r.isSignaled(p) {
+		draining := p.readsPipe && r.now.Before(r.programsEnded.Add(pipeGrace))
+		if !draining && !r.terminated.has(p) && !r.isSignaled(p) {
 			r.terminated.add(p)
 			r.send(p, unix.SIGTERM)
 			if p.HasTerminal {

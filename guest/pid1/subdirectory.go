@@ -1,7 +1,6 @@
 package pid1
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,11 +10,22 @@ import (
 // RunInSubdirectory implements `berth-helper cd`: it changes to dir and replaces this process with the command. It must
 // be the last step before init, and only returns after an error.
 func RunInSubdirectory(dir string, command []string) int {
-	root, err := os.Getwd()
-	if err = cmp.Or(err, os.Chdir(dir), os.Setenv("PWD", filepath.Join(root, dir))); err != nil {
+	fail := func(err error) int {
 		fmt.Fprintf(os.Stderr, "berth: can't start in subdirectory %s: %v\nCheck that .gitignore and .berthignore don't exclude it\n", dir, err)
 		return 1
 	}
+
+	root, err := os.Getwd()
+	if err != nil {
+		return fail(err)
+	}
+	if err := os.Chdir(dir); err != nil {
+		return fail(err)
+	}
+	if err := os.Setenv("PWD", filepath.Join(root, dir)); err != nil {
+		return fail(err)
+	}
+
 	if len(command) > 2 && command[0] == os.Args[0] && command[1] == "init" {
 		// args.entrypoint is a slice of command, so anchorFiles edits the command in place.
 		args, _ := ParseArgs(command[2:])
@@ -28,7 +38,12 @@ func RunInSubdirectory(dir string, command []string) int {
 func anchorFiles(entrypoint []string, root string) {
 	for i, word := range entrypoint {
 		inPath := i == 0 && !strings.Contains(word, "/")
-		if info, err := os.Stat(filepath.Join(root, word)); err == nil && info.Mode().IsRegular() && !inPath && !filepath.IsAbs(word) {
+		if inPath || filepath.IsAbs(word) {
+			continue
+		}
+
+		info, err := os.Stat(filepath.Join(root, word))
+		if err == nil && info.Mode().IsRegular() {
 			entrypoint[i] = filepath.Join(root, word)
 		}
 	}
