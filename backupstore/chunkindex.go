@@ -2,14 +2,14 @@ package backupstore
 
 import "strings"
 
-// copyNumbers maps backup IDs to small integers, which keeps a table of chunks at about 50 MiB per TiB of data.
-type copyNumbers struct {
+// backupNumbers maps backup IDs to small integers, which keeps a table of chunks at about 50 MiB per TiB of data.
+type backupNumbers struct {
 	ids     []string
 	numbers map[string]int32
 }
 
 // numberOf returns the number for a backup ID, assigning one if the ID is new.
-func (c *copyNumbers) numberOf(id string) int32 {
+func (c *backupNumbers) numberOf(id string) int32 {
 	if number, ok := c.numbers[id]; ok {
 		return number
 	}
@@ -27,7 +27,7 @@ func (c *copyNumbers) numberOf(id string) int32 {
 // chunkIndex tracks the chunks that one backup uses: which backup stored each of them, and whether it's known to
 // exist in the store.
 type chunkIndex struct {
-	backups copyNumbers
+	backups backupNumbers
 	places  map[objectID]chunkPlace
 }
 

@@ -37,7 +37,7 @@ func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err err
 type deletion struct {
 	*Volume
 	id         string
-	backups    copyNumbers
+	backups    backupNumbers
 	garbage    map[storedChunk]int32 // chunks to delete, and their sizes in bytes
 	freedBytes int64
 }

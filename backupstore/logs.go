@@ -44,7 +44,7 @@ func (f *logFilter) Write(p []byte) (int, error) {
 		taken := min(missing, len(piece))
 		f.time = append(f.time, piece[:taken]...)
 		if missing > 0 && taken == missing {
-			out = f.beginLine(out)
+			out = f.startLine(out)
 		}
 
 		if f.shown {
@@ -59,9 +59,9 @@ func (f *logFilter) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// beginLine decides whether to show the current line, once its timestamp is complete. If so, it appends the line
+// startLine decides whether to show the current line, once its timestamp is complete. If so, it appends the line
 // number and timestamp to out, as far as the spec asks for them.
-func (f *logFilter) beginLine(out []byte) []byte {
+func (f *logFilter) startLine(out []byte) []byte {
 	written, _ := time.Parse(model.LogTimeLayout, string(f.time)) // a line with a damaged time counts as old
 	f.number++
 	f.shown = f.number > f.skippedLines && !written.Before(f.spec.Since)

@@ -82,7 +82,7 @@ type outputSaver struct {
 	OutputRequest
 	head        *Output
 	storedBytes int64
-	isMidLine   bool
+	midLine     bool
 	putErr      error // kept separately, because Send may return it as an error of its own
 }
 
@@ -133,7 +133,7 @@ func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) err
 
 	if s.Kind == model.SubjectLog {
 		s.head.Lines += bytes.Count(part, newline)
-		s.isMidLine = !bytes.HasSuffix(part, newline)
+		s.midLine = !bytes.HasSuffix(part, newline)
 	}
 	return s.put(ctx, name, part)
 }
@@ -151,7 +151,7 @@ func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 
 // putHead completes the backup by writing its head, and then verifies it.
 func (s *outputSaver) putHead(ctx context.Context) error {
-	if s.isMidLine {
+	if s.midLine {
 		s.head.Lines++
 	}
 
