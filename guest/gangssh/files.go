@@ -55,7 +55,7 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 		writeImageFile(knownHostsPath, knownHosts, 0o644),
 		writeImageFile(filepath.Join(dir, "config"), config, 0o644), // for ssh -F
 		addToSSHConfig(root, config),
-		nameUser(root, os.Getuid(), os.Getgid()),
+		ensurePasswdEntry(root, os.Getuid(), os.Getgid()),
 	)
 }
 
@@ -74,8 +74,8 @@ func addToSSHConfig(root, section string) error {
 	return writeImageFile(path, section+string(old), 0o644)
 }
 
-// nameUser adds an entry for uid to the passwd file under root, unless there is one. ssh won't run without it.
-func nameUser(root string, uid, gid int) error {
+// ensurePasswdEntry adds an entry for uid to the passwd file under root, unless there is one. ssh won't run without it.
+func ensurePasswdEntry(root string, uid, gid int) error {
 	path := filepath.Join(root, "etc/passwd")
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -33,9 +33,9 @@ const (
 
 // Args are the arguments of `berth-helper gang`.
 type Args struct {
-	port       string // the port that every rank's SSH server listens on
-	isLauncher bool   // this rank runs a command, such as mpirun, that logs in to all ranks
-	command    []string
+	port     string // the port that every rank's SSH server listens on
+	launcher bool   // this rank runs a command, such as mpirun, that logs in to all ranks
+	command  []string
 }
 
 // ParseArgs parses the arguments of `berth-helper gang`: --port PORT [--launcher] -- COMMAND...
@@ -47,8 +47,8 @@ func ParseArgs(args []string) (g Args, ok bool) {
 	g.port = args[1]
 	args = args[2:]
 
-	g.isLauncher = args[0] == "--launcher"
-	if g.isLauncher {
+	g.launcher = args[0] == "--launcher"
+	if g.launcher {
 		args = args[1:]
 	}
 
@@ -79,7 +79,7 @@ func Run(g Args) int {
 	}
 
 	_ = os.Unsetenv(gangSecretVariable) // hides the secret from the command, and can't fail
-	if g.isLauncher {
+	if g.launcher {
 		awaitRanks(ctx, ranks, g.port)
 	}
 	if ctx.Err() != nil {

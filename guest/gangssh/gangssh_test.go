@@ -112,7 +112,7 @@ func TestGangWithoutSSHClient(t *testing.T) {
 func TestNameUser(t *testing.T) {
 	const passwd = "root:x:0:0:root:/root:/bin/sh"
 	root := newRoot(t, map[string]string{"etc/passwd": passwd})
-	noErrors(t, nameUser(root, 0, 0), nameUser(root, 4321, 44), nameUser(root, 4321, 44))
+	noErrors(t, ensurePasswdEntry(root, 0, 0), ensurePasswdEntry(root, 4321, 44), ensurePasswdEntry(root, 4321, 44))
 	if added, rest, _ := strings.Cut(fileText(t, root, "etc/passwd"), "\n"); !strings.Contains(added, ":x:4321:44:") || rest != passwd {
 		t.Errorf("passwd has %q and %q", added, rest)
 	}

@@ -40,9 +40,9 @@ func Link(cache string, shares []string) error {
 	}
 
 	// Use at most a tenth of the free blocks and inodes.
-	l := linker{cache: cache, room: int64(disk.Bavail / 10)}
+	l := linker{cache: cache, budget: int64(disk.Bavail / 10)}
 	if disk.Files > 0 { // some filesystems have no inode limit
-		l.room = min(l.room, int64(disk.Ffree/10))
+		l.budget = min(l.budget, int64(disk.Ffree/10))
 	}
 	return l.linkShares(shares)
 }
@@ -50,8 +50,8 @@ func Link(cache string, shares []string) error {
 type linker struct {
 	cache string
 
-	// room is how many more links and directories may be created. Each takes a block and an inode.
-	room int64
+	// budget is how many more links and directories may be created. Each takes a block and an inode.
+	budget int64
 }
 
 func (l *linker) linkShares(shares []string) error {
@@ -91,10 +91,10 @@ func (l *linker) linkRepository(shared, private string) error {
 	}
 
 	needed := countMissing(private, blobs)
-	if needed > l.room {
+	if needed > l.budget {
 		return errTooMany
 	}
-	l.room -= needed
+	l.budget -= needed
 
 	// Without a snapshots directory, huggingface_hub reports the cache as corrupted.
 	if err := os.MkdirAll(private+"/blobs", 0o777); err != nil {

@@ -147,7 +147,7 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 func (c *containerInit) handle(s unix.Signal) {
 	switch {
 	case s == unix.SIGCHLD:
-		reap(c.recordEnd)
+		reap(c.recordExit)
 	case s == unix.SIGURG || s == unix.SIGPIPE:
 		// These signals are for init: the Go runtime sends SIGURG to its own process, and the
 		// kernel sends SIGPIPE when nobody reads the output of init.
@@ -165,8 +165,8 @@ func (c *containerInit) handle(s unix.Signal) {
 	}
 }
 
-// recordEnd stores the exit status of a process.
-func (c *containerInit) recordEnd(pid int, status unix.WaitStatus) {
+// recordExit stores the exit status of a process.
+func (c *containerInit) recordExit(pid int, status unix.WaitStatus) {
 	if c.plan != nil {
 		if _, handled := c.plan.signaled[pid]; handled {
 			c.handlerStatus = &status
@@ -190,7 +190,7 @@ func (c *containerInit) stopProcesses() (done bool) {
 	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
 	if len(live) == 0 {
 		// A zombie may still have threads that are exiting, so wait until it can be reaped.
-		hasChildren := reap(c.recordEnd)
+		hasChildren := reap(c.recordExit)
 		return !hasChildren
 	}
 

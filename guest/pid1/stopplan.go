@@ -43,8 +43,8 @@ func (s startTimes) has(p *process) bool {
 
 func (s startTimes) add(p *process) { s[p.pid] = p.Start }
 
-// signalOrder is a signal to send to a process.
-type signalOrder struct {
+// pendingSignal is a signal to send to a process.
+type pendingSignal struct {
 	pid    int
 	signal unix.Signal
 }
@@ -66,7 +66,7 @@ func (s *stopPlan) isSignaled(p *process) bool {
 }
 
 // next returns the signals that are due. live is all of the container's processes except zombies.
-func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
+func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
 	r.signalPrograms(r.children[0])
 
@@ -86,7 +86,7 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	// Step 1 lasts while programs are saving their work.
 	if programsRunning {
 		s.programsEnded = time.Time{}
-		return r.orders
+		return r.pending
 	}
 	if s.programsEnded.IsZero() {
 		s.programsEnded = now
@@ -97,7 +97,7 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	if !terminatedJobs && !shellsRunning {
 		r.terminate(r.children[0])
 	}
-	return r.orders
+	return r.pending
 }
 
 // childrenByParent groups processes by their parent's PID. Those whose parent isn't in live go under the key 0. Their
@@ -124,12 +124,12 @@ type stopRound struct {
 	*stopPlan
 	now      time.Time
 	children map[int][]*process // the result of childrenByParent
-	orders   []signalOrder
+	pending  []pendingSignal
 }
 
 func (r *stopRound) send(p *process, signals ...unix.Signal) {
 	for _, signal := range signals {
-		r.orders = append(r.orders, signalOrder{p.pid, signal})
+		r.pending = append(r.pending, pendingSignal{p.pid, signal})
 	}
 }
 
@@ -222,14 +222,14 @@ func (r *stopRound) signal(p *process) {
 
 // terminateJobs terminates the shells' foreground jobs that are still running, and reports whether it sent any signal.
 func (r *stopRound) terminateJobs(live []process) bool {
-	before := len(r.orders)
+	before := len(r.pending)
 	for i := range live {
 		p := &live[i]
 		if r.foregroundJobs.has(p) {
 			r.terminate([]*process{p})
 		}
 	}
-	return len(r.orders) > before
+	return len(r.pending) > before
 }
 
 // terminate sends SIGTERM to processes and to all processes below them. Interactive shells ignore
