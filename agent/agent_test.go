@@ -130,7 +130,7 @@ func (h *host) startDaemon(crashAt string) *daemon {
 		},
 		Facts:    model.NodeFacts{Name: "alpha"},
 		Boottime: h.boottime, ProcessStart: h.guard.ProcessStart, CgroupsOf: h.guard.CgroupsOf,
-		Guard: &daemonGuard{h.guard, d}, IsOnlyHost: func() bool { return false },
+		Guard: &daemonGuard{h.guard, d}, IsOnlyNode: func() bool { return false },
 		Log: slog.New(slog.NewTextHandler(h.log, nil)),
 		Crash: func(point string) {
 			if point == crashAt && d.dead.CompareAndSwap(false, true) {

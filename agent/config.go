@@ -66,9 +66,9 @@ type Config struct {
 	// ServeAPI serves berth's API to a run's container until ctx is done, and closes the listener. It may be nil.
 	ServeAPI func(ctx context.Context, run, owner string, l net.Listener) error
 
-	// IsOnlyHost reports whether this is the cluster's only node. If so, the compressed layers of pulled images don't
+	// IsOnlyNode reports whether this is the cluster's only node. If so, the compressed layers of pulled images don't
 	// have to be kept for other nodes.
-	IsOnlyHost func() bool
+	IsOnlyNode func() bool
 
 	// GangAddress returns the IP address that this node uses for traffic between a gang's ranks. If it's nil, the
 	// value in Facts is used.

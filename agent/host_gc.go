@@ -26,7 +26,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		Unmounted:     a.reportIdleVolume,
 		Crash:         a.cfg.Crash,
 		RemoveUploads: a.removeUploads,
-		IsOnlyHost:    a.cfg.IsOnlyHost,
+		IsOnlyNode:    a.cfg.IsOnlyNode,
 		ImagesChanged: func(ctx context.Context) {
 			if _, err := a.images.Refresh(ctx); err != nil {
 				a.warn("failed to list images", err)

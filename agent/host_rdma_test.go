@@ -61,7 +61,7 @@ func TestRDMADevices(t *testing.T) {
 			}
 		}
 		for run, cause := range map[string]string{"distrusted": "no longer listed", "other-kind": "no active InfiniBand port", "down": "the cable is missing"} {
-			c.checkPhase(t, run, model.PhaseStopped, model.ReasonHostNotReady)
+			c.checkPhase(t, run, model.PhaseStopped, model.ReasonNodeNotReady)
 			if message := c.runState(run).message; !strings.Contains(message, cause) {
 				t.Errorf("run %s has ended with %q, want %q", run, message, cause)
 			}

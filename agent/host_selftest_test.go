@@ -37,7 +37,7 @@ func TestHostWithoutNetworkOrDisk(t *testing.T) {
 				h.cluster.place("run-1", withEverything)
 				advance(5 * time.Second)
 				run := h.cluster.runState("run-1")
-				if run.Phase != model.PhaseStopped || run.reason != model.ReasonHostNotReady || run.listed() || len(h.createdSpecs()) != 0 {
+				if run.Phase != model.PhaseStopped || run.reason != model.ReasonNodeNotReady || run.listed() || len(h.createdSpecs()) != 0 {
 					t.Errorf("%s, early %v: %s (%s: %s), %d containers made", test.reason, early, run.Phase, run.reason, run.message, len(h.createdSpecs()))
 				}
 				if r := h.cluster.nodeReports().ready; r.Ready || r.Reason != test.reason {

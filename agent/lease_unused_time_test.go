@@ -85,7 +85,7 @@ func TestUnusedTime(t *testing.T) {
 		h.gpus.Set(all)
 		advance(hardwareInterval)
 
-		h.setFault(t, 0, gpu.Fault{Reason: "xid_151", Severity: gpu.HostDown})
+		h.setFault(t, 0, gpu.Fault{Reason: "xid_151", Severity: gpu.NodeDown})
 		advance(10 * time.Minute)
 		h.Exit("run-1", 1)
 		advance(time.Second)

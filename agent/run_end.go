@@ -33,7 +33,7 @@ func endReport(in input) *model.RunReport {
 	end.LocalRestarts = in.progress.lifecycle.Restarts
 
 	// The cluster only requeues a refused start if no process ever ran, so a refused local restart is a failure.
-	refused := end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonHostNotReady
+	refused := end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonNodeNotReady
 	if refused && in.isRestarting() {
 		end.Phase = model.PhaseFailed
 	}

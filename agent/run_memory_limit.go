@@ -49,7 +49,7 @@ func (r *runner) enforceOveruse(in *input) {
 
 	// Add the node's own warning until the cluster's arrives. The assignment is shared, so change a copy.
 	warnings := model.Warnings(in.assignment.Warnings)
-	if warnings.OfOveruse() == nil {
+	if warnings.ForOveruse() == nil {
 		in.assignment = new(*in.assignment)
 		in.assignment.Warnings = warnings.With(*warning)
 	}

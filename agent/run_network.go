@@ -27,7 +27,7 @@ func (p *preparer) attachNetwork(
 	if err != nil {
 		return &failure{
 			err:       err,
-			reason:    model.ReasonHostNotReady,
+			reason:    model.ReasonNodeNotReady,
 			message:   "RDMA is unavailable on node " + p.agent.cfg.Facts.Name,
 			permanent: true,
 		}, nil

@@ -173,14 +173,14 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		r.progress.image = "" // the image was removed, so find or pull it again
 		r.failOrRetry(in, "read image user", f)
-	case f.reason == model.ReasonHostNotReady:
+	case f.reason == model.ReasonNodeNotReady:
 		// Requeue the run, and give the scheduler fresh data about this node.
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.couldBeHostFault():
 		if fault := r.agent.startTest.Fault(); fault != nil {
 			// No container can start on this node. Requeue the run, which doesn't use up one of its restarts.
-			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
+			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonNodeNotReady, fault.Message)
 			return
 		}
 

@@ -92,7 +92,7 @@ func (r *runner) handlePullError(in input, err error) {
 		return
 	}
 	f := r.agent.images.Explain(in.assignment.Spec.Image, in.assignment.Spec.ImageDigest, err)
-	r.failOrRetry(in, "pull", &failure{reason: f.Reason, message: f.Message, err: f.Err, permanent: f.IsPermanent})
+	r.failOrRetry(in, "pull", &failure{reason: f.Reason, message: f.Message, err: f.Err, permanent: f.Permanent})
 }
 
 // handleMissingImage handles an image that was removed after ensureImage found it, by making the runner look again.

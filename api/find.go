@@ -93,7 +93,7 @@ func (v *View) findByName(workspaceID, ref string) *model.Instance {
 		return inst
 	}
 
-	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.MayOmitOwner() {
+	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.CanOmitOwner() {
 		return named[0]
 	}
 	return nil
@@ -128,10 +128,10 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 	return found != nil && found.ID != inst.JobID()
 }
 
-// MayOmitOwner reports whether the caller can refer to another user's instance by its bare name, if that name is
+// CanOmitOwner reports whether the caller can refer to another user's instance by its bare name, if that name is
 // unique. Only root, the operators' account, can. Otherwise, someone who had just deleted their own "train" could go on
 // to read or delete a colleague's "train" by accident.
-func (v *View) MayOmitOwner() bool { return v.Caller.User == "root" }
+func (v *View) CanOmitOwner() bool { return v.Caller.User == "root" }
 
 // FindOwnInstance is like FindInstance, but also checks that the caller can read and change the instance's contents,
 // such as files and logs. For a whole gang, it returns the first member.

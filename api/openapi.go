@@ -36,7 +36,7 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 	describeOptions(schemas)
 	describeLimits(schemas)
 	describeInstanceUpdate(schemas)
-	openapi.AcceptAnswers(r.OpenAPI())
+	openapi.AcceptResponses(r.OpenAPI())
 
 	r.routes.documentPath = "/openapi.json"
 	r.routes.document = sync.OnceValue(func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })

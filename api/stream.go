@@ -85,7 +85,7 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 	defer stop()
 
 	if mayBeSilent {
-		headerTimer := time.AfterFunc(headerDelay, response.Begin)
+		headerTimer := time.AfterFunc(headerDelay, response.Start)
 		defer headerTimer.Stop()
 	}
 

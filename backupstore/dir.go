@@ -165,7 +165,7 @@ func (d *Dir) Sync(context.Context) error {
 	defer d.mu.Unlock()
 
 	for folder := range d.unsynced {
-		err := durablefile.SyncFolder(d.pathOf(folder))
+		err := durablefile.SyncDir(d.pathOf(folder))
 		if ignoreMissing(err) != nil {
 			return err
 		}

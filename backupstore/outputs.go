@@ -144,7 +144,7 @@ func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 
 	s.storedBytes += spaceOf(int64(len(object)))
 	if s.storedBytes>>20 > s.MaxStoredMiB {
-		return NoRoomError(max(1, s.MaxStoredMiB))
+		return NoSpaceError(max(1, s.MaxStoredMiB))
 	}
 	return folder.store.Put(ctx, folder.prefix+name, object)
 }

@@ -50,10 +50,10 @@ const (
 	maxKeepAliveBytes  = 4 << 20 // allowed between two records
 )
 
-// NoRoomError reports that a backup exceeded its space limit. The value is the limit in MiB.
-type NoRoomError int64
+// NoSpaceError reports that a backup exceeded its space limit. The value is the limit in MiB.
+type NoSpaceError int64
 
-func (e NoRoomError) Error() string {
+func (e NoSpaceError) Error() string {
 	return "backup store has only " + words.Size(int64(e)) + " left"
 }
 
@@ -238,7 +238,7 @@ func (s *saver) put(ctx context.Context, name string, data []byte) error {
 
 	storedBytes := s.storedBytes.Add(spaceOf(int64(len(object))))
 	if toMiB(storedBytes) > s.MaxStoredMiB {
-		return NoRoomError(s.MaxStoredMiB)
+		return NoSpaceError(s.MaxStoredMiB)
 	}
 	return s.volume.store.Put(ctx, s.volume.prefix+name, object)
 }

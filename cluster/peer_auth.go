@@ -20,7 +20,7 @@ func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 			return nil // servers issue their own certificates, so any key will do
 		case !ready:
 			return nil // this server needs the others to catch up with the log
-		case c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
+		case c.hasLostLeader() && !c.View().IsRemovedOrDemoted(p.Node):
 			return nil // the leader may be a node that became a server while this one was cut off
 		}
 	}

@@ -143,7 +143,7 @@ func (d *Draft) Install() (movedTo string, err error) {
 			return "", err
 		}
 	}
-	return movedTo, durablefile.SyncFolder(d.dataDir)
+	return movedTo, durablefile.SyncDir(d.dataDir)
 }
 
 // Discard stops the draft, and deletes any of its files that Install hasn't moved into place.

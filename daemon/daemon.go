@@ -143,7 +143,7 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Dir = d.config.Dir
 	c.Boottime = d.config.Boottime
 	c.Cluster = replayGate{d.agentClient, d}
-	c.IsOnlyHost = d.isOnlyNode
+	c.IsOnlyNode = d.isOnlyNode
 	c.Warnings = d.warnings
 	c.Log = d.logOf("agent")
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
@@ -170,8 +170,8 @@ func (d *Daemon) Close() error {
 // correct because a worker always has a server.
 func (d *Daemon) isOnlyNode() bool { return d.nodeCount() == 1 }
 
-// HasOtherHosts reports whether the state contains more than one node. It's false on a worker, whose state is empty.
-func (d *Daemon) HasOtherHosts() bool { return d.nodeCount() > 1 }
+// HasOtherNodes reports whether the state contains more than one node. It's false on a worker, whose state is empty.
+func (d *Daemon) HasOtherNodes() bool { return d.nodeCount() > 1 }
 
 func (d *Daemon) nodeCount() int {
 	nodes := slices.Collect(d.view().Nodes())

@@ -9,8 +9,8 @@ import (
 	"berth/state/statetest"
 )
 
-// TestIsOnlyHost checks when a host deletes the compressed layers of images: not while another host may ask for them.
-func TestIsOnlyHost(t *testing.T) {
+// TestIsOnlyNode checks when a host deletes the compressed layers of images: not while another host may ask for them.
+func TestIsOnlyNode(t *testing.T) {
 	now := time.Now()
 	s := statetest.New()
 	s.MustPropose(t, &state.InitCluster{ID: "c", Name: "test", Workspace: "ws"}, state.Caller{Role: model.RoleSystem}, now)

@@ -12,7 +12,7 @@ import (
 func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics {
 	c.Version = d.config.Version
 	c.Node = d.config.NodeID
-	c.Host = d.config.Name
+	c.NodeName = d.config.Name
 	c.GPU = gpus
 	c.View = d.view
 	c.Ready = d.Ready

@@ -74,9 +74,9 @@ func (d *Daemon) historyWarning() string {
 	return ""
 }
 
-// CheckSnapshotPlace warns if losing this server's disk would also lose its snapshots, or if it takes none. When there
+// CheckSnapshotLocation warns if losing this server's disk would also lose its snapshots, or if it takes none. When there
 // are other servers, the warning is only informational, because they hold the state too. It blocks if a disk hangs.
-func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
+func (d *Daemon) CheckSnapshotLocation() []model.StatusWarning {
 	if d.Server == nil || len(d.view().SnapshotTargets()) > 0 {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 		}}
 	}
 
-	problem := snapshots.PlaceProblem("snapshots", schedule.Dir, d.config.Dir)
+	problem := snapshots.LocationProblem("snapshots", schedule.Dir, d.config.Dir)
 	if problem == "" {
 		return nil
 	}

@@ -22,9 +22,9 @@ func TestSnapshotWarnings(t *testing.T) {
 			t.Errorf("%+v, want %s %s", got, severity, code)
 		}
 	}
-	want(d.CheckSnapshotPlace(), model.SeverityWarning, "snapshots_off")
+	want(d.CheckSnapshotLocation(), model.SeverityWarning, "snapshots_off")
 	d.settings.Store(&ServerSettings{Snapshots: snapshots.ScheduleConfig{Dir: filepath.Join(d.config.Dir, "snapshots"), Interval: 24 * time.Hour}})
-	want(d.CheckSnapshotPlace(), model.SeverityWarning, "snapshots_unsafe")
+	want(d.CheckSnapshotLocation(), model.SeverityWarning, "snapshots_unsafe")
 	d.Server = nil
 	d.snapshots = snapshots.NewSchedule(snapshots.ScheduleConfig{Dir: "/dev/null/snapshots", Interval: time.Hour},
 		slog.New(slog.DiscardHandler), d.view, func() uint64 { return 1 })

@@ -27,10 +27,10 @@ const NoRuntimeDevices = "NVIDIA_VISIBLE_DEVICES=void"
 // NoDirectCopiesVariable, when set to 1, makes NCCL route copies between GPUs through host memory.
 const NoDirectCopiesVariable = "NCCL_P2P_DISABLE"
 
-// OwnCUDAVariable names the environment variable that holds the newest major CUDA version the host's driver supports,
+// DriverCUDAVariable names the environment variable that holds the newest major CUDA version the host's driver supports,
 // such as "12". An image built for a newer version must use its own forward-compatibility libraries (cudaCompat).
 // berth doesn't set the variable for consumer GPUs, which don't support those libraries.
-const OwnCUDAVariable = "BERTH_CUDA_MAJOR"
+const DriverCUDAVariable = "BERTH_CUDA_MAJOR"
 
 // cudaCompat is where CUDA images keep the libraries of a newer driver. They let an image built for a newer major
 // CUDA version run on an older driver.
@@ -42,7 +42,7 @@ func LibraryDirs(valueOf func(name string) string) []string {
 	majorText, _, _ := strings.Cut(valueOf("CUDA_VERSION"), ".")
 	imageMajor, _ := strconv.Atoi(majorText) // 0 if the image has no CUDA_VERSION
 
-	driverMajor, err := strconv.Atoi(valueOf(OwnCUDAVariable))
+	driverMajor, err := strconv.Atoi(valueOf(DriverCUDAVariable))
 	if err == nil && imageMajor > driverMajor {
 		return []string{cudaCompat, DriverLibDir}
 	}

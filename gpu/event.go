@@ -15,8 +15,8 @@ type Event struct {
 	Fault Fault `json:"fault,omitzero"`
 	// IsFinal reports that Fault stands regardless of the RecoveryAction, because the cause is outside the device.
 	IsFinal bool `json:"final,omitempty"`
-	// MayBeOfGraphics reports that graphics applications can trigger this Fault on a healthy device.
-	MayBeOfGraphics bool `json:"of_graphics,omitempty"`
+	// MayBeGraphics reports that graphics applications can trigger this Fault on a healthy device.
+	MayBeGraphics bool `json:"of_graphics,omitempty"`
 	// Notice tells operators about an error that leaves the device working.
 	Notice Notice `json:"notice,omitzero"`
 

@@ -47,7 +47,7 @@ type Severity string
 const (
 	Worn     Severity = "worn"   // needs a reset or replacement soon; current runs continue, but no new ones start
 	Broken   Severity = "broken" // runs on the device fail, hang, or may compute wrong results
-	HostDown Severity = "node"   // like Broken, but only rebooting the node fixes it
+	NodeDown Severity = "node"   // like Broken, but only rebooting the node fixes it
 
 	// SingleGPUOnly is the mildest severity: the device works alone, but not together with other GPUs.
 	// Single-GPU runs can start on it, but multi-GPU runs and gang members can't.
@@ -55,11 +55,11 @@ const (
 )
 
 // IsBroken reports whether runs on a device with this severity can no longer be trusted.
-func (s Severity) IsBroken() bool { return s == Broken || s == HostDown }
+func (s Severity) IsBroken() bool { return s == Broken || s == NodeDown }
 
 // IsWorseThan reports whether s affects runs more than other does.
 func (s Severity) IsWorseThan(other Severity) bool {
-	order := []Severity{SingleGPUOnly, "", Worn, Broken, HostDown}
+	order := []Severity{SingleGPUOnly, "", Worn, Broken, NodeDown}
 	return slices.Index(order, s) > slices.Index(order, other)
 }
 

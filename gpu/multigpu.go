@@ -15,9 +15,9 @@ func (d *Device) IsSingleGPUOnly() bool { return d.Health != Healthy && d.Severi
 // FailsAllRuns reports whether the node has reported a device fault that affects single-GPU runs too.
 func (d *Device) FailsAllRuns() bool { return d.Health != Healthy && !d.IsSingleGPUOnly() }
 
-// ShownProblem returns why a multi-GPU run can't start on the device. It's like Problem, but also reports faults with
+// MultiGPUProblem returns why a multi-GPU run can't start on the device. It's like Problem, but also reports faults with
 // the severity SingleGPUOnly.
-func (d *Device) ShownProblem() Fault {
+func (d *Device) MultiGPUProblem() Fault {
 	if !d.IsSingleGPUOnly() {
 		return d.Problem()
 	}

@@ -8,11 +8,11 @@ import (
 )
 
 // ShortName returns the name that people use for a device: "gpu-1/3" for GPU 3 on node gpu-1, and "gpu-1/3:0" for that
-// GPU's first MIG slice. onNode lists all of the node's devices. If the index wouldn't lead FindOnHost back to the
+// GPU's first MIG slice. onNode lists all of the node's devices. If the index wouldn't lead FindOnNode back to the
 // device, ShortName returns its UUID instead.
 func ShortName(d *Device, node string, onNode []*Device) string {
 	index := indexText(d, gpuIndexes(onNode))
-	found := FindOnHost(index, onNode)
+	found := FindOnNode(index, onNode)
 	if found == nil || found.UUID != d.UUID {
 		return d.UUID
 	}
@@ -38,9 +38,9 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 	return strconv.Itoa(d.Index)
 }
 
-// FindOnHost returns the device in onNode with the given index ("3", "3:0") or PCI address, or nil if there isn't
+// FindOnNode returns the device in onNode with the given index ("3", "3:0") or PCI address, or nil if there isn't
 // exactly one. A missing device keeps its last index and address, so devices that the driver lists take precedence.
-func FindOnHost(indexOrAddress string, onNode []*Device) *Device {
+func FindOnNode(indexOrAddress string, onNode []*Device) *Device {
 	address := canonicalPCIAddress(indexOrAddress)
 	indexes := gpuIndexes(onNode)
 	matches := func(d *Device) bool {

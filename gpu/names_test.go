@@ -22,7 +22,7 @@ func TestNames(t *testing.T) {
 		"00000000:3B:00.0": "GPU-a", "0000:3b:00.0": "GPU-a", "3b:00.0": "GPU-a", "0000:3b:00": "GPU-a", "0009:3b:00.0": "GPU-b", "0000:3b:00.1": "",
 	} {
 		got := ""
-		if d := FindOnHost(place, onHost); d != nil {
+		if d := FindOnNode(place, onHost); d != nil {
 			got = d.UUID
 		}
 		if got != want {

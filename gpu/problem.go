@@ -99,7 +99,7 @@ func (d *Device) IsLost() bool {
 	if d.Missing {
 		return true
 	}
-	return d.Health != Healthy && d.Problem().IsAbsence()
+	return d.Health != Healthy && d.Problem().IsUnreachable()
 }
 
 // CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. That requires

@@ -74,7 +74,7 @@ func NeedsConfirmation(reason string) bool {
 	return false
 }
 
-// Reasons for which Fault.IsIntended is true.
+// Reasons for which Fault.IsExpected is true.
 const (
 	ReasonUnusable   = "unusable"
 	ReasonBlocked    = "blocked"
@@ -87,8 +87,8 @@ const ReasonMissing = "missing"
 // ReasonHeldByOther is the fault reason for a device that a process outside of berth is using.
 const ReasonHeldByOther = "held_by_other"
 
-// IsIntended reports whether the fault is expected, and so needs no warning of its own.
-func (f Fault) IsIntended() bool {
+// IsExpected reports whether the fault is expected, and so needs no warning of its own.
+func (f Fault) IsExpected() bool {
 	switch f.Reason {
 	case ReasonUnusable:
 		// An operator caused it, for example with MIG mode or the node's configuration.
@@ -105,15 +105,15 @@ func IsRoutine(reason string) bool {
 	return reason == ReasonChecking || reason == ReasonLinksStarting || reason == ReasonFabricStarting
 }
 
-// Reasons for which Fault.IsAbsence is true.
+// Reasons for which Fault.IsUnreachable is true.
 const (
 	ReasonLost               = "lost"
 	ReasonUnresponsive       = "unresponsive"
 	ReasonDriverUnresponsive = "driver_unresponsive" // affects all of the host's devices
 )
 
-// IsAbsence reports whether the fault means that the driver can't reach the device.
+// IsUnreachable reports whether the fault means that the driver can't reach the device.
 // Such a fault clears when the device responds again.
-func (f Fault) IsAbsence() bool {
+func (f Fault) IsUnreachable() bool {
 	return f.Reason == ReasonLost || f.Reason == ReasonUnresponsive || f.Reason == ReasonDriverUnresponsive
 }

@@ -119,8 +119,8 @@ func (o *RepairOrder) Describe(obstacle string) string {
 // AllServices in RepairOrder.StopServices matches every service that has the GPU open.
 const AllServices = "all"
 
-// MayStop reports whether the repair is allowed to stop the given service.
-func (o *RepairOrder) MayStop(service string) bool {
+// CanStop reports whether the repair is allowed to stop the given service.
+func (o *RepairOrder) CanStop(service string) bool {
 	return slices.Contains(o.StopServices, service) || slices.Contains(o.StopServices, AllServices)
 }
 

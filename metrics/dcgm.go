@@ -125,9 +125,9 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 		}
 
 		index := strconv.Itoa(d.Index)
-		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.Host}
+		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.NodeName}
 		if m.DCGM != DCGM49 {
-			oldLabels := slices.Concat(labels, []string{m.Host})
+			oldLabels := slices.Concat(labels, []string{m.NodeName})
 			m.sendDCGM(ch, dcgmOldFamilies, &sample, oldLabels)
 		}
 		if m.DCGM != DCGM48 {

@@ -44,7 +44,7 @@ func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node
 		healthy := isHealthy(d)
 		deviceHealthy.send(ch, boolValue(healthy), d.UUID)
 		if !healthy {
-			deviceUnhealthyInfo.send(ch, 1, d.UUID, reasonCode(d.ShownProblem().Reason))
+			deviceUnhealthyInfo.send(ch, 1, d.UUID, reasonCode(d.MultiGPUProblem().Reason))
 		}
 
 		for _, reason := range noticeReasons(d) {

@@ -42,5 +42,5 @@ func isLeaseEnd(phase model.Phase, reason string) bool {
 	}
 
 	// If the node stopped the run before the deadline, the reason names the budget that couldn't pay for a renewal.
-	return model.Code(reason).IsOfBudget() && phase == model.PhaseStopped
+	return model.Code(reason).IsAboutBudget() && phase == model.PhaseStopped
 }

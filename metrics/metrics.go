@@ -52,8 +52,8 @@ type Config struct {
 	Warnings func() []model.StatusWarning
 
 	// DCGM, if set, also exports GPU samples under dcgm-exporter's metric names.
-	DCGM DCGMNames
-	Host string // this node's name
+	DCGM     DCGMNames
+	NodeName string // this node's name
 }
 
 const (
@@ -144,7 +144,7 @@ func serve(registry *prometheus.Registry) http.Handler {
 var buildInfo = gauge("build_info", "berthd version and node name, with a constant value of 1.", "version", "node_name")
 
 func (m *Metrics) collectBuildInfo(ch chan<- prometheus.Metric) {
-	buildInfo.send(ch, 1, m.Version, m.Host)
+	buildInfo.send(ch, 1, m.Version, m.NodeName)
 }
 
 // Handler serves /metrics.

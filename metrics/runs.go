@@ -83,7 +83,7 @@ func newRunCounters() *runCounters {
 	}
 
 	// Runs can end for any reason, but the BerthStartsFail alert only needs these to start at zero.
-	startFailures := slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures)
+	startFailures := slices.Concat(model.NodeStartFailures, model.AmbiguousStartFailures)
 	startAtZero(c.ends, oneOf("phase", model.PhaseFailed), oneOf("reason", startFailures...))
 
 	return c

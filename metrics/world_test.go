@@ -157,7 +157,7 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 	ready := make(chan struct{})
 	close(ready)
 	return metrics.Config{
-		Ready: ready, Version: "1.2.3", Node: n, View: func() state.View { return w.store.View() }, GPU: r, Host: "host",
+		Ready: ready, Version: "1.2.3", Node: n, View: func() state.View { return w.store.View() }, GPU: r, NodeName: "host",
 		Raft: func() metrics.Raft {
 			return metrics.Raft{Leader: true, HasLeader: true, Term: 2, TermsLed: 1, CommitIndex: 9, AppliedIndex: 8, SnapshotIndex: 5}
 		},
@@ -192,7 +192,7 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 			return map[string]metrics.DeliveryCount{"slack": {Delivered: 3, Failed: 1}}
 		},
 		Warnings: func() []model.StatusWarning {
-			w := model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "disk-data", Text: message.New("full")}
+			w := model.StatusWarning{Severity: model.SeverityError, Code: model.WarningNodeCheck, Reason: "disk-data", Text: message.New("full")}
 			return []model.StatusWarning{w, w}
 		},
 		Snapshots: func() metrics.Snapshots { return metrics.Snapshots{Latest: time.Unix(1_767_225_600, 0), Failed: true} },

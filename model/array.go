@@ -277,7 +277,7 @@ func (i *Instance) validateArray() error {
 	// Check the heredocs in any argument that a shell will interpret.
 	argv := slices.Concat(i.Spec.Entrypoint, i.Spec.Command)
 	for at, word := range argv {
-		if !isShellLineNext(argv[:at]) {
+		if !isShellScriptNext(argv[:at]) {
 			continue
 		}
 		if err := validateHeredocs(word, i.JobArray.Sweep, longest); err != nil {

@@ -25,7 +25,7 @@ var (
 	sweepName  = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.-]{0,62}$`)
 )
 
-func tooLargeError() error {
+func tooManyTasksError() error {
 	return InvalidField("job_array", "too many tasks (max %d)", MaxArraySize).
 		Advise("Split the work into several arrays")
 }
@@ -64,7 +64,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	for _, p := range s.Sweep {
 		l.Size *= len(p.Values)
 		if l.Size > MaxArraySize {
-			return nil, tooLargeError()
+			return nil, tooManyTasksError()
 		}
 	}
 	return l, nil
@@ -89,7 +89,7 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 		case last > MaxArrayIndex:
 			return nil, InvalidField(field, "%q exceeds the maximum index (%d)", item, MaxArrayIndex)
 		case len(indexes)+(last-first)/step >= MaxArraySize:
-			return nil, tooLargeError()
+			return nil, tooManyTasksError()
 		}
 
 		for index := first; index <= last; index += step {

@@ -40,7 +40,7 @@ func expandRanges(values []string) (all []string, err error) {
 			continue
 		}
 
-		numbers, ok := numbersOfRange(m[1], m[2], m[3])
+		numbers, ok := expandNumberRange(m[1], m[2], m[3])
 		if !ok {
 			return nil, InvalidField("job_array.sweep",
 				"invalid range %.40q: must expand to between 1 and %d values", value, MaxArraySize).
@@ -49,17 +49,17 @@ func expandRanges(values []string) (all []string, err error) {
 
 		all = append(all, numbers...)
 		if len(all) > MaxArraySize {
-			return nil, tooLargeError()
+			return nil, tooManyTasksError()
 		}
 	}
 	return all, nil
 }
 
-// numbersOfRange expands the range FIRST..LAST:STEP, where a step such as x10 multiplies instead of adding. It uses
+// expandNumberRange expands the range FIRST..LAST:STEP, where a step such as x10 multiplies instead of adding. It uses
 // exact fractions, so that three steps of 0.1 give 0.3. ok is false if the range is invalid, empty or too long.
-func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
-	n := decimal(firstText)
-	last := decimal(lastText)
+func expandNumberRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
+	n := parseRangeDecimal(firstText)
+	last := parseRangeDecimal(lastText)
 	if n == nil || last == nil {
 		return nil, false
 	}
@@ -69,7 +69,7 @@ func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok 
 		stepText = "1"
 	}
 	stepText, multiply := strings.CutPrefix(stepText, "x")
-	step := decimal(stepText)
+	step := parseRangeDecimal(stepText)
 	if step == nil {
 		return nil, false
 	}
@@ -107,8 +107,8 @@ const maxDecimals = 100
 
 var decimalForm = regexp.MustCompile(`^-?[\d.]{1,30}([eE][+-]?\d\d?)?$`)
 
-// decimal parses a number such as 0.5 or 1e-3. It returns nil if text isn't one.
-func decimal(text string) *big.Rat {
+// parseRangeDecimal parses a number such as 0.5 or 1e-3. It returns nil if text isn't one.
+func parseRangeDecimal(text string) *big.Rat {
 	// Reject a leading dot, so that the typo 0...5 isn't read as a range from 0 to .5.
 	if !decimalForm.MatchString(text) || strings.HasPrefix(text, ".") {
 		return nil

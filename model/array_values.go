@@ -58,7 +58,7 @@ func replacePlaceholders(text string, values map[string]string) string {
 func replaceInCommand(entrypoint, command []string, values map[string]string) (out []string) {
 	for at, word := range command {
 		replace := replacePlaceholders
-		if isShellLineNext(slices.Concat(entrypoint, command[:at])) {
+		if isShellScriptNext(slices.Concat(entrypoint, command[:at])) {
 			replace = replaceInScript
 		}
 
@@ -70,12 +70,12 @@ func replaceInCommand(entrypoint, command []string, values map[string]string) (o
 	return out
 }
 
-// shellLineFlag matches the shell flags that take a script as their argument, such as -c and -lc.
-var shellLineFlag = regexp.MustCompile(`^-[a-z]*c$`)
+// shellScriptFlag matches the shell flags that take a script as their argument, such as -c and -lc.
+var shellScriptFlag = regexp.MustCompile(`^-[a-z]*c$`)
 
-// isShellLineNext reports whether the argument after words is a shell script, as it is after "bash -e -c".
-func isShellLineNext(words []string) bool {
-	if len(words) == 0 || !shellLineFlag.MatchString(words[len(words)-1]) {
+// isShellScriptNext reports whether the argument after words is a shell script, as it is after "bash -e -c".
+func isShellScriptNext(words []string) bool {
+	if len(words) == 0 || !shellScriptFlag.MatchString(words[len(words)-1]) {
 		return false
 	}
 

@@ -57,9 +57,9 @@ func SortedUsers(users []string) []string {
 	return slices.Compact(sorted)
 }
 
-// MayLogLogins reports whether the instance's log might contain a token that would let other people in. Servers such
+// MayLogTokens reports whether the instance's log might contain a token that would let other people in. Servers such
 // as Jupyter print their tokens, and berth only recognizes the ones it generated itself.
-func (i *Instance) MayLogLogins() bool {
+func (i *Instance) MayLogTokens() bool {
 	if i.Kind != KindJob {
 		return true
 	}

@@ -31,7 +31,7 @@ const (
 	WarningNoServer        = "no_server"        // a worker can't reach any server
 	WarningHardwareWaiting = "hardware_waiting" // a worker has hardware that no cluster admin has accepted yet
 	WarningGangNetwork     = "gang_network"     // a node has reported a NodeFacts.GangNetworkProblem
-	WarningHostCheck       = "node_check"       // a berth admin doctor check failed; Reason names the check
+	WarningNodeCheck       = "node_check"       // a berth admin doctor check failed; Reason names the check
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )

@@ -32,7 +32,7 @@ const (
 	NotifyProblem     NotificationKind = "problem"
 	NotifyTransferred NotificationKind = "transferred"
 	NotifyReservation NotificationKind = "reservation"
-	NotifyHosts       NotificationKind = "nodes"
+	NotifyNodes       NotificationKind = "nodes"
 	NotifyGPUs        NotificationKind = "gpus"
 	NotifyDisks       NotificationKind = "disks"
 )
@@ -59,7 +59,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyTransferred, false, "an instance or volume was transferred to you"},
 	{NotifyReservation, false,
 		"your or your workspace's reservation was created, started or deleted, or is short of GPUs"},
-	{NotifyHosts, true, "a node joined, became unreachable or not ready, or recovered"},
+	{NotifyNodes, true, "a node joined, became unreachable or not ready, or recovered"},
 	{NotifyGPUs, true, "a GPU failed, went missing or recovered"},
 	{NotifyDisks, true, "a node's disk is full or nearly full, or has free space again"},
 }

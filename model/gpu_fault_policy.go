@@ -34,8 +34,8 @@ const (
 	ReasonGPUFaulty = "gpu_faulty"
 	// ReasonGPUNotReady means that a run never started because one of its GPUs is unusable.
 	ReasonGPUNotReady = "gpu_not_ready"
-	// ReasonHostNotReady means that a run never started because its node can't start containers.
-	ReasonHostNotReady = "node_not_ready"
+	// ReasonNodeNotReady means that a run never started because its node can't start containers.
+	ReasonNodeNotReady = "node_not_ready"
 )
 
 // inheritOnFault applies the workspace's fault policy to a run that doesn't have its own.

@@ -29,8 +29,8 @@ func IsOveruse(reason string) bool {
 	return reason == ReasonOverGPUFraction || reason == ReasonOverMemoryLimit
 }
 
-// OfOveruse returns the overuse warning, or nil if there is none. A run has at most one.
-func (all Warnings) OfOveruse() *Warning {
+// ForOveruse returns the overuse warning, or nil if there is none. A run has at most one.
+func (all Warnings) ForOveruse() *Warning {
 	return cmp.Or(all.Of(ReasonOverGPUFraction), all.Of(ReasonOverMemoryLimit))
 }
 

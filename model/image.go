@@ -36,7 +36,7 @@ func (i *NodeImage) CanBeCopied(owner oci.Scope, reference, digest string) bool 
 
 	// An image that a workspace member imported is only copied for owners who are allowed to use it.
 	if oci.WorkspaceOf(i.Reference) != "" {
-		return owner.MayUse(i.Reference)
+		return owner.CanUse(i.Reference)
 	}
 
 	// A pulled image is only copied if the run names the same repository. Otherwise, a user could obtain any image

@@ -114,5 +114,5 @@ func (c *StatusCount) InstanceStatus() Status {
 	return Status(c.Status)
 }
 
-// IsOfEndedJobs reports whether Instance.IsEndedJob is true for the counted instances.
-func (c *StatusCount) IsOfEndedJobs() bool { return isEndedJob(c.Kind, c.InstanceStatus()) }
+// CountsEndedJobs reports whether Instance.IsEndedJob is true for the counted instances.
+func (c *StatusCount) CountsEndedJobs() bool { return isEndedJob(c.Kind, c.InstanceStatus()) }

@@ -10,11 +10,11 @@ import (
 const (
 	// MaxUploadBytes limits a single archive.
 	MaxUploadBytes = 1 << 30
-	// MaxUploadsOfUser limits all of a user's archives in one workspace, on one server.
-	MaxUploadsOfUser = 4 << 30
-	// MaxUploadsTogether limits all users' archives in one workspace, on one server. Workspaces that were created by
+	// MaxUserUploadBytes limits all of a user's archives in one workspace, on one server.
+	MaxUserUploadBytes = 4 << 30
+	// MaxGroupUploadBytes limits all users' archives in one workspace, on one server. Workspaces that were created by
 	// the same user share this limit.
-	MaxUploadsTogether = 16 * MaxUploadsOfUser
+	MaxGroupUploadBytes = 16 * MaxUserUploadBytes
 	// MaxUploadChunk limits one response from ReadUpload.
 	MaxUploadChunk = 1 << 20
 )
@@ -41,7 +41,7 @@ type UploadChunks struct {
 }
 
 // UploaderID identifies a user in a workspace. It's the prefix of the IDs of that user's uploads, which no one else can
-// use. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all of its creator's workspaces.
+// use. limitOwner names the group that shares MaxGroupUploadBytes: the workspace, or all of its creator's workspaces.
 func UploaderID(limitOwner, workspace, user string) string {
 	groupHash := sha256.Sum256([]byte(limitOwner))
 	userHash := sha256.Sum256([]byte(workspace + "\x00" + user))
@@ -55,12 +55,12 @@ func InsideUploaderID(uploader, instance string) string {
 }
 
 // UploadAccount returns the prefix of an UploaderID that's common to a user and their instances, which all share
-// MaxUploadsOfUser.
+// MaxUserUploadBytes.
 func UploadAccount(uploader string) string {
 	return uploader[:min(len(uploader), uploadAccountLen)]
 }
 
-// UploadGroup returns the prefix of an UploaderID that's common to all uploaders who share MaxUploadsTogether.
+// UploadGroup returns the prefix of an UploaderID that's common to all uploaders who share MaxGroupUploadBytes.
 func UploadGroup(uploader string) string {
 	return uploader[:min(len(uploader), uploadGroupLen)]
 }

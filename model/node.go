@@ -161,12 +161,12 @@ func ValidateNodeLabels(field string, labels map[string]string) error {
 	return nil
 }
 
-var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
+var nodeNamePattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 
 // ValidateNodeName checks a node's name. Operators pick nodes by name, so it only allows characters
 // that can't make two different names look the same.
 func ValidateNodeName(field, name string) error {
-	if len(name) > MaxName || !hostName.MatchString(name) {
+	if len(name) > MaxName || !nodeNamePattern.MatchString(name) {
 		return InvalidField(field, "invalid node name %.80q", name).
 			Advise("Use up to %d letters, digits, hyphens, dots and underscores, starting with a letter or digit",
 				MaxName)

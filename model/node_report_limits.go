@@ -134,7 +134,7 @@ func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Va
 	}
 }
 
-// plainID matches IDs that are safe to use unquoted in a shell, including ones that cutText has truncated. Messages
+// plainID matches IDs that are safe to use unquoted in a shell, including ones that truncateText has truncated. Messages
 // put GPU and container IDs into commands that admins copy and paste.
 var plainID = regexp.MustCompile(`^([\pL\w][\pL\w.:/…-]*)?$`)
 
@@ -242,7 +242,7 @@ func (r Report) WithinLimits() Report {
 		case v.Kind() == reflect.Slice && limit > 0 && v.Len() > limit:
 			v.Set(v.Slice3(0, limit, limit))
 		case v.Kind() == reflect.String:
-			v.SetString(cutText(v.String(), limit))
+			v.SetString(truncateText(v.String(), limit))
 		case v.CanInt():
 			clamped := min(max(v.Int(), 0), int64(limit))
 			v.SetInt(clamped)
@@ -257,8 +257,8 @@ func (r Report) WithinLimits() Report {
 	return trimmed
 }
 
-// cutText truncates text to at most limit bytes. If anything was cut off, the result ends with an ellipsis.
-func cutText(text string, limit int) string {
+// truncateText truncates text to at most limit bytes. If anything was cut off, the result ends with an ellipsis.
+func truncateText(text string, limit int) string {
 	const ellipsis = "…"
 	if len(text) <= limit {
 		return text
@@ -271,15 +271,15 @@ func cutText(text string, limit int) string {
 	return text[:end] + ellipsis
 }
 
-// DivideReport splits all into the changes that fit in one report and the rest. complete is true if nothing is left
+// SplitReport splits all into the changes that fit in one report and the rest. complete is true if nothing is left
 // over. Releases, volumes and expired logs are held back until all run changes fit, because the cluster ignores the
 // release of a device whose run hasn't finished.
-func DivideReport(all Report) (next, rest Report, complete bool) {
+func SplitReport(all Report) (next, rest Report, complete bool) {
 	next = all
 
 	// Program errors and health changes don't have to wait for the runs.
-	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors)
-	next.Health, rest.Health = cutChanges(all.Health)
+	next.ProgramErrors, rest.ProgramErrors = splitChanges(all.ProgramErrors)
+	next.Health, rest.Health = splitChanges(all.Health)
 
 	n := countFittingRuns(all.Runs)
 	next.Runs = all.Runs[:n:n]
@@ -294,9 +294,9 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 		return next, rest, false
 	}
 
-	next.Released, rest.Released = cutChanges(all.Released)
-	next.Volumes, rest.Volumes = cutChanges(all.Volumes)
-	next.Expired, rest.Expired = cutChanges(all.Expired)
+	next.Released, rest.Released = splitChanges(all.Released)
+	next.Volumes, rest.Volumes = splitChanges(all.Volumes)
+	next.Expired, rest.Expired = splitChanges(all.Expired)
 
 	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) + len(rest.ProgramErrors)
 	return next, rest, leftOver == 0
@@ -315,7 +315,7 @@ func countFittingRuns(runs []RunReport) int {
 	return len(runs)
 }
 
-func cutChanges[T any](all []T) (next, rest []T) {
+func splitChanges[T any](all []T) (next, rest []T) {
 	n := min(len(all), MaxReportChanges)
 	return all[:n:n], all[n:]
 }

@@ -46,10 +46,10 @@ func (r *Run) yieldsToGuaranteeOf(workspace string) bool {
 	return r.Workspace != workspace && r.isStoppableBy(workspace)
 }
 
-// MayStopAll reports whether a run with these resources can preempt all of the given victims on its node. It's allowed
+// CanStopAll reports whether a run with these resources can preempt all of the given victims on its node. It's allowed
 // one victim for each GPU that it needs. A victim with a GPU fraction counts as that fraction, so a run that needs one
 // GPU can stop four victims that use 25% each.
-func (r *Resources) MayStopAll(victims []*Run) bool {
+func (r *Resources) CanStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {
 		milli := int64(v.Resources.MilliPerGPU())

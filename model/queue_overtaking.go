@@ -13,7 +13,7 @@ const OverdueAfter = 24 * time.Hour
 
 // HasOvertaken reports whether r is an active run that overtook waiting and can now be preempted by it.
 func (r *Run) HasOvertaken(waiting *Run) bool {
-	if r.IsOfSameJob(waiting) || r.OvertookAt.IsZero() {
+	if r.IsInSameJob(waiting) || r.OvertookAt.IsZero() {
 		return false
 	}
 	if r.Priority > waiting.Priority || !r.isStoppableBy(waiting.Workspace) {
@@ -28,14 +28,14 @@ func (r *Run) HasOvertaken(waiting *Run) bool {
 	return !waiting.OverdueSince.IsZero() && !r.OvertookAt.Before(waiting.OverdueSince)
 }
 
-// IsOfSameJob reports whether r and other are the same run, or ranks of the same gang.
-func (r *Run) IsOfSameJob(other *Run) bool {
+// IsInSameJob reports whether r and other are the same run, or ranks of the same gang.
+func (r *Run) IsInSameJob(other *Run) bool {
 	return r.ID == other.ID || (r.Group != "" && r.Group == other.Group)
 }
 
-// IsOwnSweepOf reports whether r is an active array task and waiting is an interactive run of the same user. Such a
+// IsOwnArrayTaskOf reports whether r is an active array task and waiting is an interactive run of the same user. Such a
 // task can be preempted when a limit holds back the interactive run.
-func (r *Run) IsOwnSweepOf(waiting *Run) bool {
+func (r *Run) IsOwnArrayTaskOf(waiting *Run) bool {
 	ownTask := r.Array != "" && r.User == waiting.User
 	return waiting.Kind == KindInteractive && ownTask && r.isStoppableBy(waiting.Workspace)
 }

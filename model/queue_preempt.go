@@ -68,7 +68,7 @@ var preemptRules = [...]PreemptRule{
 		Victims:     "runs that overtook it",
 	},
 	PreemptOwnArray: {
-		covers:      (*Run).IsOwnSweepOf,
+		covers:      (*Run).IsOwnArrayTaskOf,
 		Includes:    PreemptOvertakers,
 		WarningTime: PreemptWarningTime,
 		StopReason:  ReasonGPUsReclaimed,

@@ -23,7 +23,7 @@ type Reservation struct {
 	From      time.Time      `json:"from" cbor:"7,keyasint"`
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"whether the reservation has started"`
-	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"reserved GPUs by node; may change if a GPU or node fails"`
+	Nodes     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"reserved GPUs by node; may change if a GPU or node fails"`
 	// Note and InTheWay aren't stored. The API fills them in for responses.
 	Note        string        `json:"note,omitempty" cbor:"-" doc:"why the holder can't use the full reservation, e.g. insufficient budget"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that will be stopped for the reservation, excluding those in workspaces you can't see"`

@@ -54,8 +54,8 @@ func IsProcessFailure(reason string) bool {
 	return slices.Contains([]string{ReasonExited, ReasonExitUnknown, ReasonCreateFailed, ReasonStartFailed}, reason)
 }
 
-// HostStartFailures lists the reasons for a delayed or failed start that only the node or its network can cause.
-var HostStartFailures = []string{
+// NodeStartFailures lists the reasons for a delayed or failed start that only the node or its network can cause.
+var NodeStartFailures = []string{
 	"disk_full", "guard_unavailable", "node_not_ready", "network_failed", "no_address", "no_port", "no_space",
 	"pull_failed", "registry_unavailable", "share_unavailable", "unkillable", "volume_corrupt", "volume_failed",
 }
@@ -63,9 +63,9 @@ var HostStartFailures = []string{
 // AmbiguousStartFailures lists the reasons for a failed start where the node, the image or the command may be at fault.
 var AmbiguousStartFailures = []string{ReasonCreateFailed, ReasonImageMissing, ReasonStartFailed, "upload_failed"}
 
-// IsStartFailure reports whether reason is in HostStartFailures or AmbiguousStartFailures.
+// IsStartFailure reports whether reason is in NodeStartFailures or AmbiguousStartFailures.
 func IsStartFailure(reason string) bool {
-	return slices.Contains(HostStartFailures, reason) || slices.Contains(AmbiguousStartFailures, reason)
+	return slices.Contains(NodeStartFailures, reason) || slices.Contains(AmbiguousStartFailures, reason)
 }
 
 // Reasons that come from the condition of a node.

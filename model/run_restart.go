@@ -146,9 +146,9 @@ func (t *Template) UsesGangFailover(r *CreateInstanceRequest) bool {
 	return r.Ranks > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil
 }
 
-// PoliciesOfNew returns the policies for the instance or gang that r creates. A job with a failover time is restarted
+// PoliciesForNew returns the policies for the instance or gang that r creates. A job with a failover time is restarted
 // when its node is lost, unless the request or the template sets a restart mode.
-func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
+func (t *Template) PoliciesForNew(r *CreateInstanceRequest) Policies {
 	p := t.PoliciesFor(&r.PolicyRequest)
 	if t.UsesGangFailover(r) {
 		p.FailoverAfter = GangFailoverAfter

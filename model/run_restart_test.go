@@ -23,7 +23,7 @@ func TestPoliciesOfNew(t *testing.T) {
 		"a gang that never retries": {job, 2, PolicyRequest{RestartPolicy: RestartRequest{Mode: RestartNever}},
 			Policies{FailoverAfter: 900, RestartPolicy: RestartPolicy{Mode: RestartNever}}},
 	} {
-		if got := c.template.PoliciesOfNew(&CreateInstanceRequest{Ranks: c.ranks, PolicyRequest: c.request}); got != c.want {
+		if got := c.template.PoliciesForNew(&CreateInstanceRequest{Ranks: c.ranks, PolicyRequest: c.request}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

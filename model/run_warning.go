@@ -30,9 +30,9 @@ func (f Fix) String() string {
 	return "ask " + f.Ask + " to run " + f.Command
 }
 
-// IsOfBudget reports whether the warning is about a budget running out. w may be nil.
-func (w *Warning) IsOfBudget() bool {
-	return w != nil && Code(w.Reason).IsOfBudget()
+// IsAboutBudget reports whether the warning is about a budget running out. w may be nil.
+func (w *Warning) IsAboutBudget() bool {
+	return w != nil && Code(w.Reason).IsAboutBudget()
 }
 
 // BudgetWarningTime is how long before a budget is expected to run out that a run's owner is warned.
@@ -47,7 +47,7 @@ const ReasonAnyBudget = string(CodeWorkspaceBudget)
 
 func (all Warnings) indexOf(reason string) int {
 	return slices.IndexFunc(all, func(w Warning) bool {
-		return w.Reason == reason || (w.IsOfBudget() && Code(reason).IsOfBudget())
+		return w.Reason == reason || (w.IsAboutBudget() && Code(reason).IsAboutBudget())
 	})
 }
 

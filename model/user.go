@@ -20,8 +20,8 @@ type Identity struct {
 	Instance          *CallingInstance `json:"instance,omitempty" doc:"instance that the request comes from; set only for a run token"`
 	// HasMore reports that the caller can see more workspaces than are listed in Workspaces.
 	HasMore bool `json:"more_workspaces,omitempty" doc:"whether the workspace list was truncated at 1000 entries; use GET /workspaces for the full list"`
-	// Colours maps each user that the caller can see to their Member.Colour.
-	Colours map[string]int `json:"colours,omitempty" doc:"chart color number (1 to 15) for up to 1000 members of these workspaces; stable as long as the user is in a workspace"`
+	// Colors maps each user that the caller can see to their Member.Color.
+	Colors map[string]int `json:"colours,omitempty" doc:"chart color number (1 to 15) for up to 1000 members of these workspaces; stable as long as the user is in a workspace"`
 }
 
 // WorkspaceRole is the caller's role in a workspace.

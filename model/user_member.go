@@ -16,8 +16,8 @@ type Member struct {
 	// IsUnsolicited is true if a workspace admin added the user, which doesn't require the user's consent. The user's
 	// requests then go to this workspace only if they name it explicitly.
 	IsUnsolicited bool `json:"-" cbor:"929,keyasint,omitempty"`
-	// Colour is the user's color in the web UI, from 1 to Colours. It's the same in all of the user's memberships.
-	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
+	// Color is the user's color in the web UI, from 1 to NumColors. It's the same in all of the user's memberships.
+	Color int `json:"-" cbor:"250,keyasint,omitempty"`
 }
 
 // Role is the role of a member in a workspace, or of a caller in the cluster.
@@ -41,8 +41,8 @@ func (r Role) IsMember() bool { return r == RoleOwner || r == RoleAdmin || r == 
 // IsManager reports whether the role can manage a workspace's settings and everything in it.
 func (r Role) IsManager() bool { return r == RoleClusterAdmin || r == RoleOwner || r == RoleAdmin }
 
-// Colours is the number of colors that the web UI can assign to users.
-const Colours = 15
+// NumColors is the number of colors that the web UI can assign to users.
+const NumColors = 15
 
 // Validate checks the role and the username.
 func (m *Member) Validate() error {

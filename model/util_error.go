@@ -79,8 +79,8 @@ func (c Code) IsAdmission() bool {
 	return slices.Contains(AdmissionCodes, c)
 }
 
-// IsOfBudget reports whether the code means that a budget has run out.
-func (c Code) IsOfBudget() bool {
+// IsAboutBudget reports whether the code means that a budget has run out.
+func (c Code) IsAboutBudget() bool {
 	return slices.Contains(budgetCodes, c)
 }
 

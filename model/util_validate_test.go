@@ -294,7 +294,7 @@ func TestSingleConditions(t *testing.T) {
 		"the run evicts":        {FaultObserve.AcceptsFaults(FaultEvict), false},
 		"key is required":       {keys.Variables[0].Required, false},
 		"secret is required":    {keys.Variables[1].Required, true},
-		"text of the limit":     {cutText("abcd", 4) == "abcd", true},
+		"text of the limit":     {truncateText("abcd", 4) == "abcd", true},
 		"later audit record":    {new(AuditVerifier).Verify(&AuditRecord{Number: 2}) == nil, true},
 		"container without run": {new(Instance).CheckContainer(nil) == nil, false},
 	} {

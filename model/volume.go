@@ -105,9 +105,9 @@ func (v *Volume) IsErased() bool { return v.Purging && v.BackupsKeptUntil.IsZero
 // MayHaveData reports whether the volume exists on a disk, or once did.
 func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 
-// ResultsFolder returns the name of the directory for the results on one of a job's earlier volumes. attempt is the
+// ResultsDirName returns the name of the directory for the results on one of a job's earlier volumes. attempt is the
 // job's last attempt on that volume, or 0 if it's unknown.
-func ResultsFolder(volume string, attempt int) string {
+func ResultsDirName(volume string, attempt int) string {
 	if attempt == 0 {
 		return "volume-" + volume
 	}

@@ -41,7 +41,7 @@ type TransferFailure struct {
 
 // Next returns the record of one more consecutive failure after f. f may be nil.
 func (f *TransferFailure) Next(message string, at time.Time) *TransferFailure {
-	next := &TransferFailure{Message: cutText(message, MaxReportText), At: at, Count: 1}
+	next := &TransferFailure{Message: truncateText(message, MaxReportText), At: at, Count: 1}
 	if f != nil {
 		next.Count += f.Count
 	}

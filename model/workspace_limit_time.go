@@ -32,9 +32,9 @@ func (r *Run) FollowWorkspace(w *Workspace) {
 	}
 }
 
-// AskedDuration returns the run's max duration in seconds. It returns 0 if there is none, or if it comes only from the
+// RequestedDuration returns the run's max duration in seconds. It returns 0 if there is none, or if it comes only from the
 // workspace's limit, which says nothing about how long the run needs. inst is the run's instance and may be nil.
-func (r *Run) AskedDuration(inst *Instance) int64 {
+func (r *Run) RequestedDuration(inst *Instance) int64 {
 	if inst != nil && inst.Spec.MaxDuration == 0 {
 		return 0
 	}

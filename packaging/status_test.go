@@ -92,7 +92,7 @@ func agentFailures(t *testing.T) map[string]bool {
 
 // A new reason of a failed start gets into berth status, the alert and the guide.
 func TestReasonsOfFailedStarts(t *testing.T) {
-	listed := slices.Sorted(slices.Values(slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures)))
+	listed := slices.Sorted(slices.Values(slices.Concat(model.NodeStartFailures, model.AmbiguousStartFailures)))
 	ofAgent := agentFailures(t)
 	maps.DeleteFunc(ofAgent, func(reason string, _ bool) bool { return otherFailures[reason] != "" })
 	if got := slices.Sorted(maps.Keys(ofAgent)); !slices.Equal(got, listed) {

@@ -193,7 +193,7 @@ type roundCalendar struct {
 func (r *round) initCalendar() {
 	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {
-		for _, reserved := range res.Hosts {
+		for _, reserved := range res.Nodes {
 			i, ok := findNode(r.nodes, reserved.Node)
 			if !ok || r.nodes[i].calendar.Calendar == nil || slices.Contains(r.calendar.nodes, i) {
 				continue

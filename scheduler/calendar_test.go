@@ -106,7 +106,7 @@ func (s *scene) describeDevices() string {
 	for d := range s.View().Devices() {
 		out.WriteString(d.UUID)
 		for r := range state.Reservations(s.View()) {
-			if slices.ContainsFunc(r.Hosts, func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, d.UUID) }) {
+			if slices.ContainsFunc(r.Nodes, func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, d.UUID) }) {
 				fmt.Fprintf(&out, " [%s]", r.Name)
 			}
 		}

@@ -168,7 +168,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		// The rank doesn't fit on the node with its volume. On a restart, it may leave the volume behind if another
 		// rank does.
 		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode
-		if stuckWithVolume && state.MayFollowGang(r.view, ranks[i]) {
+		if stuckWithVolume && state.CanFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
 			order = append(order, i) // try the rank again, on all nodes
 			continue

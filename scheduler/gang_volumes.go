@@ -65,7 +65,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlo
 			slowest = request
 		}
 
-		if !request.volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
+		if !request.volume.hasFreeNode && state.CanFollowGang(r.view, ranks[i]) {
 			moving[i] = request.withFailover()
 		} else if request.volume.mayMove {
 			moving[i] = request.withoutNode()

@@ -374,7 +374,7 @@ func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim
 
 	for i := range plans {
 		s := state.Suggestion{
-			Kind:          state.SuggestMakeRoom,
+			Kind:          state.SuggestPreempt,
 			PreemptReason: c.preemptReason,
 			Node:          places[i].Node,
 			Devices:       places[i].Devices,

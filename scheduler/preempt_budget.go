@@ -11,7 +11,7 @@ import (
 // once they've finished, so their commitments and leases hold until then.
 
 // isBudgetDenial reports whether a budget is the reason. r may be nil.
-func (r *Reason) isBudgetDenial() bool { return r != nil && model.Code(r.Code).IsOfBudget() }
+func (r *Reason) isBudgetDenial() bool { return r != nil && model.Code(r.Code).IsAboutBudget() }
 
 // preemptForBudget is like preempt for a run or gang that fits but is denied by a budget.
 func (r *round) preemptForBudget(ranks []Request) []Decision {

@@ -20,7 +20,7 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	}
 
 	run := r.runOf(request)
-	if run == nil || !state.MayMakeRoom(r.view, run) {
+	if run == nil || !state.MightPreemptForLimit(r.view, run) {
 		return decision, false
 	}
 

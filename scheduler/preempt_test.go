@@ -134,7 +134,7 @@ func TestCrashLoopDelaysNoOtherStop(t *testing.T) {
 			"submit lab/loop gpus=1 restart=on-failure", "stopped lab/train", "fail lab/loop", "pass 1m tick")
 		train := s.runOf("lab/train")
 		s.must(model.RoleSystem, "system", &state.PlaceRuns{Placements: []state.Placement{{Run: s.runOf("lab/loop").ID, Suggestion: state.Suggestion{
-			Kind: state.SuggestMakeRoom, PreemptReason: model.PreemptForPriority, Node: "n1", Devices: train.Devices, Victims: []string{train.ID}}}}})
+			Kind: state.SuggestPreempt, PreemptReason: model.PreemptForPriority, Node: "n1", Devices: train.Devices, Victims: []string{train.ID}}}}})
 		if s.finishStops("lab/train") {
 			t.Fatal("the state let a crash loop preempt new work")
 		}

@@ -49,7 +49,7 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 			r.Resources.StorageMiB = max(r.Resources.StorageMiB, backup.SizeMiB)
 			r.volume = volumeInput{
 				transferTime: TransferTime(backup.DataMiB),
-				needsWorker:  !state.MayGoToServers(view, inst),
+				needsWorker:  !state.CanGoToServers(view, inst),
 				whyNoServer:  state.WhyServersRefuse(view, inst),
 			}
 		}
@@ -62,13 +62,13 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 
 	failure := v.MoveFailure
 	switch {
-	case state.MayMove(view, v, now):
+	case state.CanMove(view, v, now):
 		r.volume = volumeInput{
 			mayMove:      true,
 			transferTime: TransferTime(v.PromisedMiB()),
-			needsWorker:  !state.MayGoToServers(view, inst),
+			needsWorker:  !state.CanGoToServers(view, inst),
 		}
-	case failure != nil && state.MayMove(view, v, failure.RetryAt()):
+	case failure != nil && state.CanMove(view, v, failure.RetryAt()):
 		r.volume = volumeInput{
 			retryAt: failure.RetryAt(),
 			whyBound: fmt.Sprintf(

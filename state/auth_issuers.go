@@ -37,8 +37,8 @@ func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	return u.Scope == workspace && len(people) > 0 && people[len(people)-1] == u.User
 }
 
-// endIssuedBy revokes the access that a removed user may still have under other users' names.
-func (r *removal) endIssuedBy(u *removedUser) {
+// revokeIssuedBy revokes the access that a removed user may still have under other users' names.
+func (r *removal) revokeIssuedBy(u *removedUser) {
 	for k := range keys.Scan(r, "id") {
 		if !u.hasIssued(k.Workspace, k.IssuedBy) {
 			continue

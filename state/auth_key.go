@@ -142,12 +142,12 @@ func serviceUser(keyID string) string { return "key-" + keyID }
 // isServiceUser reports whether a user belongs to a service key. Such a user can't be the last owner of a workspace,
 // because its membership ends when the key does.
 func isServiceUser(in memdb.Reader, user string) bool {
-	key := keyOfProgram(in, user)
+	key := keyOfServiceUser(in, user)
 	return key != nil && key.Service
 }
 
-// keyOfProgram returns the key that serviceUser named a user after, or nil if there is none.
-func keyOfProgram(in memdb.Reader, user string) *model.Key {
+// keyOfServiceUser returns the key that serviceUser named a user after, or nil if there is none.
+func keyOfServiceUser(in memdb.Reader, user string) *model.Key {
 	if id, ok := strings.CutPrefix(user, serviceUser("")); ok {
 		return keys.Get(in, "id", id)
 	}
@@ -188,8 +188,8 @@ func (t keyRules) checkGrant(n *model.Key) error {
 		"only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
 }
 
-// checkRank keeps a workspace admin from changing a key that belongs to a workspace owner.
-func (t keyRules) checkRank(workspaceID, user string) error {
+// checkOwnersKey keeps a workspace admin from changing a key that belongs to a workspace owner.
+func (t keyRules) checkOwnersKey(workspaceID, user string) error {
 	if m := members.Get(t, "id", workspaceID, user); m == nil || m.Role != model.RoleOwner {
 		return nil
 	}
@@ -276,7 +276,7 @@ func (t keyRules) require(id string) (*model.Key, error) {
 
 	if k.Workspace != "" {
 		if _, err := t.requireWorkspaceAdmin(k.Workspace); err == nil {
-			return k, t.checkRank(k.Workspace, k.User)
+			return k, t.checkOwnersKey(k.Workspace, k.User)
 		}
 	}
 	return nil, notFound

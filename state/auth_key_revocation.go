@@ -42,14 +42,14 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		t.keys.revoke(k)
 	}
 
-	sshKeys, joinTokens, endedTargets := t.keys.endIssuedWith(family)
+	sshKeys, joinTokens, endedTargets := t.keys.revokeIssuedWith(family)
 	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
 	return nil
 }
 
-// endIssuedWith revokes the SSH keys, join tokens and notification targets that were issued with the given API keys,
+// revokeIssuedWith revokes the SSH keys, join tokens and notification targets that were issued with the given API keys,
 // and returns how many of each there were.
-func (t keyRules) endIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
+func (t keyRules) revokeIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, endedTargets int) {
 	issuerIDs := map[string]bool{}
 	for _, k := range issuers {
 		issuerIDs[k.ID] = true

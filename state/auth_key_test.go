@@ -27,7 +27,7 @@ func TestRightsOfKeys(t *testing.T) {
 	keys.Put(tx, &model.Key{ID: "k", Kind: model.KeyUser, User: "n1"})
 	expectEqual(t, "rotation without a secret", model.CodeOf((&RotateKey{ID: "k"}).apply(tx)), model.CodeInvalid)
 	tx.env.Caller = Caller{Principal: "anna", Role: model.RoleMember}
-	expectEqual(t, "key of a former member", tx.keys.checkRank("w0", "gone"), nil)
+	expectEqual(t, "key of a former member", tx.keys.checkOwnersKey("w0", "gone"), nil)
 
 	tx.env.Caller = Caller{Principal: "n1", Role: model.RoleNode}
 	_, err := tx.keys.require("k")

@@ -41,7 +41,7 @@ func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	run := v.Run(inst.Run)
 	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0
 
-	if inst.MayLogLogins() || stillPublic {
+	if inst.MayLogTokens() || stillPublic {
 		if err := checkOwner(v, by, inst); err != nil {
 			return model.ErrorOf(err).
 				Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")

@@ -152,7 +152,7 @@ func (t *entryTx) checkChildStart(id, digest string) error {
 
 // checkChild rejects a job that would have more access than the calling run.
 func (t *entryTx) checkChild(child *model.Instance) error {
-	if !t.view().mayUseImage(t.env.Caller, child.Spec.ImageDigest) {
+	if !t.view().canUseImage(t.env.Caller, child.Spec.ImageDigest) {
 		return model.InsideError("use your private image " + child.Spec.Image)
 	}
 	if err := checkWithinParent(child, &t.view().Run(t.env.Run).Spec); err != nil {
@@ -228,9 +228,9 @@ func beyondParentError(child *model.Instance, what string) error {
 		Advise("Submit the job from outside, with your own login")
 }
 
-// mayUseImage reports whether a run token can run an image. The owner's private images contain files from other
+// canUseImage reports whether a run token can run an image. The owner's private images contain files from other
 // instances, so they're off limits unless the token's instance is running the image or saved it.
-func (v View) mayUseImage(by Caller, digest string) bool {
+func (v View) canUseImage(by Caller, digest string) bool {
 	if digest == v.Run(by.Run).Spec.ImageDigest {
 		return true
 	}

@@ -58,7 +58,7 @@ type backupFailure struct {
 }
 
 // maxEvictingFailures is how many times in a row a volume can fail to fit before it counts as too large. Until then,
-// less important backups are evicted to make space for it (see isOutOfRoom).
+// less important backups are evicted to make space for it (see isTargetOutOfSpace).
 const maxEvictingFailures = 3
 
 var backupFailures = &memdb.Table[backupFailure]{
@@ -139,8 +139,8 @@ func openBackupOf(in memdb.Reader, s model.Subject) *model.Backup {
 	return memdb.First(backups.Scan(in, "unfinished", string(model.BackupOpen), s.ID, string(s.Kind)))
 }
 
-// beginBackup gives a planned backup its ID and number, and stores it.
-func (t *entryTx) beginBackup(b *model.Backup) {
+// startBackup gives a planned backup its ID and number, and stores it.
+func (t *entryTx) startBackup(b *model.Backup) {
 	b.ID = t.derivedID()
 	b.Number = t.index
 	backups.Put(t, b)
@@ -168,7 +168,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 	// A backup that was written successfully still fails if it turned out too large for its target.
 	failure := c.Error
 	targetFull := c.IsNoRoom
-	free := RoomFor(t, open, open.Target)
+	free := SpaceForBackup(t, open, open.Target)
 	if failure == "" && c.StoredMiB > free {
 		failure = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(free))
 		targetFull = true

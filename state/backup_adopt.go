@@ -260,7 +260,7 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	}
 
 	old := instances.Get(t, "id", v.Instance)
-	if !mayContinueOn(t, old, v) {
+	if !canSwitchToVolume(t, old, v) {
 		t.addFound(found)
 		return
 	}
@@ -276,12 +276,12 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 		t.setAside(&inst)
 	}
 	switched := t.returnFound(&inst, v.Node, v.ID)
-	_ = t.runs.abandonActive(switched) // can't fail, because mayContinueOn has checked the run
+	_ = t.runs.abandonActive(switched) // can't fail, because canSwitchToVolume has checked the run
 }
 
-// mayContinueOn reports whether an instance had switched to the newer volume v, and can switch to it again now. inst
+// canSwitchToVolume reports whether an instance had switched to the newer volume v, and can switch to it again now. inst
 // may be nil.
-func mayContinueOn(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
+func canSwitchToVolume(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner {
 		return false
 	}
@@ -345,9 +345,9 @@ func withoutTarget(targets []string, target string) []string {
 	return rest
 }
 
-// beginReadingStores marks the backup stores as unread after the latest state was lost. It also drops the claim on the
+// startReadingStores marks the backup stores as unread after the latest state was lost. It also drops the claim on the
 // bucket, because this state may be a copy of a cluster that's still running.
-func (t *entryTx) beginReadingStores() {
+func (t *entryTx) startReadingStores() {
 	t.dropBucketClaim()
 
 	n := *t.cluster()

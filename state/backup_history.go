@@ -71,7 +71,7 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	isOlder := func(x *model.Backup) bool {
 		return x.Target == b.Target && x.Number < b.Number && !isLastResort(in, x, now)
 	}
-	return newestBackup(in, v.Subject(), isOlder) == nil && isFirstToMakeRoom(in, b, now)
+	return newestBackup(in, v.Subject(), isOlder) == nil && isFirstBackupToEvict(in, b, now)
 }
 
 func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
@@ -79,12 +79,12 @@ func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
 // isSpaceShort reports whether b could keep another backup out of its target. That's either the volume's next backup,
 // which is probably as large as newest, or anyone's backup that has already been rejected for lack of space.
 func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
-	return isQuotaNearlyFull(in, b) || RoomFor(in, b, b.Target) < newest.StoredMiB || isOutOfRoom(in, b.Target)
+	return isQuotaNearlyFull(in, b) || SpaceForBackup(in, b, b.Target) < newest.StoredMiB || isTargetOutOfSpace(in, b.Target)
 }
 
-// isFirstToMakeRoom reports whether b is the backup to delete to free up its owner's quota. That's the case if no
+// isFirstBackupToEvict reports whether b is the backup to delete to free up its owner's quota. That's the case if no
 // periodic extra is about to be deleted, and the owner has no larger volume with a backup to spare on the same target.
-func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
+func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	storedMiB := map[string]int64{} // keyed by volume ID
 	hasSpare := map[string]bool{}   // keyed by volume ID
 	var largestMiB int64            // among the volumes with a backup to spare

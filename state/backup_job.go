@@ -42,8 +42,8 @@ func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) 
 	return all
 }
 
-// gangOfVolume returns the rank whose current volume is s, or nil if s is anything else.
-func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
+// rankOfVolume returns the rank whose current volume is s, or nil if s is anything else.
+func rankOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 	if !s.IsDisk() {
 		return nil
 	}
@@ -97,7 +97,7 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 }
 
 // gangPlan says whether a gang needs a new set of backups, and whether all of its ranks can start one.
-type gangPlan struct{ due, canBegin bool }
+type gangPlan struct{ due, canStart bool }
 
 // planGang returns the plan for the gang that a rank belongs to. It's computed once for each gang.
 func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
@@ -106,7 +106,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	}
 
 	all := volumesOfGang(p.in, rank)
-	plan := gangPlan{canBegin: true}
+	plan := gangPlan{canStart: true}
 	set := findResumeSet(p.in, all)
 	for _, v := range all {
 		s := FindSource(p.in, v.Subject(), p.now)
@@ -123,7 +123,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 
 		// It can start only if every rank's backup can.
 		next, _ := p.planBackup(s, nil)
-		plan.canBegin = plan.canBegin && next != nil && openBackupOf(p.in, s.Subject) == nil &&
+		plan.canStart = plan.canStart && next != nil && openBackupOf(p.in, s.Subject) == nil &&
 			!p.isBackingOff(s.Subject)
 	}
 
@@ -134,7 +134,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 // isJobBackupExpired is isBackupExpired for a job's volume on a reachable node.
 func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool {
 	// A job can be run again, so its backups give way when an instance's volume needs the space.
-	if isOutOfRoom(in, b.Target) {
+	if isTargetOutOfSpace(in, b.Target) {
 		return true
 	}
 
@@ -174,17 +174,17 @@ func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
 	return runs.Get(in, "id", id) // a volume has the same ID as its first run
 }
 
-// isOutOfRoom reports whether a target recently rejected an instance's volume for lack of space. While that's the case,
+// isTargetOutOfSpace reports whether a target recently rejected an instance's volume for lack of space. While that's the case,
 // the backups of jobs and model services are evicted from the target. If that doesn't help after a few attempts, the
 // volume is simply too large, and they're allowed back.
-func isOutOfRoom(in memdb.Reader, target string) bool {
+func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }
 
 // resumeSetOf returns the backups that a pending restart and the rest of its gang must resume from, because the run
 // can't take its volume along. It returns nil if the run keeps its volume, or if there is no set and it starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
-	needsOtherNode := whyVolumeIsLeft(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
+	needsOtherNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
 	if !needsOtherNode {
 		return nil
 	}

@@ -273,7 +273,7 @@ func TestDrainCountsStoredBackupsOfVolumes(t *testing.T) {
 func TestOutputsLeaveRoomForOthers(t *testing.T) {
 	w := newOutputWorld(t)
 	for owner, want := range map[string]int64{"bob": 735, "ann": 730} {
-		expectEqual(t, "room of "+owner, RoomFor(w.store.View(), &model.Backup{Subject: ResultsOf("x"), Owner: owner}, "n2"), want)
+		expectEqual(t, "room of "+owner, SpaceForBackup(w.store.View(), &model.Backup{Subject: ResultsOf("x"), Owner: owner}, "n2"), want)
 	}
 	w.want("remove n2")
 	w.applyDueOutputs()

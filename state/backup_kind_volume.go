@@ -209,7 +209,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 	}
 
 	next.IsPeriodic = false
-	t.beginBackup(next)
+	t.startBackup(next)
 	t.result.Object = next.ID
 	return nil
 }
@@ -244,13 +244,13 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 		t.volumes.put(&stored)
 	}
 
-	t.volumes.closeShown(v, func(b *model.Backup) bool { return b.ID == old.ID })
+	t.volumes.deleteShownBackups(v, func(b *model.Backup) bool { return b.ID == old.ID })
 	return nil
 }
 
-// closeShown deletes the temporary volumes that ShowBackup created from removed backups, so that the files are really
+// deleteShownBackups deletes the temporary volumes that ShowBackup created from removed backups, so that the files are really
 // gone.
-func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) bool) {
+func (t volumeRules) deleteShownBackups(v *model.Volume, isRemoved func(*model.Backup) bool) {
 	for shown := range volumes.Scan(t, "lasting", v.Workspace) {
 		b := backups.Get(t, "id", shown.ShowsBackup)
 		if b != nil && isRemoved(b) && !shown.Purging {
@@ -296,12 +296,12 @@ func isBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
 		return false
 	case b.IsWithdrawn:
 		return isWithdrawnBackupExpired(in, b, now)
-	case b.Problem != "" && RoomFor(in, b, b.Target) < b.DataMiB:
+	case b.Problem != "" && SpaceForBackup(in, b, b.Target) < b.DataMiB:
 		// The backup is damaged, and its replacement needs the space.
 		return true
 	case v.Job != "":
 		return isJobBackupExpired(in, b, v)
-	case b.Origin.ServesModels && isOutOfRoom(in, b.Target):
+	case b.Origin.ServesModels && isTargetOutOfSpace(in, b.Target):
 		// Another instance needs the space, and model weights can be downloaded again.
 		return true
 	}

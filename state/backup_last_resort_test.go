@@ -158,9 +158,9 @@ func TestOneQuotaForEachPerson(t *testing.T) {
 	}{
 		{"ann", model.VolumeSubject("x"), 300}, {"ann", UploadOf("x"), 300}, {"bob", model.VolumeSubject("x"), 600}, {"bob", LogOf("x"), 600},
 	} {
-		expectEqual(t, c.owner+" "+string(c.subject.Kind), RoomFor(w.store.View(), &model.Backup{Subject: c.subject, Owner: c.owner}, "n2"), c.want)
+		expectEqual(t, c.owner+" "+string(c.subject.Kind), SpaceForBackup(w.store.View(), &model.Backup{Subject: c.subject, Owner: c.owner}, "n2"), c.want)
 	}
-	expectEqual(t, "images in an empty target", RoomFor(w.store.View(), &model.Backup{Subject: model.Subject{Kind: model.SubjectBlob}}, "n3"), 675)
+	expectEqual(t, "images in an empty target", SpaceForBackup(w.store.View(), &model.Backup{Subject: model.Subject{Kind: model.SubjectBlob}}, "n3"), 675)
 }
 
 func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {

@@ -99,8 +99,8 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 	return quota, own.MiB
 }
 
-// RoomFor returns how many MiB a new backup can use on a target, given the free space and its owner's quota.
-func RoomFor(in memdb.Reader, b *model.Backup, target string) int64 {
+// SpaceForBackup returns how many MiB a new backup can use on a target, given the free space and its owner's quota.
+func SpaceForBackup(in memdb.Reader, b *model.Backup, target string) int64 {
 	free := freeBackupSpace(in, target)
 	node := nodes.Get(in, "id", target)
 	if node == nil {

@@ -185,7 +185,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 
 	n.Node = node.ID
 	n.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
-	t.volumes.beginMove(n)
+	t.volumes.startMove(n)
 	t.result.Object = n.ID
 	return nil
 }

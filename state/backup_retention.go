@@ -34,8 +34,8 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 	}
 }
 
-// followDeletion is called before every write of a volume. It decides whether a deleted volume's backups are kept.
-func (t volumeRules) followDeletion(v *model.Volume) {
+// updateBackupProtection is called before every write of a volume. It decides whether a deleted volume's backups are kept.
+func (t volumeRules) updateBackupProtection(v *model.Volume) {
 	old := volumes.Get(t, "id", v.ID)
 	if old == nil {
 		old = v

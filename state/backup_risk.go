@@ -123,7 +123,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	readableSoon := due && !s.IsReadable() && !s.away
 	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	overdue := due && !s.lost && pastDeadline
-	blocked := due && next == nil && p.lacksRoom(s)
+	blocked := due && next == nil && p.lacksSpace(s)
 
 	return &Risk{
 		Source:     s,

@@ -19,7 +19,7 @@ const maxUpdatedSubjects = 500
 type BackupScan struct {
 	// scanned is the view that the latest scan read.
 	scanned View
-	// targets is what describeTargets returned during the latest call to All.
+	// targets is what fingerprintTargets returned during the latest call to All.
 	targets string
 	// unsettled lists the subjects that had no complete backup in scanned, or whose backups needed to change.
 	unsettled []model.Subject
@@ -27,7 +27,7 @@ type BackupScan struct {
 
 // All scans every subject. It's expensive, because it reads every completed job.
 func (s *BackupScan) All(v View, now time.Time) []Command {
-	s.targets = describeTargets(v, now)
+	s.targets = fingerprintTargets(v, now)
 	s.unsettled = nil
 
 	subjects := listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) })
@@ -49,14 +49,14 @@ func (s *BackupScan) Changed(v View, now time.Time) []Command {
 // HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the
 // latest call to All.
 func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
-	return s.targets != describeTargets(v, now)
+	return s.targets != fingerprintTargets(v, now)
 }
 
-// describeTargets returns a fingerprint of the nodes and the bucket. It changes whenever a change to them could make
+// fingerprintTargets returns a fingerprint of the nodes and the bucket. It changes whenever a change to them could make
 // settled subjects need new backups.
-func describeTargets(v View, now time.Time) string {
+func fingerprintTargets(v View, now time.Time) string {
 	// With several targets, every subject has one besides its own node, and it doesn't matter which.
-	targets := targetsByRoom(v)
+	targets := targetsByFreeSpace(v)
 	if len(targets) > 1 {
 		targets = []string{"several"}
 	}
@@ -77,7 +77,7 @@ func describeTargets(v View, now time.Time) string {
 	fmt.Fprintln(&b, settings.Interval(), bucketURL, targets)
 	fmt.Fprintln(&b, unreadStores)
 	for n := range v.Nodes() {
-		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(),
+		fmt.Fprintln(&b, n.ID, isTargetOutOfSpace(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(),
 			isGivenUp(n, now))
 	}
 	return b.String()

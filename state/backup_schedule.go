@@ -41,7 +41,7 @@ func (c *UpdateBackups) apply(t *entryTx) error {
 		}
 
 		if next != nil {
-			t.beginBackup(next)
+			t.startBackup(next)
 		}
 		if source == nil {
 			backupFailures.Delete(t, &backupFailure{Subject: subject})
@@ -83,7 +83,7 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 	p := &backupPlanner{
 		in:      in,
 		now:     now,
-		targets: targetsByRoom(in),
+		targets: targetsByFreeSpace(in),
 		slots:   map[backupQueue]int64{},
 		gangs:   map[string]gangPlan{},
 	}
@@ -115,13 +115,13 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 	// A subject has at most one open backup.
 	next, _ = p.findMissing(source)
 	if open := openBackupOf(p.in, subject); open != nil {
-		if p.isPointless(open, next, source) {
+		if p.isObsolete(open, next, source) {
 			obsolete = append(obsolete, open)
 		}
 		return nil, obsolete
 	}
 
-	if next == nil || !p.mayBegin(next, source) {
+	if next == nil || !p.canStart(next, source) {
 		return nil, obsolete
 	}
 	p.slots[queueOf(source)] += max(1, source.slots)
@@ -131,11 +131,11 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 	return next, obsolete
 }
 
-// mayBegin reports whether a missing backup can start now. The ranks of a gang start together, even if their queues are
+// canStart reports whether a missing backup can start now. The ranks of a gang start together, even if their queues are
 // full.
-func (p *backupPlanner) mayBegin(next *model.Backup, s *Source) bool {
-	if rank := gangOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
-		return p.planGang(rank).canBegin
+func (p *backupPlanner) canStart(next *model.Backup, s *Source) bool {
+	if rank := rankOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
+		return p.planGang(rank).canStart
 	}
 	return !p.isBackingOff(s.Subject) && p.slots[queueOf(s)] < maxOpenSlots
 }
@@ -145,9 +145,9 @@ func (p *backupPlanner) isBackingOff(s model.Subject) bool {
 	return p.now.Before(BackupFailure(p.in, s).RetryAt())
 }
 
-// isPointless reports whether an open backup should be canceled because it's no longer the one that the subject needs.
+// isObsolete reports whether an open backup should be canceled because it's no longer the one that the subject needs.
 // next is the one that it needs now, or nil.
-func (p *backupPlanner) isPointless(open, next *model.Backup, s *Source) bool {
+func (p *backupPlanner) isObsolete(open, next *model.Backup, s *Source) bool {
 	// A backup that reads a volume always continues. A user may have requested it, and it resumes after an outage.
 	if s.IsDisk() && open.From == "" {
 		return false
@@ -195,7 +195,7 @@ func (p *backupPlanner) isUpToDate(b *model.Backup, s *Source) bool {
 
 // isDue reports whether a subject's original needs a backup now. The ranks of a gang are all due together.
 func (p *backupPlanner) isDue(s *Source) bool {
-	if rank := gangOfVolume(p.in, s.Subject); rank != nil {
+	if rank := rankOfVolume(p.in, s.Subject); rank != nil {
 		return p.planGang(rank).due
 	}
 	return isDueBy(backupDueAt(p.in, s), p.now)
@@ -333,16 +333,16 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	return next, ""
 }
 
-// mayFit reports whether a backup is worth trying on a target.
-func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
+// backupMayFit reports whether a backup is worth trying on a target.
+func backupMayFit(in memdb.Reader, b *model.Backup, target string) bool {
 	// Subjects other than volumes may be small, so they're always worth a try.
 	if !b.Subject.IsDisk() {
 		return true
 	}
 
-	hasSpace := RoomFor(in, b, target) > 0
+	hasSpace := SpaceForBackup(in, b, target) > 0
 	if isSecondary(b) {
-		return hasSpace && !isOutOfRoom(in, target)
+		return hasSpace && !isTargetOutOfSpace(in, target)
 	}
 	if hasSpace {
 		return true
@@ -353,8 +353,8 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 	return memdb.First(evictable) != nil
 }
 
-// lacksRoom reports whether a subject has targets, but none with space for a backup of its original.
-func (p *backupPlanner) lacksRoom(s *Source) bool {
+// lacksSpace reports whether a subject has targets, but none with space for a backup of its original.
+func (p *backupPlanner) lacksSpace(s *Source) bool {
 	if !s.IsDisk() || !s.IsReadable() {
 		return false
 	}
@@ -367,7 +367,7 @@ func (p *backupPlanner) lacksRoom(s *Source) bool {
 		if target == s.Node {
 			continue
 		}
-		if mayFit(p.in, next, target) {
+		if backupMayFit(p.in, next, target) {
 			return false
 		}
 		hasTarget = true
@@ -387,7 +387,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		isInTarget := func(b *model.Backup) bool { return b.Target == target }
 		hasCopy := next.From != "" && slices.ContainsFunc(latest, isInTarget)
 		hasOriginal := target != "" && target == s.Node
-		return hasCopy || hasOriginal || !mayFit(p.in, next, target)
+		return hasCopy || hasOriginal || !backupMayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {
 		return "", p.whyNoTarget(s)

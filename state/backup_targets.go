@@ -25,8 +25,8 @@ func (v View) CanStoreBackups() bool {
 	return backupSettings(v).Bucket != nil || countRows(v.Nodes()) > 1
 }
 
-// targetsByRoom returns the targets for new backups, starting with the one that has the most free space.
-func targetsByRoom(in memdb.Reader) (targets []string) {
+// targetsByFreeSpace returns the targets for new backups, starting with the one that has the most free space.
+func targetsByFreeSpace(in memdb.Reader) (targets []string) {
 	if isBucketReadOnly(in) {
 		return nil
 	}

@@ -36,8 +36,8 @@ func isInstanceVolume(in memdb.Reader, risk *Risk) bool {
 	return risk.IsDisk() && volumes.Get(in, "id", risk.ID).Job == ""
 }
 
-// isNews reports whether the owner of a late backup should be warned about it now.
-func isNews(in memdb.Reader, risk *Risk, now time.Time) bool {
+// needsBackupWarning reports whether the owner of a late backup should be warned about it now.
+func needsBackupWarning(in memdb.Reader, risk *Risk, now time.Time) bool {
 	last := backupWarnings.Get(in, "id", risk.Workspace, risk.Owner)
 	if !last.isRecent(now) {
 		return true
@@ -52,7 +52,7 @@ func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
 
 	for _, risk := range v.LateBackups(now) {
 		w := v.Workspace(risk.Workspace)
-		if w == nil || !w.DeletedAt.IsZero() || risk.Owner == "" || !isNews(v, risk, now) {
+		if w == nil || !w.DeletedAt.IsZero() || risk.Owner == "" || !needsBackupWarning(v, risk, now) {
 			continue
 		}
 

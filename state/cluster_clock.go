@@ -93,7 +93,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	// Warnings are dropped if they'll be raised again, and shortened otherwise.
 	n.Warnings = n.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
 	n.Warnings = n.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
-	if w := n.Warnings.OfOveruse(); w != nil {
+	if w := n.Warnings.ForOveruse(); w != nil {
 		n.Warnings = n.Warnings.With(model.Warning{
 			Reason: w.Reason,
 			Text:   w.Text,

@@ -24,13 +24,13 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 	return max(current.Incarnation, saved.Incarnation) + 1
 }
 
-// beginIncarnation starts a new incarnation. The nodes may have seen entries that are missing from this state, so
+// startIncarnation starts a new incarnation. The nodes may have seen entries that are missing from this state, so
 // nothing is placed on a node until it reports again.
 //
 // All leases (the times until which runs can continue) are granted again, as after a reboot. A lost entry may have
 // extended a lease, and the old deadline would stop the run too early. A lease can only expire once the node has
 // confirmed the new deadline.
-func (t restorer) beginIncarnation(number uint64) {
+func (t restorer) startIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation = number
 	c.IncarnationSince = t.at
@@ -78,8 +78,8 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	// Delete the uploaded snapshot parts of an unfinished restore.
 	parts.DeleteAll(t, "id")
 
-	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
-	t.beginReadingStores()
+	t.restorer.startIncarnation(t.cluster().Incarnation + incarnationGap)
+	t.startReadingStores()
 
 	n := *t.cluster()
 	n.RaftGroup = c.RaftGroup

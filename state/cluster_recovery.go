@@ -96,7 +96,7 @@ type ReplaceNamesake struct {
 func (c *ReplaceNamesake) apply(t *entryTx) error {
 	for n := range nodes.Scan(t, "id") {
 		if n.ID != c.Node && !n.Reachable && strings.EqualFold(n.Name, c.Name) {
-			t.nodes.lose([]string{n.ID}, t.cluster().Recovery.TrustsBackups)
+			t.nodes.markLost([]string{n.ID}, t.cluster().Recovery.TrustsBackups)
 		}
 	}
 	t.nodes.removeReplaced(c.Node, c.Name)
@@ -112,7 +112,7 @@ func (*EndRecovery) apply(t *entryTx) error {
 		return nil
 	}
 
-	t.nodes.lose(t.view().AwaitedNodes(), recovery.TrustsBackups)
+	t.nodes.markLost(t.view().AwaitedNodes(), recovery.TrustsBackups)
 
 	n := *t.cluster()
 	n.Recovery.WaitSeconds = 0

@@ -183,9 +183,9 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	}
 	clusters.Put(t, &n)
 
-	t.beginIncarnation(incarnation)
+	t.startIncarnation(incarnation)
 	if n.ID != replaced.ID {
-		t.beginReadingStores()
+		t.startReadingStores()
 	}
 	parts.DeleteAll(t, "id")
 }
@@ -196,7 +196,7 @@ func (t restorer) reconcile(present View) {
 	t.keepSafeSettings(present)
 
 	// Catch up with what has happened on the nodes.
-	t.restorePlaces(present)
+	t.restoreVolumeLocations(present)
 	t.attachNewVolumes(present)
 	t.endRunsEndedIn(present)
 	t.nodes.restore(present)
@@ -239,7 +239,7 @@ func (t restorer) reconcile(present View) {
 		n.DrainDeadlinePassed = false // so that the next tick also stops runs that the restore brought back
 		nodes.Put(t, &n)
 		t.devices.setBlocked(n.ID, n.Orphans)
-		t.orphans.pruneReapOrders(&n)
+		t.orphans.pruneReapRequests(&n)
 	}
 }
 

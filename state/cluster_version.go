@@ -142,7 +142,7 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		}
 
 		if v.Cluster() == nil {
-			return nil, by, errNotInitialised()
+			return nil, by, errNotInitialized()
 		}
 		return nil, by, model.Errorf(model.CodeConflict,
 			"%s requires cluster version %d, but this cluster is at version %d", f.Name, f.Since, cluster.Version).
@@ -151,7 +151,7 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	return cmd, by, nil
 }
 
-func errNotInitialised() error {
+func errNotInitialized() error {
 	return model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 }
 

@@ -88,7 +88,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	meta, clusters, workspaces, members, templates, instances, runs, nodes, devices, events, outcomes, volumes,
 	registries,
 }, billing.Tables(), []memdb.AnyTable{
-	months, denials, parts, tokens, removedNodes, reapOrders, keys, projects, audits, imageNames, auditCounts, secrets,
+	months, denials, parts, tokens, removedNodes, reapRequests, keys, projects, audits, imageNames, auditCounts, secrets,
 	authorizedKeys, billing.ModelPrices,
 	billing.JobAccounts,
 	reservations,

@@ -211,7 +211,7 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 // InitCluster has been applied.
 func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
-		return errNotInitialised()
+		return errNotInitialized()
 	}
 
 	if err := t.keys.checkCaller(cmd); err != nil {

@@ -255,11 +255,11 @@ func (w *world) build(l *line) Command {
 		}
 		for i, victims := range l.all("reclaim") { // for each placement, the runs on borrowed GPUs to stop first
 			s := &c.Placements[i].Suggestion
-			s.Kind, s.PreemptReason, s.Victims, s.Message = SuggestMakeRoom, model.PreemptForGuarantee, strings.Split(victims, ","), "it waits for lent GPUs"
+			s.Kind, s.PreemptReason, s.Victims, s.Message = SuggestPreempt, model.PreemptForGuarantee, strings.Split(victims, ","), "it waits for lent GPUs"
 		}
 		if stop := l.all("preempt"); stop != nil { // runs to stop first
 			s := &c.Placements[0].Suggestion
-			s.Kind, s.PreemptReason, s.Victims, s.Message = SuggestMakeRoom, model.PreemptForPriority, stop, "a place is kept for it"
+			s.Kind, s.PreemptReason, s.Victims, s.Message = SuggestPreempt, model.PreemptForPriority, stop, "a place is kept for it"
 		}
 		return c
 	case "report":

@@ -122,25 +122,25 @@ func must[T any](v T, err error) T {
 // never applied (docs/internals/rules/invariants.md, I12).
 const frameVersion = 1
 
-// frameHeader is the size of the version byte and the checksum.
-const frameHeader = 1 + crc32.Size
+// frameHeaderSize is the size of the version byte and the checksum.
+const frameHeaderSize = 1 + crc32.Size
 
 func encodeFrame(payload []byte) []byte {
-	out := make([]byte, frameHeader, frameHeader+len(payload))
+	out := make([]byte, frameHeaderSize, frameHeaderSize+len(payload))
 	out[0] = frameVersion
 	binary.BigEndian.PutUint32(out[1:], crc32.Checksum(payload, castagnoli))
 	return append(out, payload...)
 }
 
 func decodeFrame(entry []byte) ([]byte, error) {
-	if len(entry) < frameHeader {
+	if len(entry) < frameHeaderSize {
 		return nil, fmt.Errorf("log entry is truncated (%d bytes)", len(entry))
 	}
 	if entry[0] != frameVersion {
 		return nil, newerEntryError(fmt.Errorf("unknown frame version %d", entry[0]))
 	}
 
-	payload := entry[frameHeader:]
+	payload := entry[frameHeaderSize:]
 	want := binary.BigEndian.Uint32(entry[1:])
 	got := crc32.Checksum(payload, castagnoli)
 	if want != got {

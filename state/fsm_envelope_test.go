@@ -220,7 +220,7 @@ func sampleCommands() []Command {
 			Node: "n1", From: unixMicro(1e15), Until: unixMicro(2e15), Seconds: 60, Preferred: []string{"GPU-1"}},
 		&DeleteReservation{ID: "v1"},
 		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{GuaranteedGPUs: some(int64(8))}},
-		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1", Kind: SuggestMakeRoom, PreemptReason: model.PreemptOvertakers}}}},
+		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1", Kind: SuggestPreempt, PreemptReason: model.PreemptOvertakers}}}},
 		&AddTarget{ID: "t1", Name: "chat", On: []model.NotificationKind{model.NotifyEnded}, Destination: model.Destination{Service: "webhook", Address: "a",
 			URL: model.SealedSecret{KeyID: "k", Nonce: []byte{1}, Ciphertext: []byte{2}}, Fingerprint: "f",
 			SigningSecret: &model.SealedSecret{KeyID: "k", Nonce: []byte{3}, Ciphertext: []byte{4}}}},

@@ -119,7 +119,7 @@ func (t *entryTx) followUp() error {
 	//
 	// It ends the run that was waiting for the volume. That can clear the way for a repair (2), restart the instance
 	// with a withdrawn image (3), or end a gang or job (4), so it comes before those.
-	t.volumes.cancelUselessMoves()
+	t.volumes.cancelObsoleteMoves()
 
 	// 2. Move each GPU repair to its next step if nothing is in the way anymore, and update the drains that repairs
 	// put on GPUs and nodes.

@@ -339,7 +339,7 @@ func (m *modelRun) place(t *rapid.T) {
 			s = &Suggestion{Kind: SuggestWait}
 		}
 		if s.Node != "" && rapid.Bool().Draw(t, "preempt") {
-			s.Kind, s.PreemptReason, s.Message = SuggestMakeRoom, model.PreemptForPriority, "a place is kept for it"
+			s.Kind, s.PreemptReason, s.Message = SuggestPreempt, model.PreemptForPriority, "a place is kept for it"
 			for r := range m.view().NodeRuns(s.Node) {
 				if r.Preemptible || rarely(t, "not preemptible") {
 					s.Victims = append(s.Victims, r.ID)

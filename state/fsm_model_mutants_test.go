@@ -75,7 +75,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		`if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
 	{"billing/lease_extension.go", "if end <= grant.to {", `if end <= grant.to || planted == "grace_in_lease" {`},
 	{"fsm_followup.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
-	{"instance.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
+	{"instance.go", "!t.stillKeepsPlace(&n, run)", `!t.stillKeepsPlace(&n, run) && planted != "keep_place"`},
 	{"billing/lease.go", "r.span.to = max(affordable, m.GrantedMS)",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to = max(affordable, m.GrantedMS)`},
 	{"billing/meter_steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},

@@ -19,9 +19,9 @@ type Tick struct {
 	Part int `cbor:"1,keyasint,omitempty"`
 }
 
-// maxExpiredPerTick limits the work in one entry, so that other entries don't have to wait long. The next Tick does the
+// maxStepsPerTick limits the work in one entry, so that other entries don't have to wait long. The next Tick does the
 // rest.
-const maxExpiredPerTick = 1000
+const maxStepsPerTick = 1000
 
 func (c *Tick) apply(t *entryTx) error {
 	timers := t.timers()
@@ -29,7 +29,7 @@ func (c *Tick) apply(t *entryTx) error {
 		timers = timers[c.Part-1 : c.Part]
 	}
 
-	for range maxExpiredPerTick {
+	for range maxStepsPerTick {
 		if !stepFirstDue(timers) {
 			break
 		}
@@ -74,7 +74,7 @@ func (t *entryTx) timers() []timer {
 	return []timer{
 		newTimer(t, firstDue(volumes, "due", volumeDueAt), t.volumes.tick),
 		newTimer(t, firstDue(runs, "due", runDueAt), t.runs.tick),
-		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.tickWarning),
+		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.warnOfMaxDuration),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.tick),
 		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
 		// This fires when a run that failed on one node or GPU has worked long enough elsewhere to show that the

@@ -33,7 +33,7 @@ func (t instanceRules) stopGangs() {
 			case r.Phase == model.PhasePending:
 				// The whole gang was still queued, so every rank ends for the same reason.
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
-			case isSucceededLauncher(run):
+			case hasLauncherSucceeded(run):
 				t.runs.stop(r, model.ReasonLauncherEnded, "rank 0 finished successfully")
 			default:
 				t.runs.stop(r, model.ReasonGangRankEnded, fmt.Sprintf("rank %d %s: %s", run.Rank, how, run.Message))
@@ -43,7 +43,7 @@ func (t instanceRules) stopGangs() {
 }
 
 // stopsOtherRanks reports whether the other ranks of a run's gang must stop.
-func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
+func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || hasLauncherSucceeded(run) }
 
 // endsGang reports whether a run is stopping or has ended without success, so that the other ranks can't continue.
 func endsGang(run *model.Run) bool {
@@ -53,8 +53,8 @@ func endsGang(run *model.Run) bool {
 	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
 }
 
-// isSucceededLauncher reports whether a run is the launcher of its gang, and has succeeded.
-func isSucceededLauncher(run *model.Run) bool {
+// hasLauncherSucceeded reports whether a run is the launcher of its gang, and has succeeded.
+func hasLauncherSucceeded(run *model.Run) bool {
 	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
 }
 

@@ -59,7 +59,7 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 
 	runPolicy := run.Spec.OnFault
 	nodePolicy := node.Facts.OnFault
-	if nodePolicy.AcceptsFaults(runPolicy) || !mayRunAgain(inst, run) {
+	if nodePolicy.AcceptsFaults(runPolicy) || !canRunAgain(inst, run) {
 		return false
 	}
 
@@ -83,8 +83,8 @@ func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
 
-// mayRunAgain reports whether a run would be retried after its GPU failed.
-func mayRunAgain(inst *model.Instance, run *model.Run) bool {
+// canRunAgain reports whether a run would be retried after its GPU failed.
+func canRunAgain(inst *model.Instance, run *model.Run) bool {
 	return !hasStarted(run) || RestartsAfterGPUFailure(inst, run)
 }
 

@@ -23,7 +23,7 @@ func (m *modelRun) faults(t *rapid.T) {
 		evicted = append(evicted, id)
 		m.report(t, run.Node, func(r *model.Report) {
 			r.Health = []model.DeviceHealth{{Device: run.Devices[0].UUID, Health: gpu.Unhealthy, Reason: one(t, []string{gpu.ReasonLost, "xid_48"}, "fault"),
-				Severity: one(t, []gpu.Severity{gpu.Broken, gpu.Broken, gpu.HostDown, gpu.Worn, gpu.SingleGPUOnly, ""}, "severity")}}
+				Severity: one(t, []gpu.Severity{gpu.Broken, gpu.Broken, gpu.NodeDown, gpu.Worn, gpu.SingleGPUOnly, ""}, "severity")}}
 			if rarely(t, "fails") {
 				ended := m.runReport(t, run.ID)
 				if ended.Reason != model.ReasonLeaseExpired {

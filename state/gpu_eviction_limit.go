@@ -12,8 +12,8 @@ import (
 // evictionLimit caps the number of GPUs whose runs are evicted within evictionWindow. It keeps a driver bug that
 // reports every GPU as broken from emptying the cluster.
 type evictionLimit struct {
-	most   int           // the number of GPUs allowed per window
-	recent []*gpu.Device // the GPUs with an eviction in the window, oldest first
+	maxGPUs int           // the number of GPUs allowed per window
+	recent  []*gpu.Device // the GPUs with an eviction in the window, oldest first
 }
 
 const (
@@ -37,7 +37,7 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	}
 
 	slices.SortStableFunc(l.recent, func(a, b *gpu.Device) int { return a.EvictedAt.Compare(b.EvictedAt) })
-	l.most = max(1, total/evictionDivisor)
+	l.maxGPUs = max(1, total/evictionDivisor)
 	return l
 }
 
@@ -52,7 +52,7 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 		}
 	}
 
-	excess := len(l.recent) + added - l.most
+	excess := len(l.recent) + added - l.maxGPUs
 	if len(l.recent) == 0 || added == 0 || excess <= 0 {
 		return time.Time{}
 	}

@@ -61,15 +61,15 @@ func TestQuarterOfThePlaces(t *testing.T) {
 	for i := range 6 { // with GPU-0 and GPU-1 there are 8 GPUs
 		devices.Put(tx, &gpu.Device{Info: gpu.Info{UUID: fmt.Sprint("X", i)}})
 	}
-	expectEqual(t, "evictions with 8 GPUs", newEvictionLimit(tx, tx.at).most, 2)
+	expectEqual(t, "evictions with 8 GPUs", newEvictionLimit(tx, tx.at).maxGPUs, 2)
 	changeRow(tx, devices, "X0", func(d *gpu.Device) { d.LeftHost = true })
-	expectEqual(t, "evictions with 7 GPUs", newEvictionLimit(tx, tx.at).most, 1)
+	expectEqual(t, "evictions with 7 GPUs", newEvictionLimit(tx, tx.at).maxGPUs, 1)
 	for i, want := range []bool{true, false} {
 		d := changeRow(tx, devices, fmt.Sprint("X", i), func(d *gpu.Device) { d.RunsFailSince = tx.at })
-		expectEqual(t, "another device may be suspended", maySuspend(tx, runPlace{device: d}), want)
+		expectEqual(t, "another device may be suspended", canSuspend(tx, runPlace{device: d}), want)
 	}
 	for _, reason := range []string{"", "runs fail"} {
 		n := changeRow(tx, nodes, "n1", func(n *model.Node) { n.CordonReason = reason })
-		expectEqual(t, "another node may be suspended", maySuspend(tx, runPlace{node: n}), reason == "")
+		expectEqual(t, "another node may be suspended", canSuspend(tx, runPlace{node: n}), reason == "")
 	}
 }

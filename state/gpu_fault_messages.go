@@ -58,7 +58,7 @@ func (v View) evictionOutlook(
 func describeFault(in memdb.Reader, d *gpu.Device) string {
 	name := deviceName(in, d)
 	since := words.Time(d.FaultySince)
-	problem := d.ShownProblem()
+	problem := d.MultiGPUProblem()
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)
@@ -128,7 +128,7 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 	notified := map[string]bool{}
 	for _, d := range faulty {
-		if d.ShownProblem().Severity == "" {
+		if d.MultiGPUProblem().Severity == "" {
 			continue
 		}
 
@@ -138,7 +138,7 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 				continue
 			}
 
-			// Unlike Problem, ShownProblem includes the faults that affect only multi-GPU runs.
+			// Unlike Problem, MultiGPUProblem includes the faults that affect only multi-GPU runs.
 			message := describeFault(t, d)
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
@@ -148,7 +148,7 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			}
 
 			notified[run.ID] = true
-			e := t.eventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+			e := t.eventOf("run.gpu_faulty", run, d.MultiGPUProblem().Reason, message)
 			e.Serials = t.serials(d)
 			t.addEvent(e)
 		}

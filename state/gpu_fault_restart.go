@@ -20,7 +20,7 @@ const maxGPUFailures = 3
 // the caller applies the normal restart policy. That can happen even after a GPU failure, if the workload may be the
 // cause or the next run could land on the same GPU.
 func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run) bool {
-	if !hasGPUFailed(t, inst, ended) || !mayRunAgain(inst, ended) {
+	if !hasGPUFailed(t, inst, ended) || !canRunAgain(inst, ended) {
 		return false
 	}
 
@@ -83,7 +83,7 @@ func hasEndedBeforeStart(run *model.Run) bool {
 // because it was requeued for its inputs.
 func isRefusedByNode(run *model.Run) bool {
 	switch run.Reason {
-	case model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable:
+	case model.ReasonGPUNotReady, model.ReasonNodeNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable:
 		if !hasStarted(run) {
 			return true
 		}

@@ -14,9 +14,9 @@ import (
 // a report can stop the run, never a Tick, so a run is never stopped while its usage is unknown. The other runs on the
 // same GPU are called its neighbors.
 
-// neighbourFailureTime is how long after a report of overuse a neighbor's failure is blamed on it. A process takes some
+// neighborFailureTime is how long after a report of overuse a neighbor's failure is blamed on it. A process takes some
 // time to exit, and its node takes some time to report that.
-const neighbourFailureTime = 2 * time.Minute
+const neighborFailureTime = 2 * time.Minute
 
 // applyGPUMemory applies a node's measurement of a run's GPU memory usage.
 func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
@@ -34,7 +34,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	overFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
 	t.devices.setOverFraction(d, run.ID, overFraction)
 	if overFraction {
-		t.markNeighbours(d, run.ID)
+		t.markNeighbors(d, run.ID)
 	}
 
 	if isActiveAndNotStopping(run) {
@@ -48,7 +48,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 // the run is within its limits. When the allowed time is used up, it stops the instance. There's no restart, because
 // the next run would use just as much memory.
 func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
-	old := run.Warnings.OfOveruse()
+	old := run.Warnings.ForOveruse()
 
 	n := *run
 	n.Overuse = run.Overuse.Advance(old != nil, t.at)
@@ -99,8 +99,8 @@ func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
 	t.put(&n)
 }
 
-// markNeighbours records on the device's other runs that overuser is taking some of their GPU memory right now.
-func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
+// markNeighbors records on the device's other runs that overuser is taking some of their GPU memory right now.
+func (t runRules) markNeighbors(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
 		run := runs.Get(t, "id", h.Run)
 		if run != nil && run.ID != overuser && run.Phase.IsActive() {
@@ -111,10 +111,10 @@ func (t runRules) markNeighbours(d *gpu.Device, overuser string) {
 	}
 }
 
-// blameNeighbour returns the message for a failure that another run may have caused by taking GPU memory. It returns ""
+// blameNeighbor returns the message for a failure that another run may have caused by taking GPU memory. It returns ""
 // if the failure has another cause, or if the run was over its own fraction too.
-func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
-	if at.Sub(run.GPUMemoryTakenAt) > neighbourFailureTime {
+func blameNeighbor(run *model.Run, r *model.RunReport, at time.Time) string {
+	if at.Sub(run.GPUMemoryTakenAt) > neighborFailureTime {
 		return ""
 	}
 	if !model.IsProcessFailure(r.Reason) || r.OOM {
@@ -126,10 +126,10 @@ func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 	return fmt.Sprintf("another run on the same GPU exceeded its GPU memory limit: %s", r.Message)
 }
 
-// restartNeighbour restarts an instance whose run failed with model.ReasonGPUMemoryTaken, and reports whether it did.
+// restartNeighbor restarts an instance whose run failed with model.ReasonGPUMemoryTaken, and reports whether it did.
 // If not, the caller applies the normal restart policy. Jobs are always requeued, and other instances are if they would
 // be after losing their node. The restart doesn't count toward max_restarts.
-func (t restarter) restartNeighbour(inst *model.Instance, ended *model.Run) bool {
+func (t restarter) restartNeighbor(inst *model.Instance, ended *model.Run) bool {
 	canRestart := inst.Kind == model.KindJob || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 	if ended.Reason != model.ReasonGPUMemoryTaken || !canRestart {
 		return false

@@ -27,7 +27,7 @@ const (
 
 // suspendIfAtFault suspends a place if its failures prove that it's at fault.
 func (t runRules) suspendIfAtFault(p runPlace) {
-	if p.isSuspended() || !isAtFault(t, p, t.at) || !maySuspend(t, p) {
+	if p.isSuspended() || !isAtFault(t, p, t.at) || !canSuspend(t, p) {
 		return
 	}
 
@@ -162,8 +162,8 @@ func countPeople(in memdb.Reader) int {
 	return max(1, len(people))
 }
 
-// maySuspend reports whether one more place of this kind can be suspended without exceeding the limit.
-func maySuspend(in memdb.Reader, p runPlace) bool {
+// canSuspend reports whether one more place of this kind can be suspended without exceeding the limit.
+func canSuspend(in memdb.Reader, p runPlace) bool {
 	var total, suspended int
 	if p.device != nil {
 		// A new or changed device gets no runs until a cluster admin accepts it, so it isn't part of the total.

@@ -40,7 +40,7 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 			p = t.noteWorkingRun(p, run)
 			t.suspendIfAtFault(p)
 		}
-	case run.StopReason == "" && mayPlaceBeCause(run):
+	case run.StopReason == "" && couldBePlaceFault(run):
 		for _, p := range places {
 			failures := addFailure(t, p.failures(), run)
 			p = t.setFailures(p, failures)
@@ -50,9 +50,9 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	}
 }
 
-// mayPlaceBeCause reports whether a run's node or device could be why it failed. That's not the case if the run hit one
+// couldBePlaceFault reports whether a run's node or device could be why it failed. That's not the case if the run hit one
 // of its own limits, or if the failure is explained by a known GPU problem.
-func mayPlaceBeCause(run *model.Run) bool {
+func couldBePlaceFault(run *model.Run) bool {
 	switch run.Reason {
 	case model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration,
 		model.ReasonGPUFailed, model.ReasonGPUMemoryTaken:
@@ -215,7 +215,7 @@ func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures
 	for i := range failures {
 		f := &failures[i]
 		failed := runs.Get(in, "id", f.Run)
-		if failed != nil && showsFaultOf(in, p, works, failed) {
+		if failed != nil && provesFaultOf(in, p, works, failed) {
 			f.RetryWorked = f.RetryWorked || works.Replaces == failed.ID
 			f.OtherWorked = true
 		}
@@ -288,8 +288,8 @@ func hasWorked(run *model.Run, at time.Time) bool {
 	return !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
 }
 
-// showsFaultOf reports whether works, a run that has worked, proves that p is what made the other run fail.
-func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
+// provesFaultOf reports whether works, a run that has worked, proves that p is what made the other run fail.
+func provesFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	// The same user must have run the same image somewhere else.
 	similar := works.Workspace == failed.Workspace && works.User == failed.User &&
 		works.Spec.Image == failed.Spec.Image

@@ -334,7 +334,7 @@ func TestRunsThatShowAFault(t *testing.T) {
 		works := *failed
 		works.Node = "n2"
 		change(&works)
-		expectEqual(t, name, showsFaultOf(tx, place, &works, failed), name == "")
+		expectEqual(t, name, provesFaultOf(tx, place, &works, failed), name == "")
 	}
 	keys.Put(tx, &model.Key{ID: "program", Service: true})
 	keys.Put(tx, &model.Key{ID: "person"})

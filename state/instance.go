@@ -17,7 +17,7 @@ var instances = &memdb.Table[model.Instance]{
 	Indexes: []memdb.Index[model.Instance]{
 		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-		// Instances other than finished jobs, with pending jobs listed apart, for InstancesBesideQueue and PendingJobs.
+		// Instances other than finished jobs, with pending jobs listed apart, for UnqueuedInstances and PendingJobs.
 		{Name: "unended", Key: func(i *model.Instance) []byte {
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
@@ -448,7 +448,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	}
 
 	run := t.latestRun(&n)
-	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
+	if n.KeptPlace != "" && !t.stillKeepsPlace(&n, run) {
 		n.KeptPlace = ""
 	}
 	if n.JobArray != nil && n.JobArray.HasEnded() {

@@ -137,12 +137,12 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 func (t instanceRules) retireName(old *model.Instance) (number int) {
 	name := old.Name
 	number = old.EarlierJobs + 1
-	for findNameConflict(t, old, earlierName(name, number)) != nil {
+	for findNameConflict(t, old, versionedName(name, number)) != nil {
 		number++
 	}
 
 	n := *old
-	n.Name = earlierName(name, number)
+	n.Name = versionedName(name, number)
 	n.EarlierJobs = 0
 	t.putWithParts(old, &n)
 
@@ -151,9 +151,9 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 	return number
 }
 
-// earlierName returns the new name for a finished job whose name is being reused. It truncates name as needed to leave
+// versionedName returns the new name for a finished job whose name is being reused. It truncates name as needed to leave
 // space for the version and for a rank suffix.
-func earlierName(name string, number int) string {
+func versionedName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
 	maxLen := model.MaxInstanceName - len(suffix) - len("-63")
 	if len(name) > maxLen {

@@ -18,7 +18,7 @@ type WakeService struct {
 func (c *WakeService) apply(t *entryTx) error {
 	inst := instances.Get(t, "id", c.ID)
 	caller := t.env.Caller
-	if inst == nil || !t.view().MayCall(caller, inst) {
+	if inst == nil || !t.view().CanCall(caller, inst) {
 		return model.Errorf(model.CodeNotFound, "service %.40q not found", c.ID)
 	}
 
@@ -35,8 +35,8 @@ func (c *WakeService) apply(t *entryTx) error {
 	return t.runs.start(inst, t.derivedID())
 }
 
-// MayCall reports whether inst is a service that the caller may send requests to.
-func (v View) MayCall(by Caller, inst *model.Instance) bool {
+// CanCall reports whether inst is a service that the caller may send requests to.
+func (v View) CanCall(by Caller, inst *model.Instance) bool {
 	role := v.RoleOf(by, inst.Workspace)
 	if role == "" || !inst.Spec.IsService() {
 		return false
@@ -113,9 +113,9 @@ func describeSleep(run *model.Run) string {
 	return text
 }
 
-// MayGetRoomSoon reports whether a queued service might start within minutes, even though no forecast says so. That's
+// MightStartSoon reports whether a queued service might start within minutes, even though no forecast says so. That's
 // the case if a run on its node is stopping, or is a service that can be preempted as soon as it's idle.
-func (v View) MayGetRoomSoon(waiting *model.Run) bool {
+func (v View) MightStartSoon(waiting *model.Run) bool {
 	// Look at the node where the service last ran, or at all nodes if it has never been placed.
 	last := v.Run(waiting.Replaces)
 	for last != nil && last.Node == "" {
@@ -131,7 +131,7 @@ func (v View) MayGetRoomSoon(waiting *model.Run) bool {
 		endsSoon := preemptibleService || r.Desired == model.RunDesiredStopped
 		wouldHelp := len(r.Devices) > 0 || waiting.Resources.GPUCount == 0
 		if endsSoon && wouldHelp && v.Node(r.Node).Reachable {
-			return !model.Code(waiting.Reason).IsOfBudget()
+			return !model.Code(waiting.Reason).IsAboutBudget()
 		}
 	}
 	return false

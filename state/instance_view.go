@@ -16,9 +16,9 @@ func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 		func(i *model.Instance) bool { return i.Workspace == workspaceID })
 }
 
-// InstancesBesideQueue returns a workspace's instances in ID order, leaving out pending and finished jobs. It does
+// UnqueuedInstances returns a workspace's instances in ID order, leaving out pending and finished jobs. It does
 // include the few finished array tasks whose rows haven't been deleted yet.
-func (v View) InstancesBesideQueue(workspaceID string) iter.Seq[*model.Instance] {
+func (v View) UnqueuedInstances(workspaceID string) iter.Seq[*model.Instance] {
 	return instances.Scan(v.txn, "unended", workspaceID, "")
 }
 

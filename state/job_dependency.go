@@ -179,7 +179,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 // bind is like BindDependencies, but also sets a notice if the instance won't be allowed to read a job's results.
 func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency) error {
 	_, err := BindDependencies(t, inst, requested)
-	t.noteClosedJobs(inst)
+	t.notePrivateResults(inst)
 	return err
 }
 
@@ -248,7 +248,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	n := *inst
 	n.After = after
 	t.instances.put(&n)
-	t.noteClosedJobs(&n)
+	t.notePrivateResults(&n)
 	t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
 
 	for _, rank := range gangRanks(t, &n) {
@@ -338,21 +338,21 @@ type dependencyFacts struct {
 	desired                           model.Desired
 	policy                            model.RestartPolicy
 	readers                           model.ResultsAccess
-	hasUnsuccessfulJobs, stale        bool
+	hasUnsuccessfulTasks, stale       bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{
-		name:                i.Name,
-		owner:               i.Owner,
-		run:                 i.Run,
-		reason:              i.Reason,
-		status:              i.Status,
-		desired:             i.Desired,
-		policy:              i.RestartPolicy,
-		readers:             i.ResultsAccess,
-		hasUnsuccessfulJobs: hasUnsuccessfulJobs(i),
-		stale:               i.HasStaleInputs(),
+		name:                 i.Name,
+		owner:                i.Owner,
+		run:                  i.Run,
+		reason:               i.Reason,
+		status:               i.Status,
+		desired:              i.Desired,
+		policy:               i.RestartPolicy,
+		readers:              i.ResultsAccess,
+		hasUnsuccessfulTasks: hasUnsuccessfulTasks(i),
+		stale:                i.HasStaleInputs(),
 	}
 
 	if i.Reason == model.ReasonDependencyFailed {

@@ -55,7 +55,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
 	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 		return result(model.DependencyFailed, job, "", "")
-	case needsSuccess && hasUnsuccessfulJobs(job): // no need to wait for the rest of the array
+	case needsSuccess && hasUnsuccessfulTasks(job): // no need to wait for the rest of the array
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
 	case needsSuccess && !ended && restartsForever:
 		command := "berth set " + job.Name + " --restart on-failure"
@@ -82,8 +82,8 @@ func resultOf(in memdb.Reader, job *model.Instance) (ended, succeeded bool) {
 	return run.Phase.IsTerminal(), run.Phase == model.PhaseSucceeded
 }
 
-// hasUnsuccessfulJobs reports whether job is an array with failed or canceled tasks.
-func hasUnsuccessfulJobs(job *model.Instance) bool {
+// hasUnsuccessfulTasks reports whether job is an array with failed or canceled tasks.
+func hasUnsuccessfulTasks(job *model.Instance) bool {
 	return job.JobArray != nil && job.JobArray.Counts.Failed+job.JobArray.Counts.Cancelled > 0
 }
 

@@ -14,9 +14,9 @@ import (
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
 
-// whyVolumeIsLeft returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
+// failoverReason returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
-func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
+func failoverReason(in memdb.Reader, run *model.Run) string {
 	// A job that was started by hand only gives up its files if their node is lost.
 	eligible := isPendingJobRestart(run) || (isPendingJobRerun(run) && awaitsLostNode(in, run))
 	if !eligible {
@@ -45,7 +45,7 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 		return "lost the volume"
 	case node.Draining || node.Cordoned:
 		return "isn't accepting new runs"
-	case !mayRunOn(in, run, node):
+	case !canRunOn(in, run, node):
 		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
 	case timedOut && node.Reachable:
 		return "isn't ready"
@@ -170,9 +170,9 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	return int64(working)*gpu.MilliPerDevice < int64(ranksOnNode)*run.Resources.GPUMilli()
 }
 
-// MayFollowGang reports whether a pending rank of a gang may leave its volume behind because another rank does.
+// CanFollowGang reports whether a pending rank of a gang may leave its volume behind because another rank does.
 // Otherwise the gang would wait for the nodes of the surviving ranks, which other runs may have taken.
-func MayFollowGang(in memdb.Reader, run *model.Run) bool {
+func CanFollowGang(in memdb.Reader, run *model.Run) bool {
 	v := replaceableVolume(in, run)
 	if run.Group == "" || !isPendingJobRestart(run) || v == nil {
 		return false
@@ -191,7 +191,7 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 			// of capacity doesn't count.
 			other.Phase = model.PhasePending
 		}
-		return other.ReplacedVolume != "" || whyVolumeIsLeft(in, &other) != ""
+		return other.ReplacedVolume != "" || failoverReason(in, &other) != ""
 	})
 }
 

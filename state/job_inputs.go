@@ -171,8 +171,8 @@ func wasRequeuedForInputs(run *model.Run) bool {
 	return run != nil && run.Phase == model.PhaseStopped && run.Reason == model.ReasonInputsFailed
 }
 
-// noteClosedJobs sets a notice about the first job whose results the dependent won't get because they are private.
-func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
+// notePrivateResults sets a notice about the first job whose results the dependent won't get because they are private.
+func (t dependencyRules) notePrivateResults(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	for _, v := range all {
 		if !v.IsClosed {

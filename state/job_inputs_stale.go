@@ -201,7 +201,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.EarlierJobs == 0 {
 		return
 	}
-	oldName := earlierName(job.Name, job.EarlierJobs)
+	oldName := versionedName(job.Name, job.EarlierJobs)
 	old := inScope(instancesOf(t, job.Workspace, job.Owner, oldName), job.LocalFolder.Scope)
 	if old == nil {
 		return

@@ -95,7 +95,7 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts []string
 	count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool {
-		return r.Phase.IsActive() && !mayRunOn(in, r, n)
+		return r.Phase.IsActive() && !canRunOn(in, r, n)
 	})
 	if count > 0 {
 		parts = append(parts, fmt.Sprintf(
@@ -164,7 +164,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 	t.addEvent(e)
 
 	if c.Reachable {
-		t.volumes.offerReturned(&n)
+		t.volumes.announceReturned(&n)
 	} else {
 		for run := range runs.Scan(t, "node", n.ID) {
 			t.books().ReserveExtension(run.ID)

@@ -101,7 +101,7 @@ func (t *entryTx) noteNodeChange(row any) {
 	case *obsoleteFile:
 		node = row.Node
 	case *model.Reservation:
-		for _, h := range row.Hosts {
+		for _, h := range row.Nodes {
 			t.noteNodeChange(&model.Node{ID: h.Node})
 		}
 	}

@@ -75,7 +75,7 @@ var nodesName = nodes.Name
 // ordersHold: drained and fenced nodes have the state that the operator ordered, and each reap
 // order names a container on the node.
 func ordersHold(before, after View, _ Command) error {
-	if unchanged(before, after, nodesName) && unchanged(before, after, runs.Name) && unchanged(before, after, reapOrders.Name) {
+	if unchanged(before, after, nodesName) && unchanged(before, after, runs.Name) && unchanged(before, after, reapRequests.Name) {
 		return nil
 	}
 	for n := range after.Nodes() {
@@ -91,7 +91,7 @@ func ordersHold(before, after View, _ Command) error {
 			return fmt.Errorf("node %s is drained by half: %+v", n.ID, n)
 		}
 	}
-	for r := range reapOrders.Scan(after.txn, "id") {
+	for r := range reapRequests.Scan(after.txn, "id") {
 		n := after.Node(r.Node)
 		if n == nil || !slices.ContainsFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == r.Container }) {
 			return fmt.Errorf("node %s is to end container %s, which it doesn't have", r.Node, r.Container)

@@ -113,7 +113,7 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	if c.isRepeated(token, old) {
 		return nil
 	}
-	if err := checkJoiningHost(in, c, old); err != nil {
+	if err := checkJoiningNode(in, c, old); err != nil {
 		return err
 	}
 	if token.UsesLeft > 0 {
@@ -157,8 +157,8 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	return token, nil
 }
 
-// checkJoiningHost validates what a joining node says about itself. old is the existing node with the same ID, or nil.
-func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
+// checkJoiningNode validates what a joining node says about itself. old is the existing node with the same ID, or nil.
+func checkJoiningNode(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	if err := checkNotRemoved(in, c.Node); err != nil {
 		return err
 	}

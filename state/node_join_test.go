@@ -22,7 +22,7 @@ func TestLimitsOfJoiningHosts(t *testing.T) {
 		for _, n := range []int{0, 1, c.most, c.most + 1} {
 			join := &AdmitNode{Node: "n2", Name: "host", Key: "k", Role: model.NodeWorker}
 			*c.field(join) = strings.Repeat("x", n)
-			expectEqual(t, fmt.Sprint(name, " of ", n), checkJoiningHost(tx, join, nil) == nil, n >= c.least && n <= c.most)
+			expectEqual(t, fmt.Sprint(name, " of ", n), checkJoiningNode(tx, join, nil) == nil, n >= c.least && n <= c.most)
 		}
 	}
 	expectEqual(t, "token for a second", (&CreateToken{ID: "t", Role: model.NodeWorker, Hash: "h", TTLSeconds: 1}).apply(tx), nil)

@@ -37,12 +37,12 @@ func (c *RestoreNode) apply(t *entryTx) error {
 		}
 	}
 
-	t.nodes.lose([]string{c.Node}, c.TrustBackups)
+	t.nodes.markLost([]string{c.Node}, c.TrustBackups)
 	return nil
 }
 
-// lose marks nodes as lost, ends their runs, and lets pending runs continue from backups.
-func (t nodeRules) lose(ids []string, trustsBackups bool) {
+// markLost marks nodes as lost, ends their runs, and lets pending runs continue from backups.
+func (t nodeRules) markLost(ids []string, trustsBackups bool) {
 	// Mark all the nodes before ending any run, because ending a run may restart a whole gang.
 	for _, id := range ids {
 		if old := nodes.Get(t, "id", id); old != nil && !old.IsLost {
@@ -111,7 +111,7 @@ func (t volumeRules) continuePendingRuns() {
 // continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. A job whose
 // volume was created for it is handled by nextResume instead.
 func (t volumeRules) continueFromBackup(run *model.Run) {
-	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" || run.Group != "" {
+	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || run.Group != "" {
 		return
 	}
 

@@ -210,7 +210,7 @@ func (p paths) noteNodes(before, after View, cmd Command, res Result) {
 			p.count(true, "repair: "+string(old.RepairOrder.Step)+", then "+string(d.RepairOrder.Step))
 		}
 	}
-	for old, r := range changes(before, after, reapOrders) {
+	for old, r := range changes(before, after, reapRequests) {
 		_, removes := cmd.(*RemoveNode)
 		p.count(old != nil && r == nil && !removes, "quarantined container ended")
 	}

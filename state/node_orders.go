@@ -28,13 +28,13 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	}
 
 	v.addVolumeOrders(&orders, node)
-	orders.DeleteLogs = logOrders(v, node)
+	orders.DeleteLogs = logsToDelete(v, node)
 	for m := range billing.Unsettled.Scan(v, "id", node) {
 		orders.UnsettledRuns = append(orders.UnsettledRuns, m.Run)
 	}
 
 	// These are the orphaned containers that an operator has asked to kill with "berth admin node reap".
-	for r := range reapOrders.Scan(v, "id", node) {
+	for r := range reapRequests.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 

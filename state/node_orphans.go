@@ -110,7 +110,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	switch {
 	case o.Cluster != t.cluster().ID:
 		return refuse(model.CodeConflict, "it belongs to another cluster")
-	case reapOrders.Get(t, "id", n.ID, o.Container) != nil:
+	case reapRequests.Get(t, "id", n.ID, o.Container) != nil:
 		return refuse(model.CodeConflict, "it's being terminated")
 	case o.Started.BootID == "":
 		return refuse(model.CodeUnavailable,
@@ -178,8 +178,8 @@ func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 		"quarantined container "+o.Container+" on node "+n.Name+" adopted by "+t.env.Principal)
 }
 
-// reapOrders holds the ReapOrphan commands that nodes haven't carried out yet.
-var reapOrders = memdb.NewTable("reaps", func(r *ReapOrphan) []byte { return memdb.Key(r.Node, r.Container) })
+// reapRequests holds the ReapOrphan commands that nodes haven't carried out yet.
+var reapRequests = memdb.NewTable("reaps", func(r *ReapOrphan) []byte { return memdb.Key(r.Node, r.Container) })
 
 // ReapOrphan tells a node to kill a quarantined container. The request is kept until the node reports that the
 // container is gone.
@@ -197,21 +197,21 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 		return err
 	}
 
-	if reapOrders.Get(t, "id", c.Node, c.Container) != nil {
+	if reapRequests.Get(t, "id", c.Node, c.Container) != nil {
 		return nil
 	}
 
-	reapOrders.Put(t, c)
+	reapRequests.Put(t, c)
 	t.addEventOf("node.reaping", n, "", fmt.Sprintf("terminating quarantined container %s on node %s (requested by %s)",
 		c.Container, n.Name, t.env.Principal))
 	return nil
 }
 
-// pruneReapOrders deletes the reap requests for containers that are no longer on the node.
-func (t orphanRules) pruneReapOrders(n *model.Node) {
-	for r := range reapOrders.Scan(t, "id", n.ID) {
+// pruneReapRequests deletes the reap requests for containers that are no longer on the node.
+func (t orphanRules) pruneReapRequests(n *model.Node) {
+	for r := range reapRequests.Scan(t, "id", n.ID) {
 		if !slices.ContainsFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == r.Container }) {
-			reapOrders.Delete(t, r)
+			reapRequests.Delete(t, r)
 			t.addEventOf("node.reaped", n, "", "quarantined container "+r.Container+" removed from node "+n.Name)
 		}
 	}

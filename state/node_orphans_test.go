@@ -17,9 +17,9 @@ func TestOrdersToDelete(t *testing.T) {
 	n := changeRow(tx, nodes, "n1", func(n *model.Node) {
 		n.Images, n.Orphans = []model.NodeImage{{Reference: image}}, []model.Orphan{{Container: "c1"}}
 	})
-	reapOrders.Put(tx, &ReapOrphan{Node: "n1", Container: "c1"})
-	reapOrders.Put(tx, &ReapOrphan{Node: "n1", Container: "gone"})
-	tx.orphans.pruneReapOrders(n)
+	reapRequests.Put(tx, &ReapOrphan{Node: "n1", Container: "c1"})
+	reapRequests.Put(tx, &ReapOrphan{Node: "n1", Container: "gone"})
+	tx.orphans.pruneReapRequests(n)
 	expectEqual(t, "containers", fmt.Sprint(tx.view().NodeOrders("n1").KillOrphans), "[c1]")
 	for _, deletedAt := range []time.Time{{}, tx.at} {
 		changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.DeletedAt = deletedAt })

@@ -26,7 +26,7 @@ func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeR
 	return fit.NewNodeRule(r.NodeSelector, pools, closedPools(in))
 }
 
-func mayRunOn(in memdb.Reader, run *model.Run, node *model.Node) bool {
+func canRunOn(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	return NodeRuleOf(in, run.Workspace, &run.Resources).Allows(node)
 }
 

@@ -47,7 +47,7 @@ func (t nodeRules) drop(n *model.Node) {
 
 	obsoleteFiles.DeleteAll(t, "id", n.ID)
 	devices.DeleteAll(t, "node", n.ID)
-	reapOrders.DeleteAll(t, "id", n.ID)
+	reapRequests.DeleteAll(t, "id", n.ID)
 
 	// The logs that were on the node are gone with it.
 	for r := range runs.Scan(t, "expiring", n.ID) {

@@ -42,7 +42,7 @@ func (c *Report) apply(t *entryTx) error {
 
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
 	if !late {
-		t.nodes.applyHostReport(old, &c.Report)
+		t.nodes.applyNodeAndDevices(old, &c.Report)
 		if c.GPUMemory != nil {
 			for i := range *c.GPUMemory {
 				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])
@@ -97,8 +97,8 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 	}
 }
 
-// applyHostReport applies the parts of a report that describe the node and its devices.
-func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
+// applyNodeAndDevices applies the parts of a report that describe the node and its devices.
+func (t nodeRules) applyNodeAndDevices(old *model.Node, r *model.Report) {
 	t.applyReport(old, r)
 	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
 		// GPUs that were suspended because runs failed on them get another chance with the new driver.
@@ -202,7 +202,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 
 	if rebooted || r.Orphans != nil {
-		t.orphans.pruneReapOrders(&n)
+		t.orphans.pruneReapRequests(&n)
 	}
 }
 

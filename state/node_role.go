@@ -51,8 +51,8 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	return nil
 }
 
-// HasLeftServers reports whether a node has been removed from the cluster or demoted to a worker.
-func (v View) HasLeftServers(node string) bool {
+// IsRemovedOrDemoted reports whether a node has been removed from the cluster or demoted to a worker.
+func (v View) IsRemovedOrDemoted(node string) bool {
 	if removedNodes.Get(v.txn, "id", node) != nil {
 		return true
 	}

@@ -37,7 +37,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	// Mark the orphaned containers that an operator has asked to kill.
 	shown.Orphans = slices.Clone(n.Orphans)
 	for i := range shown.Orphans {
-		shown.Orphans[i].Reaping = reapOrders.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
+		shown.Orphans[i].Reaping = reapRequests.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
 	}
 
 	if !n.Reachable { // the node's last report is out of date

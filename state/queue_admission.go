@@ -180,7 +180,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 		if len(s.Devices) < r.GPUCount {
 			continue
 		}
-		if volume != nil && volume.Node != node.ID && !MayMove(t, volume, t.at) {
+		if volume != nil && volume.Node != node.ID && !CanMove(t, volume, t.at) {
 			continue
 		}
 

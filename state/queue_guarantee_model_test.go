@@ -41,7 +41,7 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: victim.Resources, Policies: model.Policies{Priority: one(t, []int{0, 5}, "priority")}}
 	c.Name = c.ID
 	m.do(t, c, root)
-	s := Suggestion{Kind: SuggestMakeRoom, PreemptReason: model.PreemptForGuarantee, Node: victim.Node, Devices: victim.Devices,
+	s := Suggestion{Kind: SuggestPreempt, PreemptReason: model.PreemptForGuarantee, Node: victim.Node, Devices: victim.Devices,
 		Victims: []string{victim.ID}, Message: "soon"}
 	if rarely(t, "any ground") {
 		s.PreemptReason = one(t, []model.PreemptReason{model.PreemptOvertakers, model.PreemptOwnArray, model.PreemptForPriority, 0, 99}, "ground")
@@ -92,7 +92,7 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 	overtaking := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
 	suggest(overtaking.Run, Suggestion{Node: old.Node, Devices: old.Devices})
 	for range 2 {
-		suggest(waiting.Run, Suggestion{Kind: SuggestMakeRoom, PreemptReason: model.PreemptOvertakers, Node: old.Node, Devices: old.Devices,
+		suggest(waiting.Run, Suggestion{Kind: SuggestPreempt, PreemptReason: model.PreemptOvertakers, Node: old.Node, Devices: old.Devices,
 			Victims: []string{overtaking.Run}})
 		m.now += 60e6
 	}
@@ -201,7 +201,7 @@ func reclaimsHold(before, after View, cmd Command) error {
 // isEntitled reports whether a placement is for a run that may take the GPUs of a victim.
 func isEntitled(v View, p *Placement, victim *model.Run) bool {
 	run := v.Run(p.Run)
-	if run == nil || p.Suggestion.Kind != SuggestMakeRoom || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
+	if run == nil || p.Suggestion.Kind != SuggestPreempt || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
 		return false
 	}
 	if p.Suggestion.PreemptReason != model.PreemptForGuarantee {

@@ -81,7 +81,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	switch {
 	case needsMoreGPUs(inst, run):
 		return "it now needs more GPUs"
-	case !hasRoomToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
+	case !hasCapacityToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
 		return "node " + node.Name + " doesn't have enough free CPU or memory for the new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or GPU isn't accepting new runs"
@@ -105,8 +105,8 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	return t.view().MaxDurationBlocker(run, extended, t.env.Caller, t.at)
 }
 
-// hasRoomToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in next.
-func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
+// hasCapacityToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in next.
+func hasCapacityToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
 	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node))
 	free = free.Plus(fit.CapacityOf(&run.Resources))
 
@@ -124,10 +124,10 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 	return next.GPUCount > old.GPUCount || (next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU())
 }
 
-// needsKeptPlace reports whether an instance that is being written still keeps its place. It loses the place when its
+// stillKeepsPlace reports whether an instance that is being written still keeps its place. It loses the place when its
 // next run is placed or canceled, or waits for anything but the release of its GPUs and volume. It also loses it if
 // its GPUs or max duration change, because whyPlaceIsLost checked only the old settings.
-func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) bool {
+func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) bool {
 	kept := runs.Get(t, "id", inst.KeptPlace)
 	stored := instances.Get(t, "id", inst.ID)
 	if kept == nil || stored == nil {

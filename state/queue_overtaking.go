@@ -12,12 +12,12 @@ import (
 // waited long enough gets Run.OverdueSince. A run that is placed while a larger one is overdue gets Run.OvertookAt,
 // which allows queue_preempt.go to warn and stop it later.
 
-// MayBecomeOverdue reports whether a pending run can become overdue now.
+// CanBecomeOverdue reports whether a pending run can become overdue now.
 //
 // Overdue runs take precedence over fair share, so each user gets at most one per model.OverdueAfter. If the user's
 // previous one has started and has at least as many GPUs, that period counts from when it ends. Otherwise a series of
 // large jobs could hold a node forever.
-func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
+func CanBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	if !HasWaitedLong(run, now) {
 		return false
 	}
@@ -45,7 +45,7 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	}
 
 	for _, other := range overdueRunsOf(t, placed.User) {
-		if other.Phase == model.PhasePending && !other.IsOfSameJob(placed) {
+		if other.Phase == model.PhasePending && !other.IsInSameJob(placed) {
 			n := *other
 			n.OverdueSince = time.Time{}
 			t.runs.put(&n)
@@ -53,16 +53,16 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	}
 }
 
-// HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the user's other runs.
+// HasWaitedLong is the part of CanBecomeOverdue that doesn't depend on the user's other runs.
 func HasWaitedLong(run *model.Run, now time.Time) bool {
 	if now.Sub(run.Since) < model.OverdueAfter || !run.OverdueSince.IsZero() {
 		return false
 	}
-	return !isHeldByItself(run) && !run.NotBefore.After(now)
+	return !waitsRegardlessOfOthers(run) && !run.NotBefore.After(now)
 }
 
-// isHeldByItself reports whether a pending run is waiting for something that stopping other runs wouldn't fix.
-func isHeldByItself(run *model.Run) bool {
+// waitsRegardlessOfOthers reports whether a pending run is waiting for something that stopping other runs wouldn't fix.
+func waitsRegardlessOfOthers(run *model.Run) bool {
 	if run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff {
 		return true
 	}
@@ -70,9 +70,9 @@ func isHeldByItself(run *model.Run) bool {
 	return code.IsImpossible() || (code.IsAdmission() && code != model.CodeConcurrency)
 }
 
-// markOverdue makes a pending run and the rest of its gang overdue, if MayBecomeOverdue allows it.
+// markOverdue makes a pending run and the rest of its gang overdue, if CanBecomeOverdue allows it.
 func (t placer) markOverdue(run *model.Run) {
-	if !MayBecomeOverdue(t, run, t.at) {
+	if !CanBecomeOverdue(t, run, t.at) {
 		return
 	}
 
@@ -91,7 +91,7 @@ func (t placer) markOverdue(run *model.Run) {
 // has an elevated priority.
 func isBound(r *model.Run) bool {
 	hasPrecedence := !r.OverdueSince.IsZero() || r.Priority > 0
-	return r.Phase == model.PhasePending && hasPrecedence && !isHeldByItself(r)
+	return r.Phase == model.PhasePending && hasPrecedence && !waitsRegardlessOfOthers(r)
 }
 
 // boundKey returns a run's key in the "bound" index, which lists the runs that satisfy isBound, overdue ones first.

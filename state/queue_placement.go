@@ -39,8 +39,8 @@ const (
 	SuggestWait SuggestionKind = 1
 	// SuggestFail says that no node could ever run it. The run fails with Reason and Message, unless it's a restart.
 	SuggestFail SuggestionKind = 2
-	// SuggestMakeRoom preempts Victims for PreemptReason. The run waits for Node and Devices, with Message.
-	SuggestMakeRoom SuggestionKind = 3
+	// SuggestPreempt preempts Victims for PreemptReason. The run waits for Node and Devices, with Message.
+	SuggestPreempt SuggestionKind = 3
 	// SuggestOverdue marks the run as overdue.
 	SuggestOverdue SuggestionKind = 5
 )
@@ -277,7 +277,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 
 	// Report only the first problem.
 	switch {
-	case !mayRunOn(t, run, node):
+	case !canRunOn(t, run, node):
 		why := NodeRuleOf(t, run.Workspace, needs).Describe(fit.SettingsOf(node))
 		return "waiting_for_node", "node " + node.Name + " " + why
 	case problems&fit.NodeUnreachable != 0:

@@ -88,7 +88,7 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 		}
 
 		volumeFailed := run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed
-		if mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) || volumeFailed {
+		if couldBePlaceFault(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) || volumeFailed {
 			f.add(in, run)
 		} else if !slices.Contains(neutralStopReasons, run.StopReason) {
 			return

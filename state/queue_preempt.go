@@ -22,8 +22,8 @@ import (
 // checkPreemption). If nobody needs the resources anymore, the second suggestion never comes, and the Tick command
 // withdraws the warning. A reason that has no warning time skips the first step.
 
-// MayMakeRoom reports whether preempting active runs might unblock a pending run that is held back by a limit.
-func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
+// MightPreemptForLimit reports whether preempting active runs might unblock a pending run that is held back by a limit.
+func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
 	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
 		if HasPreemptReason(in, waiting, reason, true) {
 			return true
@@ -52,7 +52,7 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptR
 		if lowest == nil || lowest.HoldingPriority() >= waiting.Priority {
 			return false
 		}
-		return !limited || arePreemptibleUnderLimits(in, waiting)
+		return !limited || limitsHavePreemptibleRuns(in, waiting)
 	case model.PreemptOvertakers:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.PreemptOwnArray:
@@ -73,9 +73,9 @@ func preemptibleKey(r *model.Run) []byte {
 	return memdb.Key(uint64(max(0, r.HoldingPriority()-lowest)), r.ID) // #nosec G115 -- not negative
 }
 
-// arePreemptibleUnderLimits reports whether every limit that holds back the waiting run has at least one preemptible
+// limitsHavePreemptibleRuns reports whether every limit that holds back the waiting run has at least one preemptible
 // run counting against it.
-func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
+func limitsHavePreemptibleRuns(in memdb.Reader, waiting *model.Run) bool {
 	needs := runTotalsOf(&waiting.Resources)
 	workspace := workspaces.Get(in, "id", waiting.Workspace)
 	for _, limit := range activeLimitsOf(in, workspace, waiting.User) {
@@ -148,7 +148,7 @@ func (t placer) preempt(ranks []Placement) {
 func (t placer) leadingPreemptionSize(placements []Placement) int {
 	group := ""
 	for i := range placements {
-		if placements[i].Suggestion.Kind != SuggestMakeRoom {
+		if placements[i].Suggestion.Kind != SuggestPreempt {
 			return i
 		}
 		run := t.pendingRun(&placements[i])
@@ -342,7 +342,7 @@ func (t placer) leavingRuns(victims []*model.Run) []*model.Run {
 // are gone.
 func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool {
 	node := nodes.Get(t, "id", run.Node)
-	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
+	if node == nil || fit.NodeStatus(node) != 0 || !canRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
 		return false
 	}
 

@@ -364,7 +364,7 @@ func (t calendarRules) announce(event string, r *model.Reservation, message stri
 // describeGPUs describes r's GPUs for a message, as in "8 H100 on gpu-1".
 func (t calendarRules) describeGPUs(r *model.Reservation) string {
 	var parts []string
-	for _, h := range r.Hosts {
+	for _, h := range r.Nodes {
 		parts = append(parts, countedGPUs(len(h.GPUs), r.GPUType)+" on "+nodeName(t, h.Node))
 	}
 	return cmp.Or(shortList(parts), "no GPUs")
@@ -461,7 +461,7 @@ func (v View) calendarDueAt() time.Time {
 
 	for r := range Reservations(v) {
 		times := []time.Time{r.From.Add(-endWarning), r.From, r.Until}
-		for _, h := range r.Hosts {
+		for _, h := range r.Nodes {
 			times = append(times, absenceEnd(v.Node(h.Node)))
 		}
 		for _, at := range times {

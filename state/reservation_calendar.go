@@ -27,9 +27,9 @@ func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
 // bookingsOn returns each reservation that has GPUs on a node, paired with its share of that node.
 func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
 	for r := range Reservations(in) {
-		for i := range r.Hosts {
-			if r.Hosts[i].Node == node {
-				all = append(all, fit.Booking{Reservation: r, Host: &r.Hosts[i]})
+		for i := range r.Nodes {
+			if r.Nodes[i].Node == node {
+				all = append(all, fit.Booking{Reservation: r, Host: &r.Nodes[i]})
 			}
 		}
 	}
@@ -54,9 +54,9 @@ func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	inst := instances.Get(in, "id", run.Instance)
 	term := fit.Term{
-		MaxDuration: maxDuration(run),
-		StopGrace:   stopGrace(run),
-		IsUnbroken:  run.Kind == model.KindJob && run.AskedDuration(inst) > 0,
+		MaxDuration:     maxDuration(run),
+		StopGrace:       stopGrace(run),
+		Uninterruptible: run.Kind == model.KindJob && run.RequestedDuration(inst) > 0,
 	}
 	if inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
@@ -68,15 +68,15 @@ func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)
 	o := fit.Occupant{
-		Run:            run.ID,
-		Workspace:      run.Workspace,
-		User:           run.User,
-		End:            term.End(placed),
-		StopGrace:      term.StopGrace,
-		IsEndPostponed: run.IsEndPostponed,
-		Placed:         placed,
-		NeedsUntil:     term.NeedsUntil(placed),
-		Uses:           fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB},
+		Run:        run.ID,
+		Workspace:  run.Workspace,
+		User:       run.User,
+		End:        term.End(placed),
+		StopGrace:  term.StopGrace,
+		Extended:   run.IsEndPostponed,
+		Placed:     placed,
+		NeedsUntil: term.NeedsUntil(placed),
+		Uses:       fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB},
 	}
 
 	if end := run.LatestEnd(); !end.IsZero() {

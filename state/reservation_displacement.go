@@ -18,7 +18,7 @@ func (t calendarRules) updateRuns() (changed bool) {
 	seen := map[string]bool{}     // keyed by node ID
 	inTheWay := map[string]bool{} // keyed by run ID
 	for r := range Reservations(t) {
-		for _, h := range r.Hosts {
+		for _, h := range r.Nodes {
 			node := nodes.Get(t, "id", h.Node)
 			if node == nil || seen[h.Node] {
 				continue

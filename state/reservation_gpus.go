@@ -151,7 +151,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 
 	node := r.Node
 	var onCurrentNodes []string
-	for _, h := range r.Hosts {
+	for _, h := range r.Nodes {
 		// If a failure has already moved the reservation off the requested node, any node will do.
 		if h.Node != r.Node {
 			node = ""
@@ -247,7 +247,7 @@ func (t calendarRules) addStops(r *model.Reservation, node *fit.FreeNode) {
 // no longer exist. It also drops unused GPUs on nodes that the workspace has lost access to, because other workspaces
 // need them. The caller must store r.
 func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int) {
-	r.Hosts = []model.ReservedHost{}
+	r.Nodes = []model.ReservedHost{}
 	r.Problem = ""
 	for _, uuid := range slices.Sorted(slices.Values(uuids)) {
 		d := devices.Get(t, "id", uuid)
@@ -255,13 +255,13 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 			continue
 		}
 
-		i := slices.IndexFunc(r.Hosts, func(h model.ReservedHost) bool { return h.Node == d.Node })
+		i := slices.IndexFunc(r.Nodes, func(h model.ReservedHost) bool { return h.Node == d.Node })
 		if i < 0 {
-			i = len(r.Hosts)
-			r.Hosts = append(r.Hosts, model.ReservedHost{Node: d.Node})
+			i = len(r.Nodes)
+			r.Nodes = append(r.Nodes, model.ReservedHost{Node: d.Node})
 		}
 
-		h := &r.Hosts[i]
+		h := &r.Nodes[i]
 		portion := t.portionOf(d)
 		h.GPUs = append(h.GPUs, uuid)
 		h.CPUMilli += portion.CPUMilli
@@ -305,7 +305,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 
 	// Until the move is urgent, the old GPUs may still recover in time. So only accept a replacement that is complete
 	// and doesn't need more nodes.
-	fullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
+	fullReplacement := newUsable >= r.GPUCount && len(r.Nodes) <= len(old.Nodes)
 	if !urgent && !fullReplacement {
 		return nil
 	}
@@ -314,7 +314,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 
 // reservedGPUs returns the UUIDs of r's GPUs in a new slice.
 func reservedGPUs(r *model.Reservation) (uuids []string) {
-	for _, h := range r.Hosts {
+	for _, h := range r.Nodes {
 		uuids = append(uuids, h.GPUs...)
 	}
 	return uuids

@@ -38,9 +38,9 @@ func (m *modelRun) reserve(t *rapid.T) {
 	default:
 		r, cmd := one(t, all, "reservation"), &PlaceRuns{}
 		for run := range m.view().PendingRuns() {
-			if len(r.Hosts) > 0 && run.Resources.GPUCount == 1 && len(cmd.Placements) < 3 {
-				gpus := []model.DeviceAllocation{{UUID: one(t, r.Hosts[0].GPUs, "GPU"), Milli: run.Resources.MilliPerGPU()}}
-				cmd.Placements = append(cmd.Placements, placement(m.view(), run.ID, Suggestion{Node: r.Hosts[0].Node, Devices: gpus}))
+			if len(r.Nodes) > 0 && run.Resources.GPUCount == 1 && len(cmd.Placements) < 3 {
+				gpus := []model.DeviceAllocation{{UUID: one(t, r.Nodes[0].GPUs, "GPU"), Milli: run.Resources.MilliPerGPU()}}
+				cmd.Placements = append(cmd.Placements, placement(m.view(), run.ID, Suggestion{Node: r.Nodes[0].Node, Devices: gpus}))
 			}
 		}
 		m.do(t, cmd, m.caller(t, model.RoleSystem))
@@ -74,7 +74,7 @@ func (m *modelRun) reserveInTheWay(t *rapid.T) {
 
 // breakReserved lets a reserved GPU be broken during a Tick.
 func (m *modelRun) breakReserved(t *rapid.T, r *model.Reservation) {
-	for _, h := range r.Hosts[:min(1, len(r.Hosts))] {
+	for _, h := range r.Nodes[:min(1, len(r.Nodes))] {
 		if m.view().Node(h.Node) == nil || m.boots[h.Node] == nil {
 			continue
 		}
@@ -91,7 +91,7 @@ func isHolder(r *model.Reservation, run *model.Run) bool {
 
 // usesGPUOf reports whether a run has a GPU of a reservation. Unusable GPUs count only with withUnusable.
 func usesGPUOf(r *model.Reservation, run *model.Run, withUnusable bool) bool {
-	return slices.ContainsFunc(r.Hosts, func(h model.ReservedHost) bool {
+	return slices.ContainsFunc(r.Nodes, func(h model.ReservedHost) bool {
 		return h.Node == run.Node && slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
 			return slices.Contains(h.GPUs, a.UUID) && (withUnusable || !slices.Contains(h.Unusable, a.UUID))
 		})
@@ -182,7 +182,7 @@ func calendarTicked(_, v View, _ Command) error {
 		if !r.Until.After(v.At()) || r.IsActive == r.From.After(v.At()) {
 			return fmt.Errorf("I26: reservation %+v is out of date at %s", r, v.At())
 		}
-		for _, h := range r.Hosts {
+		for _, h := range r.Nodes {
 			cores := h.CPUMilli
 			for run := range v.NodeRuns(h.Node) {
 				if !isActiveAndNotStopping(run) || isHolder(r, run) {

@@ -66,9 +66,9 @@ func isExemptFromLimits(in memdb.Reader, run *model.Run, place []model.DeviceAll
 	return true
 }
 
-// hasRoomInReservations reports whether a new run fits on the GPUs reserved for its user, after subtracting the runs
+// hasFreeReservedGPUs reports whether a new run fits on the GPUs reserved for its user, after subtracting the runs
 // already on them and the user's queued interactive runs. Without this check, the user could queue any number of runs.
-func (t runRules) hasRoomInReservations(run *model.Run) bool {
+func (t runRules) hasFreeReservedGPUs(run *model.Run) bool {
 	var freeMilli int64
 	for _, d := range ownReservedGPUs(t, run, t.at) {
 		freeMilli += gpu.MilliPerDevice
@@ -127,7 +127,7 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 	from := latestOf(r.From, m.at)
 
 	var quote billing.Quote
-	for _, h := range r.Hosts {
+	for _, h := range r.Nodes {
 		for _, uuid := range h.GPUs {
 			if d := m.Device(uuid); d != nil {
 				quote.AddGPU(m, d, gpu.MilliPerDevice)

@@ -145,7 +145,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
 	// Concurrency limits don't apply to a run that fits on its user's reserved GPUs.
-	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasRoomInReservations(run))
+	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasFreeReservedGPUs(run))
 	denial := t.admit(request)
 
 	t.dependencies.hold(inst, run)
@@ -204,7 +204,7 @@ func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, cod
 	if code == model.CodeConcurrency && t.waitsForJobs(run) {
 		return true
 	}
-	return code.IsOfBudget() && t.waitsForCommittedMoney(request)
+	return code.IsAboutBudget() && t.waitsForCommittedMoney(request)
 }
 
 // checkNewID checks that id is available for a new run. It must not belong to a volume either, because a volume takes

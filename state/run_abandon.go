@@ -145,9 +145,9 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	return fate
 }
 
-// offerReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
+// announceReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
 // retention period of those volumes.
-func (t volumeRules) offerReturned(node *model.Node) {
+func (t volumeRules) announceReturned(node *model.Node) {
 	for v := range volumes.Scan(t, "lasting") {
 		if v.Node != node.ID || !v.AwaitsNode || v.Purging {
 			continue

@@ -93,8 +93,8 @@ func (t runRules) markLogDeleted(node, id string) {
 	}
 }
 
-// logOrders returns the IDs of the next batch of runs whose logs a node must delete.
-func logOrders(in memdb.Reader, node string) (ids []string) {
+// logsToDelete returns the IDs of the next batch of runs whose logs a node must delete.
+func logsToDelete(in memdb.Reader, node string) (ids []string) {
 	for r := range runs.Scan(in, "expiring", node) {
 		ids = append(ids, r.ID)
 		if len(ids) == maxLogDeletions {

@@ -173,8 +173,8 @@ func maxDuration(r *model.Run) time.Duration {
 	return time.Duration(r.Spec.MaxDuration) * time.Second
 }
 
-// tickWarning warns a run's owner that it is about to reach its max duration.
-func (t runRules) tickWarning(r *model.Run) {
+// warnOfMaxDuration warns a run's owner that it is about to reach its max duration.
+func (t runRules) warnOfMaxDuration(r *model.Run) {
 	t.warn(r, model.Warning{
 		Reason: model.ReasonMaxDuration,
 		EndsAt: r.LatestEnd(),

@@ -132,7 +132,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
 	}
-	if blame := blameNeighbour(run, r, t.at); blame != "" {
+	if blame := blameNeighbor(run, r, t.at); blame != "" {
 		return model.ReasonGPUMemoryTaken, blame
 	}
 

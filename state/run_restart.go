@@ -39,7 +39,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	if t.restartAfterLoss(inst, ended) {
 		return
 	}
-	if t.restartNeighbour(inst, ended) {
+	if t.restartNeighbor(inst, ended) {
 		return
 	}
 
@@ -104,7 +104,7 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 		t.giveUp(ended, fmt.Sprintf("requeue limit reached (%d)", inst.TimeoutRestarts))
 		return true
 	}
-	if t.giveUpWithoutSpace(inst, ended, n.Timeouts) {
+	if t.giveUpIfQuotaLow(inst, ended, n.Timeouts) {
 		return true
 	}
 
@@ -132,7 +132,7 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		t.giveUp(ended, fmt.Sprintf("restart limit reached (%d)", policy.MaxRestarts))
 		return
 	}
-	if t.giveUpWithoutSpace(inst, ended, count) {
+	if t.giveUpIfQuotaLow(inst, ended, count) {
 		return
 	}
 
@@ -347,12 +347,12 @@ func (t runRules) shrinkReplaced(id string) {
 	t.put(&n)
 }
 
-// restartsWithoutSpace is how many restarts an instance still gets when its user's history quota is nearly used up.
-const restartsWithoutSpace = 3
+// restartsOnLowQuota is how many restarts an instance still gets when its user's history quota is nearly used up.
+const restartsOnLowQuota = 3
 
-// giveUpWithoutSpace cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did.
-func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, count int) bool {
-	if count <= restartsWithoutSpace || resetsCounts(inst, ended) || !lacksSpaceForRestarts(t, ended) {
+// giveUpIfQuotaLow cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did.
+func (t restarter) giveUpIfQuotaLow(inst *model.Instance, ended *model.Run, count int) bool {
+	if count <= restartsOnLowQuota || resetsCounts(inst, ended) || !isHistoryQuotaLow(t, ended) {
 		return false
 	}
 	t.giveUp(ended, "not restarting because "+ended.User+
@@ -360,9 +360,9 @@ func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, co
 	return true
 }
 
-// lacksSpaceForRestarts reports whether a run's user has used more than three quarters of their quota for history,
+// isHistoryQuotaLow reports whether a run's user has used more than three quarters of their quota for history,
 // such as finished runs.
-func lacksSpaceForRestarts(in memdb.Reader, run *model.Run) bool {
+func isHistoryQuotaLow(in memdb.Reader, run *model.Run) bool {
 	used, limit := historySpaceOf(in, spaceUse{workspace: run.Workspace, user: run.User})
 	return used.Bytes > limit.bytes/4*3
 }

@@ -29,7 +29,7 @@ func (t *entryTx) registerUser(name string) {
 	if !operator && userExists(t, name) {
 		return
 	}
-	if keyOfProgram(t, name) == nil {
+	if keyOfServiceUser(t, name) == nil {
 		knownUsers.Put(t, &knownUser{Name: name, IsOperator: operator})
 	}
 }
@@ -56,7 +56,7 @@ func (v View) UserNames() iter.Seq[string] {
 // a former member to their original name, so neither a new key nor leaving a workspace earns a fresh share.
 func PersonOf(in memdb.Reader, user string) string {
 	user = strings.TrimPrefix(user, model.FormerUserPrefix)
-	if k := keyOfProgram(in, user); k != nil && k.Sponsor != "" {
+	if k := keyOfServiceUser(in, user); k != nil && k.Sponsor != "" {
 		return k.Sponsor
 	}
 	return user

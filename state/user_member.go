@@ -129,8 +129,8 @@ func (t workspaceRules) putMember(m *model.Member) {
 		return
 	}
 
-	if m.Colour == 0 {
-		m.Colour = chartColorFor(t, m.User)
+	if m.Color == 0 {
+		m.Color = chartColorFor(t, m.User)
 	}
 	if m.Role != "" {
 		t.registerUser(m.User)
@@ -141,15 +141,15 @@ func (t workspaceRules) putMember(m *model.Member) {
 // chartColorFor returns the color that a user already has in another workspace, or else the least used color.
 func chartColorFor(in memdb.Reader, user string) int {
 	for m := range members.Scan(in, "user", user) {
-		if m.Colour != 0 {
-			return m.Colour
+		if m.Color != 0 {
+			return m.Color
 		}
 	}
 
 	// Count the users of each color. There's no point in counting a large cluster exactly, since every color is
 	// used many times there.
 	const maxCounted = 500
-	var uses [1 + model.Colours]int // colors start at 1
+	var uses [1 + model.NumColors]int // colors start at 1
 	counted := 0
 	lastUser := ""
 	for m := range members.Scan(in, "user") {
@@ -161,7 +161,7 @@ func chartColorFor(in memdb.Reader, user string) int {
 			break
 		}
 		lastUser = m.User
-		uses[m.Colour]++
+		uses[m.Color]++
 	}
 
 	fewest := slices.Min(uses[1:])

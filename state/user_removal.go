@@ -69,7 +69,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	removed := r.record(c.User, w.ID)
 	r.leaveWorkspace(w, c.User)
 	r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Workspace == w.ID })
-	r.endIssuedBy(removed)
+	r.revokeIssuedBy(removed)
 
 	if t.env.isClusterAdmin() {
 		workspacesLeft := words.Count(len(t.workspacesOf(c.User)), "workspace")
@@ -117,7 +117,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	r.removeTargetsOf(c.User, func(*model.NotificationTarget) bool { return true })
 	r.count("join token", t.nodes.revokeTokens(func(j *model.JoinToken) bool { return j.CreatedBy == c.User }))
 	if !c.KeepIssued {
-		r.endIssuedBy(removed)
+		r.revokeIssuedBy(removed)
 	}
 
 	// An unknown name isn't an error. The state has no record of cluster admins who come from the identity provider.
@@ -224,7 +224,7 @@ func (r *removal) reapOrphans(w *model.Workspace, user string) {
 		for _, orphan := range node.Orphans {
 			v := volumeOfFile(r, orphan.Volume)
 			if v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
-				reapOrders.Put(r, &ReapOrphan{Node: node.ID, Container: orphan.Container})
+				reapRequests.Put(r, &ReapOrphan{Node: node.ID, Container: orphan.Container})
 				r.add("quarantined container", orphan.Container)
 			}
 		}

@@ -44,17 +44,17 @@ func shortListOf(names []string, total int) string {
 
 // idQueue is a FIFO queue that holds each ID at most once. The zero value is an empty queue.
 type idQueue struct {
-	ids      []string
-	isQueued map[string]bool
+	ids    []string
+	queued map[string]bool
 }
 
 func (q *idQueue) add(id string) {
-	if q.isQueued == nil {
-		q.isQueued = map[string]bool{}
+	if q.queued == nil {
+		q.queued = map[string]bool{}
 	}
-	if !q.isQueued[id] {
+	if !q.queued[id] {
 		q.ids = append(q.ids, id)
-		q.isQueued[id] = true
+		q.queued[id] = true
 	}
 }
 
@@ -62,6 +62,6 @@ func (q *idQueue) add(id string) {
 func (q *idQueue) next() (id string) {
 	id = q.ids[0]
 	q.ids = q.ids[1:]
-	delete(q.isQueued, id)
+	delete(q.queued, id)
 	return id
 }

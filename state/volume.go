@@ -71,7 +71,7 @@ func needsVolume(run *model.Run) bool {
 // VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if the run restarts a job
 // that is leaving its volume behind, for example because the volume's node is gone.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
-	if whyVolumeIsLeft(in, run) != "" {
+	if failoverReason(in, run) != "" {
 		return nil
 	}
 	return instanceVolume(in, run)
@@ -142,7 +142,7 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 
 	// A job that is leaving its node still waits for its volume if it can take it along. If not, it gets a new one.
 	v := instanceVolume(in, run)
-	leavingNode := v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != ""
+	leavingNode := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
 	if leavingNode && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
 		v = nil
 	}
@@ -194,7 +194,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	}
 
 	// A run that adopts an existing container already has its volume on the node, so there's nothing to transfer.
-	canTransfer := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
+	canTransfer := run.Volume == "" && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
 	if old == nil {
 		return t.planNew(inst, node, run, canTransfer)
 	}
@@ -205,9 +205,9 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	switch {
 	case old.Incoming != nil:
 		// The run has to wait for the move that is in progress.
-	case elsewhere && canTransfer && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
+	case elsewhere && canTransfer && CanMove(t, old, t.at) && !isHeldByStuckRun(t, old):
 		n.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
-	case (elsewhere || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)):
+	case (elsewhere || old.IsLost()) && (failoverReason(t, run) != "" || CanFollowGang(t, run)):
 		// The job fails over to a new volume.
 		return t.planNew(inst, node, run, canTransfer)
 	case elsewhere && removedNodes.Get(t, "id", old.Node) == nil:
@@ -297,7 +297,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	t.outdateResults(v.ID)
 	stored := volumes.Get(t, "id", v.ID)
 	if v.Incoming != nil {
-		t.beginMove(v)
+		t.startMove(v)
 	} else if stored == nil || *stored != *v {
 		t.put(v)
 	}
@@ -323,7 +323,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 // explains where the files are. The caller must store run.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
-	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for this rank of the gang")
+	why := cmp.Or(failoverReason(t, run), "has no room for this rank of the gang")
 	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ",
 		inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
@@ -437,7 +437,7 @@ func (t volumeRules) put(v *model.Volume) {
 	v.UpdatedAt = t.at
 	v.ModifyIndex = t.index
 	t.expireWithWorkspace(v)
-	t.followDeletion(v)
+	t.updateBackupProtection(v)
 
 	// A removed node will never confirm the deletion, so drop the row now.
 	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil {

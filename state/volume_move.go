@@ -46,7 +46,7 @@ func (c *MoveVolume) apply(t *entryTx) error {
 
 	n := *v
 	n.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
-	t.volumes.beginMove(&n)
+	t.volumes.startMove(&n)
 	return nil
 }
 
@@ -94,14 +94,14 @@ func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 	return ""
 }
 
-// MayMove reports whether v can be moved to follow a run to another node, once no other run is using it. After a
+// CanMove reports whether v can be moved to follow a run to another node, once no other run is using it. After a
 // failed move, it returns false until v.MoveFailure.RetryAt.
-func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
+func CanMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
 }
 
-// MayGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from.
-func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
+// CanGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from.
+func CanGoToServers(in memdb.Reader, inst *model.Instance) bool {
 	v := volumes.Get(in, "id", inst.Volume)
 	backup := backups.Get(in, "id", inst.FromBackup)
 	fromWorker := (v != nil && isWorker(in, v.Node)) || (backup != nil && backup.IsFromWorker)
@@ -209,7 +209,7 @@ func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command
 		if moving+len(moves) >= maxDrainMoves {
 			break
 		}
-		if !MayMove(in, v, now) {
+		if !CanMove(in, v, now) {
 			continue
 		}
 		if target, _ := planMove(in, v, ""); target != nil {

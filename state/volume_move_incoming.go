@@ -33,8 +33,8 @@ func (t volumeRules) addObsoleteFile(node, file string, mib int64) {
 // IncomingVolumes returns the volumes that are being moved or restored to a node.
 func (v View) IncomingVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v, "incoming") }
 
-// beginMove starts the move that the caller has set in v.Incoming. It fills in the remaining fields and stores v.
-func (t volumeRules) beginMove(v *model.Volume) {
+// startMove starts the move that the caller has set in v.Incoming. It fills in the remaining fields and stores v.
+func (t volumeRules) startMove(v *model.Volume) {
 	move := v.Incoming
 	move.File = v.ID
 	move.Since = t.at
@@ -169,23 +169,23 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 	}
 }
 
-// cancelUselessMoves cancels the moves that no longer serve a purpose. It runs after every command, so that code which
+// cancelObsoleteMoves cancels the moves that no longer serve a purpose. It runs after every command, so that code which
 // gets rid of a run, volume, backup or node doesn't have to remember the moves.
-func (t volumeRules) cancelUselessMoves() {
+func (t volumeRules) cancelObsoleteMoves() {
 	for scanned := range volumes.Scan(t, "incoming") {
 		// Read the volume again, because canceling an earlier move may have changed it.
 		v := volumes.Get(t, "id", scanned.ID)
 		if v == nil || v.Incoming == nil {
 			continue
 		}
-		if why := whyMoveIsUseless(t, v); why != "" {
+		if why := whyMoveIsObsolete(t, v); why != "" {
 			t.cancelMove(v, why)
 		}
 	}
 }
 
-// whyMoveIsUseless returns why v's move should be canceled, or the empty string if it should continue.
-func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
+// whyMoveIsObsolete returns why v's move should be canceled, or the empty string if it should continue.
+func whyMoveIsObsolete(in memdb.Reader, v *model.Volume) string {
 	move := v.Incoming
 	if move.Run != "" {
 		if run := runs.Get(in, "id", move.Run); run == nil || !run.Phase.IsActive() {
@@ -218,9 +218,9 @@ func (t restorer) forgetMoves() {
 	}
 }
 
-// restorePlaces carries over the locations of volumes, and all backups, from the state before a restore. They describe
+// restoreVolumeLocations carries over the locations of volumes, and all backups, from the state before a restore. They describe
 // what is really on the disks, which a restore doesn't roll back.
-func (t restorer) restorePlaces(current View) {
+func (t restorer) restoreVolumeLocations(current View) {
 	if t.cluster().ID != current.Cluster().ID {
 		return
 	}

@@ -18,7 +18,7 @@ func transfersHold(before, v View, _ Command) error {
 		if obsoleteFiles.Get(v, "id", x.Node, x.FileID()) != nil {
 			return fmt.Errorf("I54: the file of a volume is deleted: %+v", x)
 		}
-		if a := x.Incoming; a != nil && (whyMoveIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || cmp.Or(openBackupOf(v, x.Subject()), &model.Backup{}).ReadsDisk()) {
+		if a := x.Incoming; a != nil && (whyMoveIsObsolete(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || cmp.Or(openBackupOf(v, x.Subject()), &model.Backup{}).ReadsDisk()) {
 			return fmt.Errorf("I54: volume %+v has the arrival %+v", x, a)
 		}
 		for run := range v.NodeRuns(x.Node) {

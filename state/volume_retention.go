@@ -220,7 +220,7 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	case c.Purge && !t.env.isClusterAdmin():
 		return t.deniedError("purging backups requires cluster admin rights")
 	case c.Purge:
-		t.volumes.closeShown(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
+		t.volumes.deleteShownBackups(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
 		t.volumes.dropBackups(v, why)
 	case v.Purging:
 		t.result.Notice = describeKeptBackup(t, v)

@@ -259,7 +259,7 @@ func preemptionsHold(before, after View, cmd Command) error {
 			x := before.Run(p.Run)
 			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) &&
 				x.Phase == model.PhasePending && p.Suggestion.PreemptReason == model.PreemptForPriority &&
-				slices.ContainsFunc(p.Suggestion.Victims, func(id string) bool { return before.Run(id) != nil && before.Run(id).IsOfSameJob(old) })
+				slices.ContainsFunc(p.Suggestion.Victims, func(id string) bool { return before.Run(id) != nil && before.Run(id).IsInSameJob(old) })
 		}) {
 			return fmt.Errorf("preemption: run %s (priority %d, preemptible: %v) was stopped by %T", r.ID, old.Priority, old.Preemptible, cmd)
 		}

@@ -8,7 +8,7 @@ import (
 
 var (
 	memoryError = gpu.Fault{Reason: "xid_48", Severity: gpu.Broken}
-	switchError = gpu.Fault{Reason: "sxid_12020", Severity: gpu.HostDown}
+	switchError = gpu.Fault{Reason: "sxid_12020", Severity: gpu.NodeDown}
 )
 
 func TestEventsAfterAnAbsence(t *testing.T) {

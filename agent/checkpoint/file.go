@@ -155,7 +155,7 @@ func replaceFile(path string, text []byte) error {
 			return err
 		}
 	}
-	return durablefile.SyncFolder(filepath.Dir(path))
+	return durablefile.SyncDir(filepath.Dir(path))
 }
 
 // writePadded overwrites all of file with text followed by spaces. It doubles the file's size until the text fits.

@@ -114,7 +114,7 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 	if h.DriverLoadID != driverLoadID {
 		h.clearEvent()
 	}
-	if h.Driver.Reason == gpu.ReasonLost && !fault.IsAbsence() {
+	if h.Driver.Reason == gpu.ReasonLost && !fault.IsUnreachable() {
 		h.clearEventFault()
 	}
 	h.Driver = fault
@@ -133,7 +133,7 @@ func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
 	}
 
 	// At equal severity, a permanent defect wins. The other fault might call for a reset, which wouldn't fix the GPU.
-	if h.Sample.IsDefect() && h.Sample.Severity == worst.Severity && !worst.IsAbsence() {
+	if h.Sample.IsDefect() && h.Sample.Severity == worst.Severity && !worst.IsUnreachable() {
 		return h.Sample
 	}
 	return worst

@@ -109,7 +109,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	}
 
 	// A desktop may have caused the event, so let a test decide whether the GPU is faulty.
-	if event.MayBeOfGraphics && m.tester.isAutomatic() && m.mayHaveHadDesktop(event) {
+	if event.MayBeGraphics && m.tester.isAutomatic() && m.mayHaveHadDesktop(event) {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest)
 		return
 	}

@@ -122,7 +122,7 @@ func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 		if f.isFlapping() { // keep the old report, so that the changes don't flood the log
 			return
 		}
-		f.history.BeginEpisode(bootMoment(now))
+		f.history.StartEpisode(bootMoment(now))
 	}
 
 	if value.Reason == gpu.ReasonFabricDown && f.mayFabricBeStarting(now) {

@@ -71,7 +71,7 @@ func (t *tester) whyNotTestable(d *gpu.Info) string {
 		return "GPU is simulated"
 	case d.Unusable != "":
 		return d.Unusable
-	case health.Driver.IsAbsence():
+	case health.Driver.IsUnreachable():
 		return health.Driver.Message
 	case health.Foreign != gpu.Fault{}:
 		return health.Foreign.Message

@@ -74,7 +74,7 @@ func (m *Manager) reportOveruse(
 		}
 
 		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
-		if warning != nil || model.Warnings(a.Warnings).OfOveruse() != nil {
+		if warning != nil || model.Warnings(a.Warnings).ForOveruse() != nil {
 			list = append(list, used)
 		}
 		if warning != nil && warning.Reason == model.ReasonOverGPUFraction {

@@ -58,7 +58,7 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 			strings.Join(services, ", "), units[i])}
 	}
 
-	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {
+	if slices.ContainsFunc(units, func(unit string) bool { return !order.CanStop(unit) }) {
 		return gpu.RepairResult{
 			Failure:        "resetting the GPU requires stopping " + strings.Join(units, ", "),
 			NeededServices: units[:min(len(units), model.MaxReportChanges)],

@@ -137,7 +137,7 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 
 		w := model.StatusWarning{
 			Severity: severityOf(c),
-			Code:     model.WarningHostCheck,
+			Code:     model.WarningNodeCheck,
 			Reason:   c.Name,
 			Text:     message.Plain(c.Message),
 		}

@@ -94,8 +94,8 @@ type Config struct {
 	ImagesChanged func(ctx context.Context)
 	// RemoveUploads deletes the uploads that no instance needs.
 	RemoveUploads func()
-	// IsOnlyHost reports whether this is the cluster's only node, in which case no peer needs its image layers.
-	IsOnlyHost func() bool
+	// IsOnlyNode reports whether this is the cluster's only node, in which case no peer needs its image layers.
+	IsOnlyNode func() bool
 	// Crash is called at CrashAfterLogs, so that tests can crash the agent there.
 	Crash func(point string)
 }

@@ -43,7 +43,7 @@ func TestIntervals(t *testing.T) {
 		start := time.Now()
 		store := &countingStore{Fake: runtimetest.New("demo")}
 		var sweeps atomic.Int32
-		var isOnlyHost atomic.Bool
+		var onlyNode atomic.Bool
 		c := New(Config{
 			LogDir: t.TempDir(), NoticeDir: t.TempDir(), Runtime: store, Locks: locks.New(), Runs: noRuns{},
 			Volumes: runtimetest.NewFakeVolumes(t.TempDir()), Networks: runtimetest.NewFakeNetworks(t.TempDir()),
@@ -52,7 +52,7 @@ func TestIntervals(t *testing.T) {
 			Orders: func() (Orders, bool) { return Orders{}, true },
 			Report: func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {},
 			RemoveUploads: func() { sweeps.Add(1) }, Crash: func(string) {},
-			IsOnlyHost: isOnlyHost.Load, Guard: guard.NewClient(""), // a guard that doesn't answer
+			IsOnlyNode: onlyNode.Load, Guard: guard.NewClient(""), // a guard that doesn't answer
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
@@ -83,7 +83,7 @@ func TestIntervals(t *testing.T) {
 		if store.discards.Load() != 0 {
 			t.Error("layers were deleted that other hosts may need")
 		}
-		isOnlyHost.Store(true)
+		onlyNode.Store(true)
 		c.DiscardLayers()
 		synctest.Wait()
 		if n := store.discards.Load(); n != 1 {

@@ -59,7 +59,7 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 // discardLayers deletes the compressed layers of pulled images in a single-node cluster. A larger cluster keeps them,
 // because nodes fetch layers from each other.
 func (c *Collector) discardLayers(ctx context.Context) {
-	if !c.IsOnlyHost() {
+	if !c.IsOnlyNode() {
 		return
 	}
 	if err := c.Runtime.DiscardLayers(ctx); err != nil {

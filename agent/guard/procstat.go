@@ -12,8 +12,8 @@ type ProcessStat struct {
 	Parent, Session int
 	// Start is when the process started, in clock ticks since boot. Together with the PID, it uniquely identifies a
 	// process within one boot.
-	Start                 uint64
-	IsZombie, HasTerminal bool
+	Start               uint64
+	Zombie, HasTerminal bool
 }
 
 // Indexes of fields in /proc/PID/stat, counting from the first one after the process name.
@@ -40,7 +40,7 @@ func ReadStat(pid int) (ProcessStat, error) {
 	}
 
 	stat := ProcessStat{
-		IsZombie:    strings.Contains("ZX", fields[stateField]), // Z is a zombie, and X is dead
+		Zombie:      strings.Contains("ZX", fields[stateField]), // Z is a zombie, and X is dead
 		HasTerminal: fields[terminalField] != "0",
 	}
 	numbers := fields[parentField] + " " + fields[sessionField] + " " + fields[startField]

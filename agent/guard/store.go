@@ -119,7 +119,7 @@ func (s *store) remove(run string) error {
 	if err := os.Remove(s.path(run)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return durablefile.SyncFolder(s.dir)
+	return durablefile.SyncDir(s.dir)
 }
 
 func (s *store) path(run string) string { return filepath.Join(s.dir, run+entrySuffix) }

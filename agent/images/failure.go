@@ -11,11 +11,11 @@ import (
 
 // Failure tells a run's users why its image can't be pulled.
 type Failure struct {
-	Reason      string // the reason code to report for the run
-	IsPermanent bool   // whether retrying is pointless
-	Message     string
-	Err         error // the underlying cause, without the context that callers added
-	code        model.Code
+	Reason    string // the reason code to report for the run
+	Permanent bool   // whether retrying is pointless
+	Message   string
+	Err       error // the underlying cause, without the context that callers added
+	code      model.Code
 }
 
 // kinds maps the runtime's errors to failures. The first match wins.
@@ -23,10 +23,10 @@ var kinds = []struct {
 	cause error
 	Failure
 }{
-	{runtime.ErrDenied, Failure{Reason: "registry_denied", IsPermanent: true, code: model.CodeDenied}},
-	{runtime.ErrNotFound, Failure{Reason: model.ReasonImageMissing, IsPermanent: true, code: model.CodeNotFound}},
-	{runtime.ErrPlatform, Failure{Reason: "wrong_platform", IsPermanent: true, code: model.CodeInvalid}},
-	{runtime.ErrInvalid, Failure{Reason: "image_invalid", IsPermanent: true, code: model.CodeInvalid}},
+	{runtime.ErrDenied, Failure{Reason: "registry_denied", Permanent: true, code: model.CodeDenied}},
+	{runtime.ErrNotFound, Failure{Reason: model.ReasonImageMissing, Permanent: true, code: model.CodeNotFound}},
+	{runtime.ErrPlatform, Failure{Reason: "wrong_platform", Permanent: true, code: model.CodeInvalid}},
+	{runtime.ErrInvalid, Failure{Reason: "image_invalid", Permanent: true, code: model.CodeInvalid}},
 	{runtime.ErrNoSpace, Failure{Reason: "no_space", code: model.CodeConflict}},
 	{runtime.ErrRegistry, Failure{Reason: "registry_unavailable", code: model.CodeUnavailable}},
 }

@@ -44,7 +44,7 @@ func TestManyChangesAreDivided(t *testing.T) {
 
 func TestRunsInOneReport(t *testing.T) {
 	fitting := func(runs []model.RunReport) int {
-		next, _, _ := model.DivideReport(model.Report{Runs: runs})
+		next, _, _ := model.SplitReport(model.Report{Runs: runs})
 		return len(next.Runs)
 	}
 	if n := fitting(make([]model.RunReport, model.MaxReportChanges+1)); n != model.MaxReportChanges {

@@ -137,7 +137,7 @@ func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 	}
 
 	var complete bool
-	batch, q.waiting, complete = model.DivideReport(q.waiting)
+	batch, q.waiting, complete = model.SplitReport(q.waiting)
 	if !complete {
 		// The merged reports can't be told apart, so none counts as recorded until the rest has been sent.
 		return batch, q.lastRecorded, true

@@ -28,7 +28,7 @@ type Packs struct {
 
 // NewPacks returns the packs in dir, which is created when it's needed.
 func NewPacks(dir string, volumes runtime.Volumes) *Packs {
-	_ = durablefile.SyncFolder(dir) // in case the last process died in Delete; dir may not exist
+	_ = durablefile.SyncDir(dir) // in case the last process died in Delete; dir may not exist
 	return &Packs{Volumes: volumes, dir: dir}
 }
 
@@ -93,7 +93,7 @@ func (p *Packs) Delete(volume string) error {
 	} else if err != nil {
 		return err
 	}
-	return durablefile.SyncFolder(p.dir)
+	return durablefile.SyncDir(p.dir)
 }
 
 // Mount implements runtime.Volumes. Anything that writes results has to reserve the volume's space first.

@@ -34,7 +34,7 @@ func (s *Store) move(from, to string) error {
 	if err := os.Rename(path, filepath.Join(s.dir, to)); err != nil {
 		return err
 	}
-	return durablefile.SyncFolder(s.dir)
+	return durablefile.SyncDir(s.dir)
 }
 
 // restoreSpare turns a spare back into a regular archive. The user then has minAge to create an instance with it.

@@ -107,7 +107,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), writeBufferBytes)
-	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
+	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUserUploadBytes-used)
 	if err == nil {
 		err = out.Flush()
 	}
@@ -158,7 +158,7 @@ func storeError(err error) error {
 }
 
 // copyArchive copies an archive to w, and fails if it exceeds a limit or the disk is close to full. group is the ID
-// prefix of the uploaders that share model.MaxUploadsTogether. quota is the user's remaining quota in bytes.
+// prefix of the uploaders that share model.MaxGroupUploadBytes. quota is the user's remaining quota in bytes.
 func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota int64) (size int64, err error) {
 	for {
 		var disk unix.Statfs_t
@@ -182,12 +182,12 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 				Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
 			return size, model.Errorf(model.CodeConflict,
-				"upload storage limit reached (%s per user)", words.Bytes(model.MaxUploadsOfUser)).
+				"upload storage limit reached (%s per user)", words.Bytes(model.MaxUserUploadBytes)).
 				Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
-		case together > model.MaxUploadsTogether:
+		case together > model.MaxGroupUploadBytes:
 			return size, model.Errorf(model.CodeConflict,
 				"upload storage limit reached (%s across all workspaces created by the same user)",
-				words.Bytes(model.MaxUploadsTogether)).
+				words.Bytes(model.MaxGroupUploadBytes)).
 				Advise("To free up space, delete unfinished jobs or any instances that never started")
 		case errors.Is(err, io.EOF):
 			return size, nil

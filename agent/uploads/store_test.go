@@ -108,7 +108,7 @@ func TestUploadsAreLimited(t *testing.T) {
 		used, size int64
 		code       model.Code
 	}{
-		{model.MaxUploadsOfUser - 5, 5, ""}, {model.MaxUploadsOfUser - 5, 6, model.CodeConflict}, {model.MaxUploadsOfUser, 1, model.CodeConflict},
+		{model.MaxUserUploadBytes - 5, 5, ""}, {model.MaxUserUploadBytes - 5, 6, model.CodeConflict}, {model.MaxUserUploadBytes, 1, model.CodeConflict},
 	} {
 		if err := big.Truncate(test.used); err != nil {
 			t.Fatal(err)
@@ -121,10 +121,10 @@ func TestUploadsAreLimited(t *testing.T) {
 			_ = os.Remove(filepath.Join(dir, id))
 		}
 	}
-	if _, err := s.copyArchive(io.Discard, io.LimitReader(zeros{}, model.MaxUploadBytes+1), "", model.MaxUploadsOfUser); model.CodeOf(err) != model.CodeInvalid {
+	if _, err := s.copyArchive(io.Discard, io.LimitReader(zeros{}, model.MaxUploadBytes+1), "", model.MaxUserUploadBytes); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("one byte too many: %v", err)
 	}
-	if n, err := s.copyArchive(io.Discard, io.LimitReader(zeros{}, model.MaxUploadBytes), "", model.MaxUploadsOfUser); err != nil || n != model.MaxUploadBytes {
+	if n, err := s.copyArchive(io.Discard, io.LimitReader(zeros{}, model.MaxUploadBytes), "", model.MaxUserUploadBytes); err != nil || n != model.MaxUploadBytes {
 		t.Errorf("the largest upload: %d, %v", n, err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, unfinishedPrefix+"*")); len(left) != 0 {
@@ -137,9 +137,9 @@ func TestUploadsOfManyWorkspaces(t *testing.T) {
 	tier.Invariant(t)
 	s, dir := openStore(t)
 	const eve = "all workspaces of user eve"
-	for i := range model.MaxUploadsTogether/model.MaxUploadsOfUser + 1 {
+	for i := range model.MaxGroupUploadBytes/model.MaxUserUploadBytes + 1 {
 		name := filepath.Join(dir, model.UploaderID(eve, fmt.Sprint("w", i), "eve")+"big")
-		if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, model.MaxUploadsOfUser)); err != nil {
+		if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, model.MaxUserUploadBytes)); err != nil {
 			t.Fatal(err)
 		}
 	}

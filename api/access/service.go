@@ -39,7 +39,7 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
-		return current != nil && v.MayCall(caller.StateCaller(), current)
+		return current != nil && v.CanCall(caller.StateCaller(), current)
 	}, state.TopicInstances)
 	defer stop()
 	r = r.WithContext(ctx)
@@ -247,7 +247,7 @@ func (h *heldRequest) checkQueue(v state.View, inst *model.Instance, run *model.
 	_, err, _ := g.flights.Do(run.ID, func() (any, error) {
 		start, queued := g.api.ExpectedStart(v, run.ID)
 		wait, when := start.Sub(g.api.Now()), "its start time is unknown"
-		if !queued || !start.IsZero() && wait < maxHold || v.MayGetRoomSoon(run) {
+		if !queued || !start.IsZero() && wait < maxHold || v.MightStartSoon(run) {
 			return nil, nil
 		} else if !start.IsZero() {
 			when = "it's expected to start in " + words.RoughDuration(wait)

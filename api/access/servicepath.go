@@ -89,7 +89,7 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 	inst := g.findService(r, workspace, func(s *model.Instance) bool {
 		return s.ID == ref || s.Name == ref && (s.Owner == caller.User || !s.IsNamesake)
 	})
-	if v := g.api.Cluster.View(); inst == nil && v.Instance(ref) != nil && v.MayCall(caller.StateCaller(), v.Instance(ref)) {
+	if v := g.api.Cluster.View(); inst == nil && v.Instance(ref) != nil && v.CanCall(caller.StateCaller(), v.Instance(ref)) {
 		inst = v.Instance(ref)
 	}
 	if inst == nil {
@@ -112,7 +112,7 @@ func callableServices(v state.View, r *http.Request, workspace *model.Workspace)
 	var own, others []*model.Instance
 	for inst := range v.Services(workspace.ID) {
 		switch caller := callerOf(r); {
-		case !v.MayCall(caller.StateCaller(), inst):
+		case !v.CanCall(caller.StateCaller(), inst):
 		case inst.Owner == caller.User:
 			own = append(own, inst)
 		case inst.IsSharedWith(caller.User):

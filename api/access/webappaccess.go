@@ -128,7 +128,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 // service instead.
 func canUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
 	if inst.Spec.Serves(*port) {
-		return !caller.ReadOnly && v.MayCall(caller.StateCaller(), inst)
+		return !caller.ReadOnly && v.CanCall(caller.StateCaller(), inst)
 	}
 	return canVisit(v, caller, inst)
 }

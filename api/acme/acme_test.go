@@ -123,10 +123,10 @@ func TestRestartNeedsNoOrder(t *testing.T) {
 	}
 
 	a.Orders.Store(0)
-	a.IsDown.Store(true)
+	a.Down.Store(true)
 	m = a.open(config)
 	a.verify(m, "gpu.example.org")
-	a.IsDown.Store(false)
+	a.Down.Store(false)
 	a.renew(m)
 	if !a.verify(m, "gpu.example.org").Leaf.Equal(first.Leaf) || a.Orders.Load() != 0 {
 		t.Errorf("%d orders after the restart, want none", a.Orders.Load())
@@ -148,7 +148,7 @@ func TestRestartNeedsNoOrder(t *testing.T) {
 func TestOutageAndRenewal(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, shortValidity)
-	a.IsDown.Store(true)
+	a.Down.Store(true)
 	m := a.openAtPort80(a.config("gpu.example.org"))
 	wantWarning(t, m, time.Now(), "gpu.example.org until it has a certificate", "waiting for")
 	if m.renewAll(t.Context()) {
@@ -156,18 +156,18 @@ func TestOutageAndRenewal(t *testing.T) {
 	}
 	wantWarning(t, m, time.Now(), "gpu.example.org until it has a certificate", a.Directory, "failed")
 
-	a.IsDown.Store(false)
+	a.Down.Store(false)
 	a.renew(m)
 	first := a.verify(m, "gpu.example.org")
 
-	a.IsDown.Store(true)
+	a.Down.Store(true)
 	if m.renewAll(t.Context()) || a.verify(m, "gpu.example.org") != first {
 		t.Fatal("a failed renewal must be reported, and the certificate must stay")
 	}
 	wantWarning(t, m, first.Leaf.NotAfter.Add(-time.Second), "gpu.example.org expires at", "failed")
 	wantWarning(t, m, first.Leaf.NotAfter, "gpu.example.org expired at")
 
-	a.IsDown.Store(false)
+	a.Down.Store(false)
 	a.renew(m)
 	if a.verify(m, "gpu.example.org").Leaf.Equal(first.Leaf) {
 		t.Error("the certificate isn't renewed")

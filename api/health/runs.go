@@ -96,7 +96,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		runs := byReason[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
 
-		nodeBroken := slices.Contains(model.HostStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest))
+		nodeBroken := slices.Contains(model.NodeStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest))
 		if !nodeBroken && len(runs) < minStartFailures {
 			continue
 		}

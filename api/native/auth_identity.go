@@ -56,7 +56,7 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		return me, nil
 	}
 
-	me.Colours = memberColors(v, me.Workspaces)
+	me.Colors = memberColors(v, me.Workspaces)
 	return me, nil
 }
 
@@ -73,7 +73,7 @@ func memberColors(v *api.View, workspaces []model.WorkspaceRole) map[string]int 
 			}
 			// An entry without a role is a blocked user, not a member.
 			if m.Role != "" {
-				colors[m.User] = m.Colour
+				colors[m.User] = m.Color
 			}
 		}
 	}

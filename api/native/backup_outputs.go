@@ -221,7 +221,7 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 		if !backup.HasMetrics {
 			// The run reported no metrics, so nothing is missing.
 			report.Problem = ""
-			report.IsHostSilent = false
+			report.IsNodeSilent = false
 			report.IsMissing = false
 			continue
 		}
@@ -231,7 +231,7 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 				report.Summary = saved.Metrics.WithCurve(curve)
 				return nil
 			})
-			report.IsHostSilent = err != nil
+			report.IsNodeSilent = err != nil
 			report.IsMissing = err != nil
 			if err != nil {
 				report.Problem = model.ErrorOf(err).Message

@@ -33,7 +33,7 @@ func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 		if err != nil {
 			return nil, err
 		}
-		lookUp = func() *gpu.Device { return gpu.FindOnHost(place, slices.Collect(v.NodeDevices(n.ID))) }
+		lookUp = func() *gpu.Device { return gpu.FindOnNode(place, slices.Collect(v.NodeDevices(n.ID))) }
 		listCommand += " --node " + n.Name
 	}
 
@@ -90,7 +90,7 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 // hides the IDs of runs on the GPU that the caller can't see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown := *state.WithReservation(v.View, d)
-	problem := d.ShownProblem()
+	problem := d.MultiGPUProblem()
 	shown.Reason = problem.Reason
 	shown.Text = problem.Map(v.WithHardwareNames)
 	shown.CanClear = problem.CanClear

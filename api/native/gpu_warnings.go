@@ -24,8 +24,8 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	reasonOf := map[string]string{}        // keyed by GPU UUID
 	var reasons []string                   // in order of first appearance
 	for d := range v.NodeDevices(n.ID) {
-		problem := d.ShownProblem()
-		if problem == (gpu.Fault{}) || problem.IsIntended() {
+		problem := d.MultiGPUProblem()
+		if problem == (gpu.Fault{}) || problem.IsExpected() {
 			continue
 		}
 
@@ -41,7 +41,7 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 		first := gpus[0]
 
 		var text message.Text
-		if problem := first.ShownProblem(); problem.Severity == gpu.SingleGPUOnly {
+		if problem := first.MultiGPUProblem(); problem.Severity == gpu.SingleGPUOnly {
 			text = problem.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason))
 		} else {
 			since := words.Time(cmp.Or(first.FaultySince, first.Since))

@@ -218,7 +218,7 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 // choosePolicies returns the policies for a new instance. A job's results get the workspace's default access, unless
 // the job takes over a volume, which may hold another job's private results.
 func choosePolicies(w *model.Workspace, t *model.Template, req *model.CreateInstanceRequest) model.Policies {
-	p := t.PoliciesOfNew(req)
+	p := t.PoliciesForNew(req)
 	if t.Kind == model.KindJob && req.ResultsAccess == "" && t.ResultsAccess == "" && req.Volume == "" {
 		p.ResultsAccess = w.DefaultResultsAccess
 	}

@@ -213,7 +213,7 @@ func sendFile(ctx context.Context, pack outputWriter, name string, resp *stream.
 	}
 
 	describeDownload(resp.Writer.Header(), path.Base(name), file.Size)
-	resp.Begin()
+	resp.Start()
 	_, err = file.WriteTo(resp)
 	return err
 }

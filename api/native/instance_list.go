@@ -149,7 +149,7 @@ func (in *listInstancesInput) selectLive(
 ) (rows []*model.Instance) {
 	var waiting []*model.Instance
 	for _, w := range workspaces {
-		rows = slices.AppendSeq(rows, api.Filter(v.InstancesBesideQueue(w.ID), matches))
+		rows = slices.AppendSeq(rows, api.Filter(v.UnqueuedInstances(w.ID), matches))
 
 		// A job that's already starting on a node is still pending, but doesn't count toward max_waiting. The same goes
 		// for the array or gang that it's part of.
@@ -190,7 +190,7 @@ func (in *listInstancesInput) selectEndedJobs(
 	// Knowing how many can match lets the loop stop early. Otherwise filtering by a rare owner or status would always
 	// read every job.
 	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool {
-		return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User)
+		return c.CountsEndedJobs() && in.matchesCount(c, v.Caller.User)
 	})
 
 	for job := range v.NewestInstances(w.ID, in.Search) {

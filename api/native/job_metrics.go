@@ -130,7 +130,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 				if err != nil {
 					for _, run := range runs {
 						byRun[run].Problem = problem
-						byRun[run].IsHostSilent = node != nil
+						byRun[run].IsNodeSilent = node != nil
 						byRun[run].IsMissing = true
 					}
 				}

@@ -224,9 +224,9 @@ func copiesOfOtherVolumes(
 			continue
 		}
 
-		folder := model.ResultsFolder(disk.ID, 0)
+		folder := model.ResultsDirName(disk.ID, 0)
 		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
-			folder = model.ResultsFolder(disk.ID, last.Attempt)
+			folder = model.ResultsDirName(disk.ID, last.Attempt)
 		}
 
 		c := newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID)

@@ -86,7 +86,7 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		out.CreatedBy = ""
 	}
 
-	for _, reserved := range r.Hosts {
+	for _, reserved := range r.Nodes {
 		for run := range v.NodeRuns(reserved.Node) {
 			if run.InTheWayOf != r.ID || !run.Phase.IsActive() {
 				continue

@@ -306,7 +306,7 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 
 	// Some callers can leave out the owner, as long as only one user has volumes with that name.
 	severalOwners := slices.ContainsFunc(all, func(volume *model.Volume) bool { return volume.Owner != all[0].Owner })
-	if v.MayOmitOwner() && !severalOwners {
+	if v.CanOmitOwner() && !severalOwners {
 		return volumesOfOneScope(v, ref, all)
 	}
 

@@ -43,9 +43,9 @@ func (l *Login) Host() string { return l.verifier.Host() }
 
 // Host returns the issuer's host and port, or "" if no issuer is configured.
 func (v *Verifier) Host() string {
-	u, err := url.Parse(v.c.Issuer)
+	u, err := url.Parse(v.config.Issuer)
 	if err != nil {
-		return v.c.Issuer
+		return v.config.Issuer
 	}
 	return u.Host
 }

@@ -50,9 +50,9 @@ type Config struct {
 
 // Verifier implements access.TokenVerifier. All methods are safe for concurrent use.
 type Verifier struct {
-	c    Config
-	http *http.Client
-	keys oidc.KeySet // the keys in JWKSFile, or nil if they come from the issuer
+	config Config
+	http   *http.Client
+	keys   oidc.KeySet // the keys in JWKSFile, or nil if they come from the issuer
 
 	// discovery guards provider, and is held while it's being fetched.
 	discovery sync.Mutex
@@ -81,7 +81,7 @@ func New(c Config) (*Verifier, error) {
 	}
 
 	c.UserClaim = cmp.Or(c.UserClaim, "sub")
-	v := &Verifier{c: c, http: &http.Client{Timeout: fetchTimeout}}
+	v := &Verifier{config: c, http: &http.Client{Timeout: fetchTimeout}}
 	if c.JWKSFile != "" {
 		keys := &fileKeys{path: c.JWKSFile}
 		if _, err := keys.current(); err != nil {
@@ -99,11 +99,11 @@ func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) 
 		SkipClientIDCheck:    true,
 		SkipIssuerCheck:      true,
 		SupportedSigningAlgs: algorithms,
-		Now:                  v.c.Now,
+		Now:                  v.config.Now,
 	}
 
 	if v.keys != nil {
-		return oidc.NewVerifier(v.c.Issuer, v.keys, config), nil
+		return oidc.NewVerifier(v.config.Issuer, v.keys, config), nil
 	}
 
 	provider, err := v.discover(ctx)
@@ -122,9 +122,9 @@ func (v *Verifier) discover(ctx context.Context) (*oidc.Provider, error) {
 		return v.provider, nil
 	}
 
-	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), v.http), v.c.Issuer)
+	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), v.http), v.config.Issuer)
 	if err != nil {
-		return nil, issuerError(v.c.Issuer, err)
+		return nil, issuerError(v.config.Issuer, err)
 	}
 	v.provider = provider
 	return provider, nil
@@ -137,7 +137,7 @@ func issuerError(issuer string, err error) error {
 // Verify returns the identity in a token. It fails with CodeUnauthorized if the token is invalid, and with
 // CodeUnavailable if the issuer is unreachable.
 func (v *Verifier) Verify(ctx context.Context, token string) (access.TokenClaims, error) {
-	t, err := v.verify(ctx, token, v.c.Audience)
+	t, err := v.verify(ctx, token, v.config.Audience)
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
@@ -158,11 +158,11 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 		return nil, tokenError("expired at %s", words.ExactTime(expired.Expiry))
 	case err != nil && strings.Contains(err.Error(), "fetching keys"):
 		// go-oidc 3.21 has no error type for this. TestIssuerWithoutKeys notices if the message changes.
-		return nil, issuerError(v.c.Issuer, err)
+		return nil, issuerError(v.config.Issuer, err)
 	case err != nil:
 		return nil, tokenError("%s", strings.TrimPrefix(err.Error(), "oidc: "))
-	case v.c.Issuer != "" && t.Issuer != v.c.Issuer:
-		return nil, tokenError("issuer %q doesn't match auth.issuer (%q)", t.Issuer, v.c.Issuer)
+	case v.config.Issuer != "" && t.Issuer != v.config.Issuer:
+		return nil, tokenError("issuer %q doesn't match auth.issuer (%q)", t.Issuer, v.config.Issuer)
 	case !slices.Contains(t.Audience, audience):
 		return nil, tokenError("audience is %q, expected %q", t.Audience, audience)
 	}
@@ -186,19 +186,19 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	}
 
 	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry, IssuedAt: t.IssuedAt}
-	roles := claimStrings(claims[v.c.RoleClaim])
-	if v.c.AdminRole != "" && slices.Contains(roles, v.c.AdminRole) {
+	roles := claimStrings(claims[v.config.RoleClaim])
+	if v.config.AdminRole != "" && slices.Contains(roles, v.config.AdminRole) {
 		identity.Admin = true
 		return identity, nil
 	}
-	if v.c.WorkspaceClaim == "" {
+	if v.config.WorkspaceClaim == "" {
 		return identity, nil
 	}
 
 	// Reject a token without the claim, because it would grant access to all of the user's workspaces.
-	named := claimStrings(claims[v.c.WorkspaceClaim])
+	named := claimStrings(claims[v.config.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
-		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.c.WorkspaceClaim)
+		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.config.WorkspaceClaim)
 	}
 
 	identity.Workspace = named[0]
@@ -218,7 +218,7 @@ const userPrefix = "oidc:"
 // userOf returns the berth username for a token's claims. A verified email address is used as is. Any other name gets
 // userPrefix.
 func (v *Verifier) userOf(claims map[string]any) (string, error) {
-	claim := v.c.UserClaim
+	claim := v.config.UserClaim
 	names := claimStrings(claims[claim])
 	if len(names) != 1 || names[0] == "" {
 		return "", tokenError("missing user claim %s (auth.user_claim)", claim)

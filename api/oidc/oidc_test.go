@@ -143,12 +143,12 @@ func TestUserNames(t *testing.T) {
 		"root": "oidc:root", "key-abc": "oidc:key-abc", "uid:0": "oidc:uid:0", "oidc:root": "oidc:oidc:root", "ann@lab": "oidc:ann@lab",
 		"Jürgen M": "oidc:Jürgen M", longest: userPrefix + longest, longest + "a": "", "ann ": "", " ann": "", "ann\n": "", "a\u200bnn": "", "ann\ufffd": "",
 	} {
-		if got, err := (&Verifier{c: Config{UserClaim: "sub"}}).userOf(map[string]any{"sub": name}); got != want || (err == nil) != (want != "") {
+		if got, err := (&Verifier{config: Config{UserClaim: "sub"}}).userOf(map[string]any{"sub": name}); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q is user %q, %v", name, got, err)
 		}
 	}
 	const claim = "https://lab.example/email"
-	if got, err := (&Verifier{c: Config{UserClaim: claim}}).userOf(map[string]any{claim: "ann@lab", "email_verified": true}); err == nil {
+	if got, err := (&Verifier{config: Config{UserClaim: claim}}).userOf(map[string]any{claim: "ann@lab", "email_verified": true}); err == nil {
 		t.Errorf("the verification of another claim makes user %s", got)
 	}
 }

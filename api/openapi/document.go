@@ -155,10 +155,10 @@ func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 	return registry.SchemaFromRef(s.Ref)
 }
 
-// AcceptAnswers lets clients edit a GET response and send it back to the same path with PUT or PATCH. To that end, it
+// AcceptResponses lets clients edit a GET response and send it back to the same path with PUT or PATCH. To that end, it
 // adds the properties that only the response has to the request schema, as read-only properties. Handlers never see
 // them, because the request's Go type has no fields for them.
-func AcceptAnswers(registered *huma.OpenAPI) {
+func AcceptResponses(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {
 		request := requestSchema(op)
@@ -185,12 +185,12 @@ func addReadOnly(registry huma.Registry, request, response *huma.Schema, topLeve
 			addReadOnly(registry, resolve(registry, own), resolve(registry, p), false)
 		case own == nil && (topLevel || p.ReadOnly):
 			// The schema has no type, so huma accepts any value.
-			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{answerKey: response}}
+			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{responseKey: response}}
 		}
 	}
 	request.PrecomputeMessages()
 }
 
-// answerKey names the schema extension that points from a request's read-only property to the response schema that the
+// responseKey names the schema extension that points from a request's read-only property to the response schema that the
 // property came from.
-const answerKey = "answer"
+const responseKey = "answer"

@@ -21,7 +21,7 @@ import (
 type schemaSet struct {
 	registered huma.Registry           // huma's schemas
 	published  huma.Registry           // the document's schemas
-	answers    map[string]*huma.Schema // the published objects that appear in responses, keyed by name
+	responses  map[string]*huma.Schema // the published objects that appear in responses, keyed by name
 }
 
 const refPrefix = "#/components/schemas/"
@@ -70,14 +70,14 @@ func Values(t reflect.Type) []string { return enums[t.PkgPath()+"."+t.Name()] }
 type direction bool
 
 const (
-	inAnswer  direction = false
-	inRequest direction = true
+	inResponse direction = false
+	inRequest  direction = true
 )
 
 // newSchemaSet returns a schemaSet that has published all response schemas. Request schemas are published later, along
 // with their operations.
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
-	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), answers: map[string]*huma.Schema{}}
+	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), responses: map[string]*huma.Schema{}}
 
 	// skipped collects the schemas used by internal fields and by requests.
 	skipped := map[string]bool{}
@@ -94,7 +94,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 		s.findReferences(requestSchema(op), skipped)
 		for _, r := range op.Responses {
 			for _, body := range r.Content {
-				s.convert(body.Schema, nil, inAnswer)
+				s.convert(body.Schema, nil, inResponse)
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	for name := range s.registered.Map() {
 		ref := refPrefix + name
 		if !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
-			s.publishObject(ref, inAnswer)
+			s.publishObject(ref, inResponse)
 		}
 	}
 	return s
@@ -172,18 +172,18 @@ func (s *schemaSet) publishEnum(t reflect.Type) string {
 // requests and responses, the request schema's name ends in "Input".
 func (s *schemaSet) publishObject(ref string, d direction) string {
 	name := strings.TrimPrefix(ref, refPrefix)
-	answer := s.answers[name]
-	if d == inAnswer && answer != nil {
+	response := s.responses[name]
+	if d == inResponse && response != nil {
 		return ref
 	}
 
 	object := s.convertObject(ref, d)
 	switch {
-	case d == inAnswer:
-		s.answers[name] = object
-	case reflect.DeepEqual(object, answer):
+	case d == inResponse:
+		s.responses[name] = object
+	case reflect.DeepEqual(object, response):
 		return ref
-	case answer != nil:
+	case response != nil:
 		name += "Input"
 	}
 
@@ -205,12 +205,12 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 	for _, name := range slices.Sorted(maps.Keys(from.Properties)) {
 		p := from.Properties[name]
 		f := fields[name]
-		answer, fromAnswer := p.Extensions[answerKey].(*huma.Schema)
+		response, fromResponse := p.Extensions[responseKey].(*huma.Schema)
 		switch {
 		case isInternal(f):
 			// Clients never see the field.
-		case fromAnswer:
-			to.Properties[name] = s.readOnlyProperty(answer, name)
+		case fromResponse:
+			to.Properties[name] = s.readOnlyProperty(response, name)
 		case isInLayer(f, t):
 			to.Properties[name] = s.convertField(p, f, d)
 			to.Properties[name].Description = cmp.Or(p.Description, commonDescriptions[name])
@@ -236,10 +236,10 @@ var commonDescriptions = map[string]string{
 	"message":      "human-readable message",
 }
 
-// readOnlyProperty returns a read-only copy of a response's property, for a request schema that AcceptAnswers extended.
-func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Schema {
-	for answerName, published := range s.answers {
-		if s.registered.Map()[answerName] == answer {
+// readOnlyProperty returns a read-only copy of a response's property, for a request schema that AcceptResponses extended.
+func (s *schemaSet) readOnlyProperty(response *huma.Schema, name string) *huma.Schema {
+	for responseName, published := range s.responses {
+		if s.registered.Map()[responseName] == response {
 			p := *published.Properties[name]
 			p.ReadOnly = true
 			return &p
@@ -250,7 +250,7 @@ func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Sch
 
 func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d direction) *huma.Schema {
 	to := s.convert(from, f.Type, d)
-	if d == inAnswer {
+	if d == inResponse {
 		// Client generators make read-only properties optional, so nothing in a response is marked read-only.
 		to.ReadOnly = false
 		to.Nullable = to.Nullable && !canBeAbsent(f)

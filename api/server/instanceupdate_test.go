@@ -207,7 +207,7 @@ func TestLeadOfAPreemptingRunEndsWithItsPlace(t *testing.T) {
 	victim := r.create(eve, "spare", `,"priority":-1,"preemptible":true`).Run
 	r.Place(victim)
 	id := r.create(anna, "nb", "").Run
-	s := state.Suggestion{Kind: state.SuggestMakeRoom, PreemptReason: model.PreemptForPriority, Node: nodeID, Devices: r.View().Run(victim).Devices, Victims: []string{victim}}
+	s := state.Suggestion{Kind: state.SuggestPreempt, PreemptReason: model.PreemptForPriority, Node: nodeID, Devices: r.View().Run(victim).Devices, Victims: []string{victim}}
 	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Suggestion: s}}})
 	if r.View().Run(id).ActivePreemptReason() != model.PreemptForPriority {
 		t.Error("the run doesn't lead although it has stopped a run")

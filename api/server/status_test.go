@@ -101,12 +101,12 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 	f.want()
 	for n := range f.View().Nodes() {
 		f.warnings[n.Name] = []model.StatusWarning{
-			{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: "clock", Text: message.New("not synchronised")},
+			{Severity: model.SeverityWarning, Code: model.WarningNodeCheck, Reason: "clock", Text: message.New("not synchronised")},
 			{Severity: model.SeverityWarning, Code: "reports_fail", Text: message.New("reports fail")},
 		}
 	}
 	f.warnings["gpu-40"] = append(f.warnings["gpu-40"],
-		model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "guard", Text: message.New("no guard")})
+		model.StatusWarning{Severity: model.SeverityError, Code: model.WarningNodeCheck, Reason: "guard", Text: message.New("no guard")})
 	for i := 10; i < 22; i++ {
 		f.As(model.RoleSystem, "leader", &state.SetReachable{Node: fmt.Sprint("gpu-", i)})
 	}

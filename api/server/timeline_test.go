@@ -44,18 +44,18 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 	zoe := access.Principal{User: "zoe", Role: model.RoleMember}
 	path := "timeline?to=" + until.Format(time.RFC3339)
 
-	host := decode[timeline.Timeline](t, r.requestAs(eve, "GET", path, ""), 200).Hosts[0]
+	host := decode[timeline.Timeline](t, r.requestAs(eve, "GET", path, ""), 200).Nodes[0]
 	if run := host.Runs[0]; run.Name != "secret" || run.Instance != inst.ID || run.Idle[0].Cost != 60_000 || host.Reservations[0].Workspace != inst.Workspace {
 		t.Errorf("a member sees %+v", host)
 	}
 	host.Runs = []timeline.LaneRun{{IsHidden: true, GPUs: []int{0}, From: times.Assigned, EndsBy: times.Running.Add(2 * time.Hour),
 		Idle: []timeline.IdleSpan{{GPUs: []int{0}, From: times.Running, Until: times.Running.Add(2 * time.Minute)}}}}
 	host.Reservations[0].Workspace = ""
-	if diff := cmp.Diff(host, decode[timeline.Timeline](t, r.requestAs(zoe, "GET", path, ""), 200).Hosts[0]); diff != "" {
+	if diff := cmp.Diff(host, decode[timeline.Timeline](t, r.requestAs(zoe, "GET", path, ""), 200).Nodes[0]); diff != "" {
 		t.Errorf("another workspace, -want +got:\n%s", diff)
 	}
 	wantProblem(t, r.requestAs(zoe, "GET", "timeline?instance="+inst.ID, ""), 404, model.CodeNotFound)
-	if got := decode[timeline.Timeline](t, r.requestAs(eve, "GET", "timeline?instance=root%2Fsecret&node=host1", ""), 200); len(got.Hosts[0].Runs) != 1 {
+	if got := decode[timeline.Timeline](t, r.requestAs(eve, "GET", "timeline?instance=root%2Fsecret&node=host1", ""), 200); len(got.Nodes[0].Runs) != 1 {
 		t.Errorf("the runs of an instance: %+v", got)
 	}
 	wantProblem(t, r.request("GET", "timeline?node=none", ""), 404, model.CodeNotFound, "berth admin node ls")
@@ -72,7 +72,7 @@ func TestOneForecast(t *testing.T) {
 	next := r.create(adminPrincipal, "next", `,"max_duration_seconds":600`)
 	r.workspaceOf("zoe", "other")
 	entry := *decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items[0]
-	end := decode[timeline.Timeline](t, r.request("GET", "timeline", ""), 200).Hosts[0].Runs[0].EndsBy
+	end := decode[timeline.Timeline](t, r.request("GET", "timeline", ""), 200).Nodes[0].Runs[0].EndsBy
 	if !entry.StartsAt.Equal(end) || !entry.EndsAt.Equal(end.Add(10*time.Minute)) ||
 		entry.Why != "when secret finishes on host1" || entry.Node != nodeID || !cmp.Equal(entry.GPUs, []int{0}) {
 		t.Errorf("the run before ends at %s: %+v", end, entry)

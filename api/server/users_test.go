@@ -65,13 +65,13 @@ func TestColours(t *testing.T) {
 	add := func(workspace, user string) {
 		r.As(model.RoleClusterAdmin, "root", &state.SetMember{Workspace: workspace, User: user, Role: model.RoleMember, New: true})
 	}
-	colours := func() map[string]int { return decode[model.Identity](t, r.request("GET", "me", ""), 200).Colours }
+	colours := func() map[string]int { return decode[model.Identity](t, r.request("GET", "me", ""), 200).Colors }
 	add(second, "bob")
-	for i := len(colours()); i < model.Colours; i++ {
+	for i := len(colours()); i < model.NumColors; i++ {
 		add(second, fmt.Sprint("user", i))
 	}
 	want := colours()
-	if used := slices.Compact(slices.Sorted(maps.Values(want))); len(used) != model.Colours || used[0] != 1 {
+	if used := slices.Compact(slices.Sorted(maps.Values(want))); len(used) != model.NumColors || used[0] != 1 {
 		t.Errorf("15 users have the colours %v", want)
 	}
 	r.As(model.RoleClusterAdmin, "root", &state.RemoveMember{Workspace: second, User: "user7"})
@@ -83,7 +83,7 @@ func TestColours(t *testing.T) {
 		t.Errorf("the colours are %v, want %v", got, want)
 	}
 	bob := access.Principal{User: "bob", Role: model.RoleMember, Workspace: first}
-	got := decode[model.Identity](t, r.requestAs(bob, "GET", "me", ""), 200).Colours
+	got := decode[model.Identity](t, r.requestAs(bob, "GET", "me", ""), 200).Colors
 	if !maps.Equal(got, map[string]int{"bob": want["bob"], "user9": want["user9"]}) {
 		t.Errorf("in the first workspace, bob sees the colours %v of %v", got, want)
 	}

@@ -161,7 +161,7 @@ func describe(answer *timeline.Timeline) (lines []string) {
 		}
 		return from.Sub(start).String() + "-" + until.Sub(start).String()
 	}
-	for _, h := range answer.Hosts {
+	for _, h := range answer.Nodes {
 		for _, r := range h.Runs {
 			line := fmt.Sprintf("%s %v %s %s", h.Name, r.GPUs, period(r.From, r.Until), r.Name)
 			if r.FractionMilli > 0 {

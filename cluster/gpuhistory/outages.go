@@ -138,7 +138,7 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 		o.From = drain.Since
 		o.Cause = "drained by " + drain.Owner()
 	}
-	if problem.IsIntended() || problem.Reason == gpu.ReasonHeldByOther {
+	if problem.IsExpected() || problem.Reason == gpu.ReasonHeldByOther {
 		o.Kind = timeline.Maintenance
 	}
 	return o

@@ -144,9 +144,9 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	}
 	for _, h := range b.nodes {
 		b.completeLanes(h)
-		result.Hosts = append(result.Hosts, *h)
+		result.Nodes = append(result.Nodes, *h)
 	}
-	slices.SortFunc(result.Hosts, func(x, y timeline.NodeLanes) int {
+	slices.SortFunc(result.Nodes, func(x, y timeline.NodeLanes) int {
 		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID))
 	})
 	return result, nil
@@ -240,7 +240,7 @@ func (b *query) addOutages() {
 
 func (b *query) addReservations() {
 	for r := range state.Reservations(b.view) {
-		for _, part := range r.Hosts {
+		for _, part := range r.Nodes {
 			var indexes []int
 			for _, uuid := range part.GPUs {
 				device := b.view.Device(uuid)

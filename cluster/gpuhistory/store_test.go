@@ -45,7 +45,7 @@ func TestThinning(t *testing.T) {
 		l.history.prune(now)
 		l.history.file.appendBudget = -1
 		l.restart()
-		return l.ask(timeline.Query{From: midnight.Add(-3 * time.Minute), To: midnight.Add(3 * time.Minute), StepSeconds: 60}).Hosts[0].Lanes[0].Load
+		return l.ask(timeline.Query{From: midnight.Add(-3 * time.Minute), To: midnight.Add(3 * time.Minute), StepSeconds: 60}).Nodes[0].Lanes[0].Load
 	}
 	same(t, []byte{unknown, 10, 30, 0, 50}, loadAt(midnight.Add(fineRetention)))
 	same(t, []byte{20, 20, 20, 0, 50}, loadAt(midnight.Add(fineRetention+time.Second)))
@@ -173,7 +173,7 @@ func TestRecorder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, "a", "hangs", "z")
 		loads := func() (all [][]byte) {
-			for _, h := range l.ask(timeline.Query{From: start, StepSeconds: 60}).Hosts {
+			for _, h := range l.ask(timeline.Query{From: start, StepSeconds: 60}).Nodes {
 				all = append(all, h.Lanes[0].Load)
 			}
 			return all

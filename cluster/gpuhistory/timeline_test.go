@@ -39,13 +39,13 @@ func TestRunsOutliveTheState(t *testing.T) {
 	l.admin(&state.RemoveNode{Node: "b"})
 	l.restart()
 	l.expect("a [0 3] 0s-10m0s train", "b [1] 1m0s-10m0s nb")
-	hosts := l.ask(timeline.Query{}).Hosts
+	hosts := l.ask(timeline.Query{}).Nodes
 	same(t, timeline.LaneRun{GPUs: []int{0, 3}, From: start, Until: start.Add(10 * time.Minute), Run: "run-train", Name: "train", Owner: "anna", Workspace: "lab",
 		WorkspaceSlug: "default", Kind: model.KindInteractive, Phase: model.PhaseSucceeded, Rate: 2 * rate, Cost: 1_200_000}, hosts[0].Runs[0])
 	if b := hosts[1]; !b.IsRemoved || len(b.Lanes) != 1 || b.Lanes[0].Type != "H100" {
 		t.Errorf("the removed host: %+v", b)
 	}
-	if hosts = l.ask(timeline.Query{From: start.Add(10 * time.Minute)}).Hosts; len(hosts) != 1 || len(hosts[0].Runs) != 0 {
+	if hosts = l.ask(timeline.Query{From: start.Add(10 * time.Minute)}).Nodes; len(hosts) != 1 || len(hosts[0].Runs) != 0 {
 		t.Errorf("after the runs: %+v", hosts)
 	}
 }
@@ -69,11 +69,11 @@ func TestFilters(t *testing.T) {
 	same(t, []string{"b [0] 0s- three"}, describe(l.ask(timeline.Query{Node: "b"})))
 	answer := l.ask(timeline.Query{Instance: "id-one"})
 	same(t, []string{"a [1 2] 0s- one"}, describe(answer))
-	if len(answer.Hosts) != 1 || len(answer.Hosts[0].Lanes) != 2 {
-		t.Errorf("the lanes of an instance: %+v", answer.Hosts)
+	if len(answer.Nodes) != 1 || len(answer.Nodes[0].Lanes) != 2 {
+		t.Errorf("the lanes of an instance: %+v", answer.Nodes)
 	}
 	same(t, timeline.Lane{Index: 3, UUID: uuid("a", 3), Type: "H100", Rate: rate, IsFree: true, Load: []byte{}, LoadMin: []byte{}, LoadMax: []byte{}},
-		l.ask(timeline.Query{}).Hosts[0].Lanes[3])
+		l.ask(timeline.Query{}).Nodes[0].Lanes[3])
 }
 
 func TestFractionsAndSlices(t *testing.T) {
@@ -90,7 +90,7 @@ func TestFractionsAndSlices(t *testing.T) {
 	l.measure("a", 2*time.Minute, map[string]float64{"MIG-1": 0.8, uuid("a", 1): 0})
 	l.end("half", 0)
 	l.report("a", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: gpusOf("a", 4)}}) // the slice is destroyed
-	same(t, []byte{40, 40}, l.ask(timeline.Query{From: start, StepSeconds: 60}).Hosts[0].Lanes[2].Load)
+	same(t, []byte{40, 40}, l.ask(timeline.Query{From: start, StepSeconds: 60}).Nodes[0].Lanes[2].Load)
 	l.restart()
 	l.expect("a [2] 0s-2m0s half 500/1000 3g.40gb", "a [1] 0s- x 250/1000", "  idle [1] 0s-2m0s 15000", "a [1] 0s- y 250/1000", "  idle [1] 0s-2m0s 15000")
 }
@@ -104,7 +104,7 @@ func TestLoad(t *testing.T) {
 	l.measure("b", time.Minute, map[string]float64{first: 1}) // a host can't report the GPUs of other hosts
 	l.measure("a", time.Minute, map[string]float64{first: 7})
 	lane := func(step int64) timeline.Lane {
-		return l.ask(timeline.Query{From: start, To: start.Add(time.Hour), StepSeconds: step}).Hosts[0].Lanes[0]
+		return l.ask(timeline.Query{From: start, To: start.Add(time.Hour), StepSeconds: step}).Nodes[0].Lanes[0]
 	}
 	same(t, []byte{75, 0, unknown, 100}, lane(60).Load)
 	same(t, []byte{38, 100}, lane(120).Load)
@@ -126,7 +126,7 @@ func TestLoadKeepsExtremes(t *testing.T) {
 	check := func() {
 		t.Helper()
 		l.restart()
-		lane := l.ask(timeline.Query{From: start, To: start.Add(time.Hour), StepSeconds: 3600}).Hosts[0].Lanes[0]
+		lane := l.ask(timeline.Query{From: start, To: start.Add(time.Hour), StepSeconds: 3600}).Nodes[0].Lanes[0]
 		same(t, [][]byte{{50}, {3}, {97}}, [][]byte{lane.Load, lane.LoadMin, lane.LoadMax})
 	}
 	check()
@@ -141,7 +141,7 @@ func TestRestartWithinAMinuteKeepsItsLoad(t *testing.T) {
 	l.measure("a", 30*time.Second, map[string]float64{uuid("a", 0): 1})
 	l.restart()
 	l.measure("a", 30*time.Second, map[string]float64{uuid("a", 0): 0})
-	same(t, []byte{57}, l.ask(timeline.Query{From: start, StepSeconds: 60}).Hosts[0].Lanes[0].Load)
+	same(t, []byte{57}, l.ask(timeline.Query{From: start, StepSeconds: 60}).Nodes[0].Lanes[0].Load)
 }
 
 func TestIdleAgreesWithTheLedger(t *testing.T) {
@@ -158,7 +158,7 @@ func TestIdleAgreesWithTheLedger(t *testing.T) {
 	measure(time.Minute, 1, 1)
 	measure(4*time.Minute, 1, 0)
 	l.expect("a [0 1] 0s- nb", "  idle [0 1] 2m0s-5m0s 240000", "  idle [1] 6m0s- 180000")
-	same(t, 420_000, l.ask(timeline.Query{}).Hosts[0].Runs[0].IdleCost)
+	same(t, 420_000, l.ask(timeline.Query{}).Nodes[0].Runs[0].IdleCost)
 
 	l.end("nb", 2*time.Minute+3*time.Minute/2+time.Second) // the node has counted a second more
 	l.restart()
@@ -168,7 +168,7 @@ func TestIdleAgreesWithTheLedger(t *testing.T) {
 		ledger += model.Cost(entry.Rate, entry.Unused.IdleMS)
 	}
 	same(t, 422_000, ledger)
-	same(t, ledger, l.ask(timeline.Query{}).Hosts[0].Runs[0].IdleCost)
+	same(t, ledger, l.ask(timeline.Query{}).Nodes[0].Runs[0].IdleCost)
 }
 
 func TestIdleOnAHostWithAWrongClock(t *testing.T) {
@@ -223,7 +223,7 @@ func TestOutages(t *testing.T) {
 	l.do(system, &state.SetReachable{Node: "b"})
 	l.pass(time.Minute)
 	l.expect("a [3] 1m0s- broken: a double-bit memory error 120000", "b [0 1 2 3] 2m0s- down: node unreachable 240000")
-	if hosts := l.ask(timeline.Query{}).Hosts; hosts[0].Lanes[3].IsFree || hosts[1].Lanes[0].IsFree || !hosts[0].Lanes[2].IsFree {
+	if hosts := l.ask(timeline.Query{}).Nodes; hosts[0].Lanes[3].IsFree || hosts[1].Lanes[0].IsFree || !hosts[0].Lanes[2].IsFree {
 		t.Errorf("free GPUs: %+v", hosts)
 	}
 
@@ -261,7 +261,7 @@ func TestShortRunsAreJoined(t *testing.T) {
 	l.pass(time.Hour)
 	answer := l.ask(timeline.Query{StepSeconds: 600})
 	same(t, []string{"a [0] 0s-29m0s sweep x3", "a [0] 30m0s-39m0s sweep_3", "a [0] 40m0s-49m0s sweep_4"}, describe(answer))
-	same(t, 15, answer.Hosts[0].Runs[0].Cost)
+	same(t, 15, answer.Nodes[0].Runs[0].Cost)
 	same(t, 5, len(describe(l.ask(timeline.Query{StepSeconds: 540}))))
 }
 
@@ -281,15 +281,15 @@ func TestPeriods(t *testing.T) {
 		}
 	}
 	answer := l.ask(timeline.Query{From: start.Add(150 * time.Second), StepSeconds: 61})
-	if answer.StepSeconds != 120 || !answer.From.Equal(start.Add(2*time.Minute)) || len(answer.Hosts[0].Lanes[0].Load) != 4 {
+	if answer.StepSeconds != 120 || !answer.From.Equal(start.Add(2*time.Minute)) || len(answer.Nodes[0].Lanes[0].Load) != 4 {
 		t.Errorf("rounding: %+v", answer)
 	}
 	same(t, 60, l.ask(timeline.Query{From: l.now.Add(-maxSteps * time.Minute), StepSeconds: 1}).StepSeconds)
 	same(t, 120, l.ask(timeline.Query{From: l.now.Add(-(maxSteps + 1) * time.Minute), StepSeconds: 1}).StepSeconds)
-	if load := l.ask(timeline.Query{From: year(1), To: year(9999), StepSeconds: 1}).Hosts[0].Lanes[0].Load; len(load) > maxSteps || load[len(load)-1] != 100 {
+	if load := l.ask(timeline.Query{From: year(1), To: year(9999), StepSeconds: 1}).Nodes[0].Lanes[0].Load; len(load) > maxSteps || load[len(load)-1] != 100 {
 		t.Errorf("all years: %v", load)
 	}
-	same(t, []byte{}, l.ask(timeline.Query{From: year(2001), To: year(2002)}).Hosts[0].Lanes[0].Load)
+	same(t, []byte{}, l.ask(timeline.Query{From: year(2001), To: year(2002)}).Nodes[0].Lanes[0].Load)
 }
 
 func TestNumberOfRunsIsBounded(t *testing.T) {
@@ -302,7 +302,7 @@ func TestNumberOfRunsIsBounded(t *testing.T) {
 	l.run("young", "a", 1)
 	l.pass(time.Minute)
 	answer := l.ask(timeline.Query{})
-	if runs := answer.Hosts[0].Runs; answer.OmittedRuns != 2 || len(runs) != maxRuns || runs[len(runs)-1].Name != "young" {
+	if runs := answer.Nodes[0].Runs; answer.OmittedRuns != 2 || len(runs) != maxRuns || runs[len(runs)-1].Name != "young" {
 		t.Errorf("%d runs, %d omitted", len(runs), answer.OmittedRuns)
 	}
 }

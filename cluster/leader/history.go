@@ -241,5 +241,5 @@ func appendLines(path string, text []byte) (err error) {
 	if err := file.Sync(); err != nil {
 		return errors.Join(err, file.Truncate(size))
 	}
-	return durablefile.SyncFolder(filepath.Dir(path))
+	return durablefile.SyncDir(filepath.Dir(path))
 }

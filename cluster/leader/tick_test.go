@@ -112,7 +112,7 @@ func TestTickerFollowsReservations(t *testing.T) {
 		}
 		afterPause(10 * time.Second)
 		report(model.Report{Health: []model.DeviceHealth{{Device: "a", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken}}})
-		if r := afterPause(0); r.Hosts[0].GPUs[0] != "b" {
+		if r := afterPause(0); r.Nodes[0].GPUs[0] != "b" {
 			t.Errorf("after the fault: %+v", r)
 		}
 		if r := afterPause(50 * time.Second); r != nil || l.proposals.Load() != 3 {

@@ -206,7 +206,7 @@ func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) (data [
 }
 
 func (a *agent) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (part oci.BlobPart, err error) {
-	err = call(ctx, a.bulk, pathBlob, oci.MaxBlobAnswer, blobRequest{blob, offset}, &part)
+	err = call(ctx, a.bulk, pathBlob, oci.MaxBlobResponse, blobRequest{blob, offset}, &part)
 	return part, err
 }
 

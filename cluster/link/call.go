@@ -134,8 +134,8 @@ func rootCause(ctx context.Context, err error) error {
 // readAll reads r to the end, and fails if it's longer than maxBytes. size is the announced length, or -1 if unknown.
 func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 	// Allocate the announced size up front, so that image blobs aren't copied as the buffer grows. But a worker can
-	// announce any size, so beyond oci.MaxBlobAnswer, allocate only as the bytes arrive.
-	expected := min(max(size, 0), maxBytes, oci.MaxBlobAnswer)
+	// announce any size, so beyond oci.MaxBlobResponse, allocate only as the bytes arrive.
+	expected := min(max(size, 0), maxBytes, oci.MaxBlobResponse)
 	buffer := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
 
 	_, err := buffer.ReadFrom(io.LimitReader(r, maxBytes+1))

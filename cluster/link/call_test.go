@@ -25,7 +25,7 @@ func TestBodyLimit(t *testing.T) {
 // TestAnnouncedSize checks that a peer can't make this node reserve much memory by announcing a large answer.
 func TestAnnouncedSize(t *testing.T) {
 	text, err := readAll(strings.NewReader("{}"), maxJSONBytes, maxJSONBytes)
-	if err != nil || string(text) != "{}" || cap(text) > 2*oci.MaxBlobAnswer {
+	if err != nil || string(text) != "{}" || cap(text) > 2*oci.MaxBlobResponse {
 		t.Errorf("%q with a capacity of %d bytes, %v", text, cap(text), err)
 	}
 }

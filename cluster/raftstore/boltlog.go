@@ -108,7 +108,7 @@ func createBoltLog(path string) error {
 	if err := os.Rename(draft, path); err != nil {
 		return err
 	}
-	return durablefile.SyncFolder(filepath.Dir(path))
+	return durablefile.SyncDir(filepath.Dir(path))
 }
 
 // StoreLog appends an entry to the log.

@@ -54,7 +54,7 @@ func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, er
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create Raft directory: %w", err)
 	}
-	if err := durablefile.SyncFolder(filepath.Dir(dir)); err != nil {
+	if err := durablefile.SyncDir(filepath.Dir(dir)); err != nil {
 		return nil, fmt.Errorf("create Raft directory: %w", err)
 	}
 

@@ -122,7 +122,7 @@ func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWar
 	if err := backupstore.CheckClaimed(bucket.URL); err != nil {
 		return directoryError(err)
 	}
-	if problem := snapshots.PlaceProblem("backups", bucket.URL, d.DataDir); problem != "" {
+	if problem := snapshots.LocationProblem("backups", bucket.URL, d.DataDir); problem != "" {
 		text := message.Plain(problem).Advise("Set backups.dir in berthd.toml to another disk or a network mount")
 		return directoryWarning(text)
 	}

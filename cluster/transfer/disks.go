@@ -32,7 +32,7 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 		ID:           f.id,
 		Received:     f.received,
 		Base:         refOf(f.view.Backup(f.backup.Base)),
-		MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
+		MaxStoredMiB: state.SpaceForBackup(f.view, f.backup, f.to),
 		Description: backupstore.Description{
 			Workspace: f.slugOf(s),
 			Owner:     s.Owner,

@@ -121,7 +121,7 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	case kindDeletion, kindCheck:
 		return nil
 	case kindBackup:
-		_, noSpace := errors.AsType[backupstore.NoRoomError](cause)
+		_, noSpace := errors.AsType[backupstore.NoSpaceError](cause)
 		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: noSpace})
 	}
 	return d.propose(ctx, &state.EndMove{Volume: t.subject.ID, File: t.id, Error: text})

@@ -29,7 +29,7 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 
 	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
 		ID:           f.id,
-		MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
+		MaxStoredMiB: state.SpaceForBackup(f.view, f.backup, f.to),
 		MaxMiB:       2 * s.SizeMiB, // sparse files and hard links make an archive larger than its volume
 		OutputDescription: backupstore.OutputDescription{
 			Kind:      s.Kind,

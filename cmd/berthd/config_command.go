@@ -21,7 +21,7 @@ func configCommand() *cobra.Command {
 		// Hidden keys are only printed if they differ from their defaults.
 		defaults := config.Keys(new(config.Default()))
 		for i, k := range config.Keys(&c) {
-			if !k.IsHidden || k.String() != defaults[i].String() {
+			if !k.Hidden || k.String() != defaults[i].String() {
 				cmd.Printf("%s = %v\n", k.Path, k)
 			}
 		}
@@ -41,7 +41,7 @@ func configCommand() *cobra.Command {
 
 func listKeys(w io.Writer) {
 	for _, k := range config.Keys(new(config.Default())) {
-		if !k.IsHidden {
+		if !k.Hidden {
 			fmt.Fprintf(w, "%s (default %q)\n    --%s  %s\n    %s\n",
 				k.Path, k.String(), k.Flag(), k.Env(), k.Description())
 		}

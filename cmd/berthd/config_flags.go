@@ -37,7 +37,7 @@ func addConfigFlags(cmd *cobra.Command) {
 	cmd.Flags().String("config", config.DefaultFile, "path to the TOML config file")
 	for _, k := range config.Keys(new(config.Default())) {
 		cmd.Flags().String(k.Flag(), k.String(), k.Description())
-		cmd.Flags().Lookup(k.Flag()).Hidden = k.IsHidden
+		cmd.Flags().Lookup(k.Flag()).Hidden = k.Hidden
 	}
 }
 

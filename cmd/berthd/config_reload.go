@@ -116,7 +116,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 		switch {
 		case hasSameValue(k.Value, loadedKeys[i].Value):
 			// The key is unchanged.
-		case k.IsReloaded:
+		case k.Reloadable:
 			k.Value.Set(loadedKeys[i].Value)
 			changedKeys = append(changedKeys, k.Path)
 		default:

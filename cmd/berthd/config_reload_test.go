@@ -196,8 +196,8 @@ func TestReloadMarks(t *testing.T) {
 		if !k.IsArrayOfTables() {
 			inHelp = strings.HasSuffix(cmd.Flags().Lookup(k.Flag()).Usage, config.ReloadMark)
 		}
-		if isMarked[k.Path] != k.IsReloaded || inHelp != k.IsReloaded {
-			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.Path, k.IsReloaded, isMarked[k.Path], inHelp)
+		if isMarked[k.Path] != k.Reloadable || inHelp != k.Reloadable {
+			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.Path, k.Reloadable, isMarked[k.Path], inHelp)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func runCommand() *cobra.Command {
 func describeReload() string {
 	var tables []string
 	for _, k := range config.AllKeys(new(config.Config)) {
-		if k.IsArrayOfTables() && k.IsReloaded {
+		if k.IsArrayOfTables() && k.Reloadable {
 			tables = append(tables, "[["+k.Path+"]]")
 		}
 	}

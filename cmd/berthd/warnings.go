@@ -67,7 +67,7 @@ func (p *components) newHostChecks() []*hostCheck {
 		run: func(ctx context.Context) []model.StatusWarning {
 			return slices.Concat(
 				doctor.Warnings(ctx, host, options, doctor.Cheap),
-				p.daemon.CheckSnapshotPlace(),
+				p.daemon.CheckSnapshotLocation(),
 				p.checkSubnets())
 		},
 	}

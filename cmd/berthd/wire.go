@@ -142,7 +142,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		return agent.Config{}, err
 	}
 
-	publish := &publishAddress{sourceAddress: sourceAddress{config: c}, hasOtherNodes: p.daemon.HasOtherHosts}
+	publish := &publishAddress{sourceAddress: sourceAddress{config: c}, hasOtherNodes: p.daemon.HasOtherNodes}
 	replace := replaceLostAddress(publish.get())
 	if err := p.network.MovePorts(ctx, replace); err != nil {
 		p.log.Warn("failed to update published ports; running containers may still use the node's old address",

@@ -235,7 +235,7 @@ func TestExampleConfigIsTheDefault(t *testing.T) {
 		t.Errorf("docs/examples/berthd.toml isn't what the defaults are (-default +example):\n%s", diff)
 	}
 	for _, k := range Keys(&c) {
-		if name := k.Path[strings.LastIndexByte(k.Path, '.')+1:]; !k.IsHidden && !strings.Contains(string(raw), name+" = ") {
+		if name := k.Path[strings.LastIndexByte(k.Path, '.')+1:]; !k.Hidden && !strings.Contains(string(raw), name+" = ") {
 			t.Errorf("docs/examples/berthd.toml lacks %s", k.Path)
 		}
 	}

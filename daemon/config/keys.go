@@ -14,8 +14,8 @@ type Key struct {
 	help  string
 	Value reflect.Value // the field in the Config
 
-	IsHidden   bool // left out of the help
-	IsReloaded bool // reloaded on SIGHUP
+	Hidden     bool // left out of the help
+	Reloadable bool // reloaded on SIGHUP
 }
 
 // Flag returns the name of the key's flag, such as node-cpu-milli.
@@ -110,7 +110,7 @@ const ReloadMark = "[reload]"
 
 // Description returns the key's help text.
 func (k Key) Description() string {
-	if k.IsReloaded {
+	if k.Reloadable {
 		return k.help + " " + ReloadMark
 	}
 	return k.help
@@ -123,8 +123,8 @@ func structKeys(v reflect.Value, table Key) (keys []Key) {
 			Path:       strings.TrimPrefix(table.Path+"."+f.Tag.Get("toml"), "."),
 			help:       f.Tag.Get("help"),
 			Value:      value,
-			IsHidden:   table.IsHidden || f.Tag.Get("hidden") == "true",
-			IsReloaded: f.Tag.Get("reload") == "true",
+			Hidden:     table.Hidden || f.Tag.Get("hidden") == "true",
+			Reloadable: f.Tag.Get("reload") == "true",
 		}
 
 		if f.Type.Kind() == reflect.Struct {

@@ -118,7 +118,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 			Now:       c.clock.now,
 			Heartbeat: lead.RecordHeartbeat,
 			ProgramOf: l.programOf,
-			Hosts:     func() []*simhost.Host { return c.nodes },
+			Nodes:     func() []*simhost.Host { return c.nodes },
 		})
 		if err != nil {
 			return nil, err

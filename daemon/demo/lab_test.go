@@ -110,7 +110,7 @@ func (v *visit) checkSituation() {
 		v.t.Errorf("backups are late: %+v", status.Warnings)
 	}
 	var found []string
-	for _, host := range v.timeline(v.wall.Add(-time.Minute), time.Minute).Hosts {
+	for _, host := range v.timeline(v.wall.Add(-time.Minute), time.Minute).Nodes {
 		for _, run := range host.Runs {
 			if n := len(run.Idle); n > 0 && run.Idle[n-1].Until.IsZero() {
 				found = append(found, run.Owner+" idles for "+v.wall.Sub(run.Idle[n-1].From).String())
@@ -149,7 +149,7 @@ func (v *visit) checkHistory() {
 		var held time.Duration
 		answer, err := v.client.Timeline(v.t.Context(), timeline.Query{From: from, To: from.Add(day), StepSeconds: 60})
 		v.check(err)
-		for _, host := range answer.Hosts {
+		for _, host := range answer.Nodes {
 			for _, run := range host.Runs {
 				owners[run.Owner] = true
 				until := slices.MinFunc([]time.Time{orNow(run.Until, v.wall), from.Add(day)}, time.Time.Compare)

@@ -43,7 +43,7 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 
 	if seen {
 		if !h.inEpisode {
-			h.BeginEpisode(now)
+			h.StartEpisode(now)
 		}
 		h.lastSeen = now
 	} else if now.Sub(h.lastSeen) >= h.Hold(r) {
@@ -52,9 +52,9 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 	return h.inEpisode
 }
 
-// BeginEpisode counts a recurrence of the problem. Observe calls it as needed, so callers need it only for a problem
+// StartEpisode counts a recurrence of the problem. Observe calls it as needed, so callers need it only for a problem
 // that changes without going away.
-func (h *History) BeginEpisode(now time.Time) {
+func (h *History) StartEpisode(now time.Time) {
 	h.episodes++
 	h.inEpisode = true
 	h.lastChange = now

@@ -46,7 +46,7 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	// uses its own forward-compatibility libraries. Consumer GPUs don't support those libraries.
 	consumerGPU := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN")
 	if !consumerGPU && cudaMajor != "" {
-		c.Env = map[string]string{gpu.OwnCUDAVariable: cudaMajor}
+		c.Env = map[string]string{gpu.DriverCUDAVariable: cudaMajor}
 	}
 
 	for _, name := range sharedNodes {

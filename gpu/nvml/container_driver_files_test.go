@@ -161,7 +161,7 @@ func TestContainerDevice(t *testing.T) {
 		if diff := cmp.Diff(test.want, device.Nodes); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", test.uuid, diff)
 		}
-		if device.Env[gpu.OwnCUDAVariable] != "12" {
+		if device.Env[gpu.DriverCUDAVariable] != "12" {
 			t.Errorf("%s: environment %v", test.uuid, device.Env)
 		}
 		targets := map[string]string{}

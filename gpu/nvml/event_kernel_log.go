@@ -196,7 +196,7 @@ func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Even
 			Kind:    gpu.EventSwitchError,
 			Code:    report.Code,
 			IsFinal: true,
-			Fault:   faults.OfSwitch(report.Code, report.Address, d.Index, oneGPU),
+			Fault:   faults.SwitchFault(report.Code, report.Address, d.Index, oneGPU),
 		})
 	}
 	return events

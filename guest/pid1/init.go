@@ -187,7 +187,7 @@ func (c *containerInit) stopProcesses() (done bool) {
 		return true
 	}
 
-	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
+	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.Zombie })
 	if len(live) == 0 {
 		// A zombie may still have threads that are exiting, so wait until it can be reaped.
 		hasChildren := reap(c.recordExit)

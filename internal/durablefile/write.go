@@ -50,14 +50,14 @@ func WriteFrom(path string, write func(io.Writer) error) error {
 	if err := os.Rename(f.Name(), path); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	if err := SyncFolder(filepath.Dir(path)); err != nil {
+	if err := SyncDir(filepath.Dir(path)); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
 }
 
-// SyncFolder makes the creation, renaming and deletion of files in a directory survive a power failure.
-func SyncFolder(path string) error {
+// SyncDir makes the creation, renaming and deletion of files in a directory survive a power failure.
+func SyncDir(path string) error {
 	if platform.IsWindows { // Windows refuses to sync a directory that's open for reading
 		return nil
 	}

@@ -65,7 +65,7 @@ type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`
 	Summary
-	IsHostSilent bool `json:"node_silent,omitempty" doc:"whether the node that stores the metrics isn't responding; if so, retry later"`
+	IsNodeSilent bool `json:"node_silent,omitempty" doc:"whether the node that stores the metrics isn't responding; if so, retry later"`
 	IsMissing    bool `json:"missing,omitempty" doc:"whether the run's metrics couldn't be read, so comparisons may be incomplete"`
 }
 

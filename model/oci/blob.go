@@ -33,8 +33,8 @@ const MaxBlobSources = 3
 // MaxBlobPart is the maximum size of BlobPart.Data.
 const MaxBlobPart = 4 << 20
 
-// MaxBlobAnswer is the maximum size of a BlobPart as encoded by MarshalBinary.
-const MaxBlobAnswer = MaxBlobPart + 4<<10
+// MaxBlobResponse is the maximum size of a BlobPart as encoded by MarshalBinary.
+const MaxBlobResponse = MaxBlobPart + 4<<10
 
 // MarshalBinary implements encoding.BinaryMarshaler. The encoding is a line of JSON followed by Data.
 func (p BlobPart) MarshalBinary() ([]byte, error) {

@@ -41,8 +41,8 @@ func (s Scope) Has(stored string) bool {
 	return scope == s.String()
 }
 
-// MayUse reports whether the stored image was imported either for s.Owner or for the whole workspace.
-func (s Scope) MayUse(stored string) bool {
+// CanUse reports whether the stored image was imported either for s.Owner or for the whole workspace.
+func (s Scope) CanUse(stored string) bool {
 	if s.Workspace == "" {
 		return false
 	}

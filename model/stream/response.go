@@ -27,8 +27,8 @@ type Response struct {
 	started, ended bool
 }
 
-// Begin sends the header without waiting for the first byte.
-func (r *Response) Begin() {
+// Start sends the header without waiting for the first byte.
+func (r *Response) Start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ended {
@@ -37,8 +37,8 @@ func (r *Response) Begin() {
 	}
 }
 
-// HasBegun reports whether the header was sent.
-func (r *Response) HasBegun() bool {
+// HasStarted reports whether the header was sent.
+func (r *Response) HasStarted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.started

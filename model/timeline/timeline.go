@@ -26,7 +26,7 @@ type Timeline struct {
 	Now         time.Time   `json:"now"`
 	StepSeconds int64       `json:"step_seconds" doc:"step length, in whole minutes; increased if the response would have too many steps"`
 	OmittedRuns int         `json:"omitted_runs,omitempty" doc:"number of short runs omitted because the period has too many runs"`
-	Hosts       []NodeLanes `json:"nodes" doc:"GPU nodes, sorted by name"`
+	Nodes       []NodeLanes `json:"nodes" doc:"GPU nodes, sorted by name"`
 }
 
 // NodeLanes is one node's part of a timeline. The times in its lists aren't clipped to the requested period.

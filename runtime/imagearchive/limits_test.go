@@ -53,7 +53,7 @@ func TestValuesAtLimits(t *testing.T) {
 			t.Errorf("%s: at the limit: %v; beyond the limit: %v", name, c.allowed, c.refused)
 		}
 	}
-	if (oci.Scope{}).MayUse("demo") {
+	if (oci.Scope{}).CanUse("demo") {
 		t.Error("an image of the cluster counts as imported for a workspace")
 	}
 }

@@ -46,7 +46,7 @@ func TestNetworks(t *testing.T) {
 			return listener.Addr().(*net.TCPAddr).Port, func() { listener.Close() }
 		},
 		Break:     func(t *testing.T) { mustRun(t, "nft", "flush", "ruleset") },
-		Room:      13,
+		Capacity:  13,
 		Leftovers: func(t *testing.T) []string { return leftovers(t, n) },
 	})
 	if err := n.Clear(t.Context()); err != nil {

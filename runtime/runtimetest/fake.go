@@ -142,9 +142,9 @@ func (f *Fake) Stick(id string, stuck bool) {
 	f.mustHave(id).stuck = stuck
 }
 
-// OfProcess returns the container that runs pid, and whether Stick has made it impossible to kill.
+// ContainerOf returns the container that runs pid, and whether Stick has made it impossible to kill.
 // It returns the zero Container if there is none. FailNext and Block don't affect it.
-func (f *Fake) OfProcess(pid int) (c runtime.Container, stuck bool) {
+func (f *Fake) ContainerOf(pid int) (c runtime.Container, stuck bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.containers {

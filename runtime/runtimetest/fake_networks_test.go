@@ -30,8 +30,8 @@ func TestFakeNetworks(t *testing.T) {
 			fake.SetPortTaken(31999, true)
 			return 31999, func() { fake.SetPortTaken(31999, false) }
 		},
-		Break: func(*testing.T) { fake.SetMissing("a rule") },
-		Room:  13,
+		Break:    func(*testing.T) { fake.SetMissing("a rule") },
+		Capacity: 13,
 		Leftovers: func(t *testing.T) []string {
 			entries, err := os.ReadDir(dir)
 			if err != nil {

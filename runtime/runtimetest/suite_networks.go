@@ -31,8 +31,8 @@ type NetworkHost struct {
 	TakePort func(t *testing.T) (port int, free func())
 	// Break removes packet filter rules, as reloading a firewall does.
 	Break func(t *testing.T)
-	// Room is the maximum number of attachments in the subnet.
-	Room int
+	// Capacity is the maximum number of attachments in the subnet.
+	Capacity int
 	// Leftovers lists the resources of attachments on the host. It's also called during cleanup,
 	// after t's context has been canceled.
 	Leftovers func(t *testing.T) []string
@@ -219,12 +219,12 @@ func (s *networkSuite) portOfAnother(t *testing.T) {
 
 func (s *networkSuite) noAddress(t *testing.T) {
 	addresses := map[string]bool{}
-	for i := range s.Room {
+	for i := range s.Capacity {
 		a := s.attach(t, fmt.Sprintf("n%d", i))
 		addresses[a.Address] = true
 	}
-	if len(addresses) != s.Room {
-		t.Errorf("%d attachments have %d addresses", s.Room, len(addresses))
+	if len(addresses) != s.Capacity {
+		t.Errorf("%d attachments have %d addresses", s.Capacity, len(addresses))
 	}
 
 	s.refused(t, runtime.NetworkSpec{ID: "more"}, runtime.ErrNoAddress)

@@ -30,7 +30,7 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	if err := v.images.Rename(image, spec.ID+imageSuffix); err != nil {
 		return err
 	}
-	return durablefile.SyncFolder(v.images.Name())
+	return durablefile.SyncDir(v.images.Name())
 }
 
 // buildImage writes an image that contains only the marker file. Both paths are relative to the images directory.

@@ -121,7 +121,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	}
 
 	v.log.Info("received volume", "volume", id)
-	return durablefile.SyncFolder(v.images.Name())
+	return durablefile.SyncDir(v.images.Name())
 }
 
 // RemoveIncomplete implements runtime.Volumes.

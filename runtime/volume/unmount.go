@@ -91,7 +91,7 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 	err := v.images.Remove(id + imageSuffix)
 	if err == nil {
 		v.log.Info("deleted volume", "volume", id)
-		err = durablefile.SyncFolder(v.images.Name())
+		err = durablefile.SyncDir(v.images.Name())
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -120,7 +120,7 @@ func New(cfg Config) (*Volumes, error) {
 
 	cleanErr := v.removeLeftovers()
 	// The previous process may have been killed between renaming an image and syncing the directory.
-	syncErr := durablefile.SyncFolder(v.images.Name())
+	syncErr := durablefile.SyncDir(v.images.Name())
 	if err := errors.Join(cleanErr, syncErr); err != nil {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
 	}

@@ -94,7 +94,7 @@ func (p Pending) Eligible(
 
 // mayMakeRoom reports whether a run that a limit denies might preempt others, and isn't blocked by anything else.
 func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
-	if denial == nil || denial.Code != model.CodeConcurrency || !state.MayMakeRoom(view, run) {
+	if denial == nil || denial.Code != model.CodeConcurrency || !state.MightPreemptForLimit(view, run) {
 		return false
 	}
 	reason, _ := state.VolumeBlocker(view, run)
@@ -111,7 +111,7 @@ func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 		}
 
 		decided[person] = true
-		if state.MayBecomeOverdue(view, r, now) {
+		if state.CanBecomeOverdue(view, r, now) {
 			runs = append(runs, r)
 		}
 	}

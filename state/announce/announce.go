@@ -142,18 +142,18 @@ var rules = map[string]rule{
 	"reservation.withdrawn":  ofReservation("was reassigned"),
 	"reservation.deleted":    ofReservation("was deleted"),
 
-	"node.unreachable":      ofNode("is unreachable", model.NotifyHosts),
-	"node.reachable":        ofNode("is reachable again", model.NotifyHosts),
+	"node.unreachable":      ofNode("is unreachable", model.NotifyNodes),
+	"node.reachable":        ofNode("is reachable again", model.NotifyNodes),
 	"node.not_ready":        nodeNotReady,
-	"node.ready":            ofNode("is ready", model.NotifyHosts, model.NotifyDisks),
+	"node.ready":            ofNode("is ready", model.NotifyNodes, model.NotifyDisks),
 	"node.disk_low":         ofNode("is low on disk space", model.NotifyDisks),
 	"node.disk_freed":       ofNode("is no longer low on disk space", model.NotifyDisks),
-	"node.rebooting":        ofNode("is rebooting to repair a GPU", model.NotifyHosts),
-	"node.rebooted":         ofNode("rebooted", model.NotifyHosts),
-	"node.role_changed":     ofNode("changed roles", model.NotifyHosts),
-	"node.joined":           ofNode("joined the cluster", model.NotifyHosts),
-	"node.hardware_waiting": ofNode("has new hardware", model.NotifyHosts, model.NotifyGPUs),
-	"node.faster_interface": ofNode("has a faster network interface available for gangs", model.NotifyHosts),
+	"node.rebooting":        ofNode("is rebooting to repair a GPU", model.NotifyNodes),
+	"node.rebooted":         ofNode("rebooted", model.NotifyNodes),
+	"node.role_changed":     ofNode("changed roles", model.NotifyNodes),
+	"node.joined":           ofNode("joined the cluster", model.NotifyNodes),
+	"node.hardware_waiting": ofNode("has new hardware", model.NotifyNodes, model.NotifyGPUs),
+	"node.faster_interface": ofNode("has a faster network interface available for gangs", model.NotifyNodes),
 	"node.cordoned":         nodeCordoned,
 	"device.unhealthy":      ofNode("has a faulty GPU", model.NotifyGPUs),
 	"device.healthy":        ofNode("has a GPU that recovered", model.NotifyGPUs),
@@ -362,16 +362,16 @@ func ofNode(title string, kinds ...model.NotificationKind) rule {
 
 func nodeNotReady(in entry, e *model.Event) *model.Notification {
 	if e.Reason == model.ReasonDiskFull {
-		return ofNode("is out of disk space", model.NotifyDisks, model.NotifyHosts)(in, e)
+		return ofNode("is out of disk space", model.NotifyDisks, model.NotifyNodes)(in, e)
 	}
-	return ofNode("isn't ready", model.NotifyHosts)(in, e)
+	return ofNode("isn't ready", model.NotifyNodes)(in, e)
 }
 
 func nodeCordoned(in entry, e *model.Event) *model.Notification {
 	if e.Reason == "" { // an operator has cordoned the node
 		return nil
 	}
-	return ofNode("was cordoned", model.NotifyHosts)(in, e)
+	return ofNode("was cordoned", model.NotifyNodes)(in, e)
 }
 
 // hasEvent reports whether the entry contains an event of the given type for run.

@@ -55,7 +55,7 @@ func endKinds(reason string, failed bool) []model.NotificationKind {
 	return kinds
 }
 
-func isBudgetReason(reason string) bool { return model.Code(reason).IsOfBudget() }
+func isBudgetReason(reason string) bool { return model.Code(reason).IsAboutBudget() }
 
 // runWaitsForBudget tells the owner that a run is waiting for budget. The title is the same for all runs, so a user
 // with many waiting runs gets one notification. A job's own budget is ignored: when that runs out, the job ends, which

@@ -73,7 +73,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 
 // askedMS returns the max duration that a job's owner asked for, or 0 if they didn't set one.
 func (f *funding) askedMS(run *model.Run) int64 {
-	seconds := run.AskedDuration(f.state.Instance(run.Instance))
+	seconds := run.RequestedDuration(f.state.Instance(run.Instance))
 	return min(seconds*1000, maxCommitmentMS)
 }
 

@@ -43,16 +43,16 @@ type Occupant struct {
 	// StopsAt is when the run has been told that it will be stopped for a reservation, or zero if it hasn't.
 	StopsAt time.Time
 
-	StopGrace      time.Duration
-	IsEndPostponed bool // whether the owner has extended the run since it was placed
+	StopGrace time.Duration
+	Extended  bool // whether the owner has extended the run since it was placed
 }
 
 // Term holds the time limits of a run that hasn't started yet.
 type Term struct {
-	MaxDuration time.Duration // 0 if unlimited
-	Deadline    time.Time     // when the instance expires, or zero if it never does
-	StopGrace   time.Duration
-	IsUnbroken  bool // set for a job whose owner chose the max duration
+	MaxDuration     time.Duration // 0 if unlimited
+	Deadline        time.Time     // when the instance expires, or zero if it never does
+	StopGrace       time.Duration
+	Uninterruptible bool // set for a job whose owner chose the max duration
 }
 
 const (
@@ -69,7 +69,7 @@ const (
 
 // NeedsUntil returns the value of Occupant.NeedsUntil for a run that's placed at the given time.
 func (t Term) NeedsUntil(placed time.Time) time.Time {
-	if t.IsUnbroken {
+	if t.Uninterruptible {
 		t.MaxDuration = min(t.MaxDuration, maxUnbrokenTime)
 		return t.End(placed)
 	}
@@ -254,7 +254,7 @@ func compareRightToStay(a, b *Occupant, at, now time.Time) int {
 		compareBools(a.isStoppedBy(at), b.isStoppedBy(at)),
 
 		// Extending a run or placing a new one shouldn't get a colleague's run stopped.
-		compareBools(a.IsEndPostponed, b.IsEndPostponed),
+		compareBools(a.Extended, b.Extended),
 		compareBools(a.Placed.Equal(now), b.Placed.Equal(now)),
 
 		// Keep small runs rather than large ones, so that fewer runs are stopped.

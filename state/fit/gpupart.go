@@ -175,5 +175,5 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 func (p GPUPart) CanPreemptFrom(r *model.Resources, victims []*model.Run) bool {
 	granted := p.Grant(*r)
 	withinPart := p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted)
-	return withinPart || r.MayStopAll(victims)
+	return withinPart || r.CanStopAll(victims)
 }

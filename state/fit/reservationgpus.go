@@ -222,7 +222,7 @@ func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 	o.cost.idle = max(0, start.Sub(busyUntil))
 
 	hasGPU := func(reserved model.ReservedHost) bool { return slices.Contains(reserved.GPUs, g.UUID) }
-	if !slices.ContainsFunc(r.Hosts, hasGPU) {
+	if !slices.ContainsFunc(r.Nodes, hasGPU) {
 		o.cost.added = 1
 	}
 	return o

@@ -10,15 +10,15 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// PlaceProblem explains why the files in dir aren't safe there: they're in memory, or would be lost along with the data
+// LocationProblem explains why the files in dir aren't safe there: they're in memory, or would be lost along with the data
 // directory's disk. It returns "" if they're safe, or if it can't tell. what names the files in the plural, such as
 // "snapshots".
-func PlaceProblem(what, dir, dataDir string) string {
+func LocationProblem(what, dir, dataDir string) string {
 	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return "" // without the mount table, there's no way to tell
 	}
-	return disks{mounts: mounts, sys: "/sys"}.placeProblem(what, dir, dataDir)
+	return disks{mounts: mounts, sys: "/sys"}.locationProblem(what, dir, dataDir)
 }
 
 // disks finds the physical disks that directories are stored on.
@@ -27,7 +27,7 @@ type disks struct {
 	sys    string // mount point of sysfs
 }
 
-func (d disks) placeProblem(what, dir, dataDir string) string {
+func (d disks) locationProblem(what, dir, dataDir string) string {
 	mount := d.mountOf(dir)
 	dataMount := d.mountOf(dataDir)
 	if mount == nil || dataMount == nil {

@@ -51,11 +51,11 @@ func TestPlaceOfSnapshots(t *testing.T) {
 		{"other/link/snapshots", "data", same}, {"zfs1", "zfs2", same}, {"memory", "data", "in memory"},
 		{"other", "data", ""}, {"data/nfs/snapshots", "data", ""}, {"zfs1", "data", ""},
 	} {
-		if got := d.placeProblem("snapshots", filepath.Join(root, c.dir), filepath.Join(root, c.data)); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := d.locationProblem("snapshots", filepath.Join(root, c.dir), filepath.Join(root, c.data)); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("snapshots in %s, data in %s: %q, want %q", c.dir, c.data, got, c.want)
 		}
 	}
-	if PlaceProblem("snapshots", filepath.Join(root, "snapshots"), root) == "" {
+	if LocationProblem("snapshots", filepath.Join(root, "snapshots"), root) == "" {
 		t.Error("on this machine, a directory isn't on the disk of its parent")
 	}
 }

@@ -162,11 +162,11 @@ func TestACME(t *testing.T) {
 		return conn.Close()
 	}
 
-	authority.IsDown.Store(true)
+	authority.Down.Store(true)
 	d.Up()
 	d.waitForText(d.printed("status"), name+" until it has a certificate", "request to "+authority.Directory+" failed",
 		"berth login "+port443+" --ca-hash")
-	authority.IsDown.Store(false)
+	authority.Down.Store(false)
 	d.Eventually("a browser accepts the certificate", func(ctx context.Context) error {
 		d.hangUp() // ends the pause after a failed order
 		return connect(ctx)
@@ -175,7 +175,7 @@ func TestACME(t *testing.T) {
 	d.waitForText(d.printed("status"), "berth login "+name+":"+port)
 
 	d.Signal(syscall.SIGTERM)
-	authority.IsDown.Store(true)
+	authority.Down.Store(true)
 	d.Up()
 	if err := connect(t.Context()); err != nil {
 		t.Errorf("after a restart without the authority: %v", err)

@@ -53,7 +53,7 @@ func checkTimelineSurvivesRestart(t *testing.T, d *daemon) {
 			if err != nil {
 				return err
 			}
-			if h := answer.Hosts[0]; len(h.Runs) != 1 || h.Runs[0].Name != "busy" || !holds(h.Runs[0], h.Lanes[h.Runs[0].GPUs[0]]) {
+			if h := answer.Nodes[0]; len(h.Runs) != 1 || h.Runs[0].Name != "busy" || !holds(h.Runs[0], h.Lanes[h.Runs[0].GPUs[0]]) {
 				return fmt.Errorf("%+v", h)
 			}
 			return nil

@@ -149,7 +149,7 @@ func (tr *faultTest) createWorkspace(at *hosts.Host, slug string) {
 func (tr *faultTest) awaitEnd(old, recovered *hosts.Host) {
 	tr.Helper()
 	end := time.Now().Add(time.Minute)
-	for ; old.Runs(); time.Sleep(50 * time.Millisecond) {
+	for ; old.IsRunning(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			tr.Fatalf("%s goes on with its old data", old.Name)
 		}

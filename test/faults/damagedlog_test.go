@@ -42,7 +42,7 @@ func TestDamagedLogKeepsVolumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := hosts.Eventually(ctx, func(context.Context) error {
-		if damaged.Runs() {
+		if damaged.IsRunning() {
 			return fmt.Errorf("berthd runs with a damaged log")
 		}
 		return nil

@@ -115,7 +115,7 @@ func (tr *faultTest) end() error {
 	errs := []error{tr.rack.HealNetwork(tr.Context())}
 	for _, h := range tr.rack.Hosts {
 		h.Resume()
-		if !h.Runs() && !tr.cut {
+		if !h.IsRunning() && !tr.cut {
 			errs = append(errs, fmt.Errorf("berthd on %s has ended by itself", h.Name))
 		}
 		errs = append(errs, h.FreeDisk(), h.Start())

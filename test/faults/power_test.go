@@ -78,7 +78,7 @@ func (p *powerTest) boot(victims ...*hosts.Host) {
 	}
 	for _, h := range victims {
 		p.eventually(func(ctx context.Context) error {
-			if !h.Runs() {
+			if !h.IsRunning() {
 				p.Fatalf("berthd on %s exited", h.Name)
 			}
 			n, err := p.server.Client().Nodes.Get(ctx, h.Name)

@@ -25,8 +25,8 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 		t.Helper()
 		if err := hosts.Eventually(t.Context(), func(ctx context.Context) error {
 			answer, err := h.Client().Timeline(ctx, timeline.Query{})
-			if err == nil && !slices.ContainsFunc(answer.Hosts, holds) {
-				err = fmt.Errorf("%+v", answer.Hosts)
+			if err == nil && !slices.ContainsFunc(answer.Nodes, holds) {
+				err = fmt.Errorf("%+v", answer.Nodes)
 			}
 			return err
 		}); err != nil {

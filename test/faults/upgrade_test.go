@@ -134,7 +134,7 @@ func (tr *upgradeTest) install(b build, some ...*hosts.Host) {
 		}
 		ctx, cancel := context.WithCancel(tr.Context())
 		err := hosts.Eventually(ctx, func(ctx context.Context) error {
-			if !h.Runs() {
+			if !h.IsRunning() {
 				cancel()
 				return fmt.Errorf("berthd %s on %s has ended", b.version, h.Name)
 			}
@@ -211,7 +211,7 @@ func (tr *upgradeTest) checkRollbackRefused(h *hosts.Host) {
 	h.Install(tr.old.bin)
 	tr.must(nil, h.Start())
 	tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
-		if h.Runs() {
+		if h.IsRunning() {
 			return fmt.Errorf("berthd on %s goes on", h.Name)
 		}
 		return nil

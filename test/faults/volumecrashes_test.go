@@ -75,9 +75,9 @@ func (v *volumeTest) crashDuring(c transferCrash, source, target *hosts.Host, ar
 		v.awaitReady(victim)
 		victim.Env, ended = nil, v.begin(args...)
 		v.eventually(func(context.Context) error {
-			if len(ended) > 0 && victim.Runs() {
+			if len(ended) > 0 && victim.IsRunning() {
 				v.Fatalf("berth %v has ended without a crash: %v", args, <-ended)
-			} else if victim.Runs() {
+			} else if victim.IsRunning() {
 				return errors.New("berthd hasn't crashed")
 			}
 			return nil

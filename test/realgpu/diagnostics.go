@@ -40,7 +40,7 @@ func (s *suite) collect(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, collectTimeout, fmt.Errorf("timed out after %s", collectTimeout))
 	defer cancel()
 	sections := append([]section{}, machineScripts...)
-	if s.host != nil && s.host.Runs() {
+	if s.host != nil && s.host.IsRunning() {
 		sections = append(sections, berthScripts...)
 	}
 	var all sync.WaitGroup // a driver that hangs mustn't use up the time of the other commands

@@ -86,7 +86,7 @@ func (s *suite) start(ctx context.Context) error {
 		return err
 	}
 	return await(ctx, func() error {
-		if !s.host.Runs() {
+		if !s.host.IsRunning() {
 			return final{fmt.Errorf("berthd exited:\n%s", lastLines(s.host.Log()))}
 		}
 		_, err := s.host.Client().Cluster(ctx)

@@ -192,7 +192,7 @@ func (s *suite) checkFractions(ctx context.Context) (string, error) {
 
 // fractionWarning ignores the other kind of overuse, of the memory limit on a GPU with unified memory.
 func fractionWarning(run *model.Run) string {
-	warning := run.Warnings.OfOveruse()
+	warning := run.Warnings.ForOveruse()
 	if warning == nil || warning.Reason != model.ReasonOverGPUFraction {
 		return ""
 	}

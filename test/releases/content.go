@@ -39,7 +39,7 @@ func StartHost(ctx context.Context, h *hosts.Host) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	return hosts.Eventually(ctx, func(ctx context.Context) error {
-		if !h.Runs() {
+		if !h.IsRunning() {
 			cancel()
 			return fmt.Errorf("berthd has ended:\n%s", h.Log())
 		}

@@ -77,8 +77,8 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 			t.Helper()
 			r.Within(2*time.Minute, func(ctx context.Context) error {
 				answer, err := at.Client().Timeline(ctx, timeline.Query{})
-				if err == nil && !slices.ContainsFunc(answer.Hosts, holds) {
-					err = fmt.Errorf("%+v", answer.Hosts)
+				if err == nil && !slices.ContainsFunc(answer.Nodes, holds) {
+					err = fmt.Errorf("%+v", answer.Nodes)
 				}
 				return err
 			})

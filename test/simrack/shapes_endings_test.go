@@ -159,7 +159,7 @@ func reasonsInSource(t *testing.T) map[string]bool {
 				t.Fatal(err)
 			}
 			for _, m := range declaration.FindAllStringSubmatch(linesWith(string(source), "eason", "Code ", ".stop", ".end"), -1) {
-				if m[1] != "" && !strings.HasPrefix(m[1], "waiting_for_") || model.Code(m[2]).IsOfBudget() {
+				if m[1] != "" && !strings.HasPrefix(m[1], "waiting_for_") || model.Code(m[2]).IsAboutBudget() {
 					reasons[m[1]+m[2]] = true
 				}
 			}

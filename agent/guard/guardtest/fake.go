@@ -157,7 +157,7 @@ func (g *Fake) act(run string) {
 // containerOf returns the container that an entry's process is in, and whether it's stuck and can't be killed. The ID
 // is empty if the process has exited or isn't in the entry's cgroups.
 func (g *Fake) containerOf(e *guard.Entry) (id string, stuck bool) {
-	c, stuck := g.containers.OfProcess(e.Pid)
+	c, stuck := g.containers.ContainerOf(e.Pid)
 	if !slices.Contains(e.Cgroups, cgroupOf(c.ID)) {
 		return "", false
 	}
@@ -249,7 +249,7 @@ func (g *Fake) ForgetAll() {
 
 // ProcessStart stands in for guard.ProcessStart.
 func (g *Fake) ProcessStart(pid int) (uint64, error) {
-	if c, _ := g.containers.OfProcess(pid); c.ID == "" {
+	if c, _ := g.containers.ContainerOf(pid); c.ID == "" {
 		return 0, fmt.Errorf("process %d not found", pid)
 	}
 	return startOf(pid), nil
@@ -257,7 +257,7 @@ func (g *Fake) ProcessStart(pid int) (uint64, error) {
 
 // CgroupsOf stands in for guard.CgroupsOf.
 func (g *Fake) CgroupsOf(pid int) ([]string, error) {
-	c, _ := g.containers.OfProcess(pid)
+	c, _ := g.containers.ContainerOf(pid)
 	if c.ID == "" {
 		return nil, fmt.Errorf("process %d not found", pid)
 	}

@@ -21,7 +21,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 		users := cmp.Or(holderText(n, d), reservationText(d))
 		return withHostProcesses(users, d)
 	}
-	reason := func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }
+	reason := func(d *gpu.Device) string { return words.Reason(d.MultiGPUProblem().Reason) }
 	messages := func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }
 
 	return output.View[gpu.Device]{
@@ -55,7 +55,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Source", Text: deviceSource(d)},
 		{Label: "State", Text: string(d.State)},
 		{Label: "Health", Text: deviceHealth(d)},
-		{Label: "Reason", Text: words.Reason(d.ShownProblem().Reason)},
+		{Label: "Reason", Text: words.Reason(d.MultiGPUProblem().Reason)},
 		messageSection("Message", d.Text),
 		{Label: "Drains", Rows: drainRows(d)},
 		{Label: "Notices", Rows: noticeRows(d.Notices)},
@@ -120,7 +120,7 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 
 // problemCause is like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
-	problem := d.ShownProblem()
+	problem := d.MultiGPUProblem()
 	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
 	hasOtherProblem := problem.Reason != gpu.ReasonDrained && problem.Message != ""
 

@@ -64,11 +64,11 @@ func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 
 // reservedText describes the reserved GPUs, as in "8 H100 on gpu-1 and 4 H100 on gpu-2".
 func reservedText(n *cli.NameResolver, r *model.Reservation) string {
-	if len(r.Hosts) == 0 {
+	if len(r.Nodes) == 0 {
 		return "none"
 	}
 
-	perNode := output.Map(r.Hosts, func(h model.ReservedHost) string {
+	perNode := output.Map(r.Nodes, func(h model.ReservedHost) string {
 		if r.GPUType == "" {
 			return words.Count(len(h.GPUs), "GPU") + " on " + n.Node(h.Node)
 		}
@@ -121,7 +121,7 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 		{Label: "Holder", Text: reservedForText(n, r)},
 		{Label: "Starts", Text: output.Time(r.From)},
 		{Label: "Ends", Text: output.Time(r.Until)},
-		{Label: "Reserved", Rows: output.Map(r.Hosts, func(h model.ReservedHost) []string {
+		{Label: "Reserved", Rows: output.Map(r.Nodes, func(h model.ReservedHost) []string {
 			var indexes []string
 			for _, d := range n.NodeDevices(h.Node) {
 				if slices.Contains(h.GPUs, d.UUID) {

@@ -115,7 +115,7 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 
 // findingsText returns a tag such as " [hardware slowdown]" for a GPU's problem and for each of its notices.
 func findingsText(d *gpu.Device) (text string) {
-	if reason := d.ShownProblem().Reason; reason != "" {
+	if reason := d.MultiGPUProblem().Reason; reason != "" {
 		text = " [" + words.Reason(reason) + "]"
 	}
 	for _, notice := range d.Notices {

@@ -107,14 +107,14 @@ func (r *ignoreRules) enter(dir string) {
 
 	file := filepath.Join(dir, ".berthignore")
 	r.addRules(r.berthIgnore, file, dir)
-	if _, err := os.Lstat(file); err == nil && !r.mayBeTracked(file) {
+	if _, err := os.Lstat(file); err == nil && !r.couldBeTracked(file) {
 		r.addRules(r.localIgnore, file, dir)
 	}
 }
 
-// mayBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even those
+// couldBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even those
 // whose ignore rules don't apply to the file, because a commit can arrange for them not to.
-func (r *ignoreRules) mayBeTracked(file string) bool {
+func (r *ignoreRules) couldBeTracked(file string) bool {
 	for dir := file; dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
 		if !isRepository(dir) {

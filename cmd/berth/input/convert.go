@@ -54,7 +54,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	case reflect.PointerTo(t).Implements(textType):
 		target := reflect.New(t).Interface().(encoding.TextUnmarshaler)
 		if err := target.UnmarshalText([]byte(n.Value)); err != nil {
-			return nil, d.errorf(n, field, "expected a timestamp like 2026-01-31T12:00:00Z, got %s", kindText(n))
+			return nil, d.errorf(n, field, "expected a timestamp like 2026-01-31T12:00:00Z, got %s", describeValue(n))
 		}
 		return n.Value, nil
 	case t == variableList && n.Kind == yaml.MappingNode:
@@ -93,7 +93,7 @@ func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 // nil, any key is allowed, and value is the type of all values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
 	if n.Kind != yaml.MappingNode {
-		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", describeValue(n))
 	}
 
 	result := map[string]any{}
@@ -163,7 +163,7 @@ func (d *Document) unknownKey(key *yaml.Node, field string, fields map[string]re
 
 func (d *Document) list(n *yaml.Node, item reflect.Type, field string) (any, error) {
 	if n.Kind != yaml.SequenceNode {
-		return nil, d.errorf(n, field, "expected a list like [one, two], got %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a list like [one, two], got %s", describeValue(n))
 	}
 
 	items := []any{}
@@ -212,7 +212,7 @@ func keysOf(n *yaml.Node) (keys []string) {
 // text returns a scalar exactly as it's written: 3.10 stays 3.10, and yes stays yes.
 func (d *Document) text(n *yaml.Node, field string) (any, error) {
 	if n.Kind != yaml.ScalarNode {
-		return nil, d.errorf(n, field, "expected a string, got %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a string, got %s", describeValue(n))
 	}
 	return n.Value, nil
 }
@@ -226,7 +226,7 @@ func (d *Document) boolean(n *yaml.Node, field string) (any, error) {
 			return false, nil
 		}
 	}
-	return nil, d.errorf(n, field, "expected true or false, got %s", kindText(n))
+	return nil, d.errorf(n, field, "expected true or false, got %s", describeValue(n))
 }
 
 func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, error) {
@@ -236,11 +236,11 @@ func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, erro
 			return value, nil
 		}
 	}
-	return nil, d.errorf(n, field, "expected an integer, got %s", kindText(n))
+	return nil, d.errorf(n, field, "expected an integer, got %s", describeValue(n))
 }
 
-// kindText describes a value for error messages.
-func kindText(n *yaml.Node) string {
+// describeValue describes a value for error messages.
+func describeValue(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
 		return "a mapping"

@@ -22,8 +22,8 @@ import (
 type EnvFile struct {
 	Variables []EnvLine
 
-	// OfHost names this machine's environment variables whose values the file uses.
-	OfHost []string
+	// HostVariables names this machine's environment variables whose values the file uses.
+	HostVariables []string
 
 	// Warnings describes values that were dropped or changed. They never quote a value, which could be a password.
 	Warnings []string
@@ -158,8 +158,8 @@ func (p *envParser) lookUp(name string) (value string, isSet bool) {
 	value, isSet = p.env.Lookup(name)
 	if !isSet {
 		value, isSet = p.earlier[name]
-	} else if !slices.Contains(p.OfHost, name) {
-		p.OfHost = append(p.OfHost, name)
+	} else if !slices.Contains(p.HostVariables, name) {
+		p.HostVariables = append(p.HostVariables, name)
 	}
 
 	if !isSet {

@@ -42,7 +42,7 @@ func TestReadEnvFile(t *testing.T) {
 		for _, v := range file.Variables {
 			got = append(got, fmt.Sprintf("%s=%q", v.Name, v.Value))
 		}
-		for _, name := range file.OfHost {
+		for _, name := range file.HostVariables {
 			got = append(got, "host "+name)
 		}
 		got = append(got, file.Warnings...)

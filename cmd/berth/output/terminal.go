@@ -25,34 +25,34 @@ func supportsANSI(env local.Env, stream any) bool {
 	return prompt.IsTerminal(stream) && env.Get("TERM") != "dumb" && !env.IsNotebookCell()
 }
 
-// hasColours reports whether the stream is a terminal and colors haven't been turned off (https://no-color.org).
-func hasColours(env local.Env, stream any) bool {
+// hasColors reports whether the stream is a terminal and colors haven't been turned off (https://no-color.org).
+func hasColors(env local.Env, stream any) bool {
 	return env.Get("NO_COLOR") == "" && supportsANSI(env, stream)
 }
 
 // These are ANSI color codes.
 const (
-	red         = "\x1b[31m"
-	green       = "\x1b[32m"
-	yellow      = "\x1b[33m"
-	resetColour = "\x1b[0m"
+	red        = "\x1b[31m"
+	green      = "\x1b[32m"
+	yellow     = "\x1b[33m"
+	resetColor = "\x1b[0m"
 )
 
 // stateColorizer returns a function that colors states such as RUNNING, or nil if the stream doesn't show colors.
 func stateColorizer(env local.Env, stream io.Writer) func(string) string {
-	if !hasColours(env, stream) {
+	if !hasColors(env, stream) {
 		return nil
 	}
 
 	return func(cell string) string {
 		switch cell {
 		case "RUNNING", "SUCCEEDED", "running", "ready", "free", "healthy", "ok":
-			return green + cell + resetColour
+			return green + cell + resetColor
 		case "PENDING", "pending", "assigned", "pulling", "starting", "stopping", "releasing",
 			"unavailable", "worn", "single GPU only", "warn":
-			return yellow + cell + resetColour
+			return yellow + cell + resetColor
 		case "FAILED", "failed", "lost", "stuck", "unhealthy", "broken", "missing", "not ready", "unreachable", "fail":
-			return red + cell + resetColour
+			return red + cell + resetColor
 		}
 		return cell
 	}

@@ -26,17 +26,17 @@ type grant struct {
 func (g grant) entry(name string) string { return g.kind + ": " + name }
 
 const (
-	grantOfFiles   = "files"
-	grantOfSetup   = "setup commands"
-	grantOfTask    = "task command"
-	grantOfEnvFile = "env-file variables"
+	filesGrant   = "files"
+	setupGrant   = "setup commands"
+	taskGrant    = "task command"
+	envFileGrant = "env-file variables"
 
 	// maxGrantText is the longest list of names that an approval prompt will show, in bytes.
 	maxGrantText = 800
 )
 
 // obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval.
-// others are needed in addition to the grants from grantsOfFile. answered reports whether the user was asked, which
+// others are needed in addition to the grants from fileGrants. answered reports whether the user was asked, which
 // doesn't happen if nothing is new or with --trust.
 func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
 	others ...grant) (answered bool, err error) {
@@ -49,7 +49,7 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		return false, err
 	}
 
-	wanted := n.grantsOfFile(t)
+	wanted := n.fileGrants(t)
 	granted := n.file.folder.Granted(image)
 	var fresh []grant
 	for _, g := range append(wanted, others...) {
@@ -97,20 +97,20 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approv
 	for _, g := range fresh {
 		text := strings.Join(g.names, ", ")
 		switch {
-		case g.kind == grantOfFiles:
+		case g.kind == filesGrant:
 			summary, err := n.upload.summarize(a.Env)
 			if err != nil {
 				return err
 			}
 			text = summary
-		case g.kind == grantOfSetup || g.kind == grantOfTask:
+		case g.kind == setupGrant || g.kind == taskGrant:
 			// Commands are listed first, so even a long one can't scroll the other grants off the screen.
 			a.PrintNote("  %s:", g.kind)
 			for line := range strings.SplitSeq(text, "\n") {
 				a.PrintNote("    | %s", line)
 			}
 			continue
-		case g.kind == grantOfEnvFile:
+		case g.kind == envFileGrant:
 			text = summarizeNames(g.names)
 		case len(text) > maxGrantText:
 			// A list this long would scroll the other grants off the screen.
@@ -122,9 +122,9 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approv
 	return nil
 }
 
-// grantsOfDisk returns the grant needed for image to read an existing instance's volume. None is needed if the
+// volumeGrants returns the grant needed for image to read an existing instance's volume. None is needed if the
 // instance's latest run used the same image, or a setup built on it.
-func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
+func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
 	run, err := cl.Runs.Get(ctx, old.Run)
 	sameImage := err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image))
 	if n.file == nil || sameImage {
@@ -133,9 +133,9 @@ func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *
 	return []grant{{kind: "files on the existing volume", names: []string{old.Name}}}
 }
 
-// grantsOfFile returns the access that berth.yaml gives to the image and to other people. Settings from the command
+// fileGrants returns the access that berth.yaml gives to the image and to other people. Settings from the command
 // line don't need approval.
-func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
+func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 	file := &n.fromFile.request
 	typed := &n.typed
 
@@ -155,23 +155,23 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		n.file.addSetupGrants(add)
 	}
 	if command := n.fromFile.command; command != nil {
-		add(grantOfTask, shellLine(command))
+		add(taskGrant, shellLine(command))
 	}
 
 	// Files and variables from this machine.
-	if n.uploadsWhatFileNames() {
+	if n.uploadsFileDir() {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		if err != nil {
 			dir = err.Error() // the upload still needs approval
 		}
-		add(grantOfFiles, dir)
+		add(filesGrant, dir)
 	}
 	add("files symlinked from", n.upload.followedByFile...)
 
 	const localEnv = "local environment variables"
 	env := &n.fromFile.env
-	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
-	add(localEnv, env.ofHost...)
+	add(envFileGrant, without(env.fromFiles, env.fromLocalEnv)...)
+	add(localEnv, env.fromLocalEnv...)
 
 	// A template variable without "=value" also takes its value from the local environment.
 	hasValue := func(text string) bool { return strings.Contains(text, "=") }
@@ -190,8 +190,8 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
 
-	choices, onlyTemplate := n.choicesOfProgram()
-	if n.givesTypedValuables() {
+	choices, onlyTemplate := n.programChoices()
+	if n.flagsPassPrivateData() {
 		add("code that can read the secrets and data you passed", choices...)
 	}
 
@@ -238,9 +238,9 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	}
 }
 
-// choicesOfProgram returns the file's settings that can affect which code runs. That includes variables, because of
+// programChoices returns the file's settings that can affect which code runs. That includes variables, because of
 // ones like LD_PRELOAD. onlyTemplate reports whether the file sets none of them except, possibly, the template.
-func (n *createFlags) choicesOfProgram() (choices []string, onlyTemplate bool) {
+func (n *createFlags) programChoices() (choices []string, onlyTemplate bool) {
 	file := &n.fromFile.request
 	typed := &n.typed
 	add := func(setting, value string, overridden bool) {
@@ -264,20 +264,20 @@ func (n *createFlags) choicesOfProgram() (choices []string, onlyTemplate bool) {
 	return choices, len(choices) == templates
 }
 
-// givesTypedValuables reports whether the command line gives the container anything that may be private.
-func (n *createFlags) givesTypedValuables() bool {
+// flagsPassPrivateData reports whether the command line gives the container anything that may be private.
+func (n *createFlags) flagsPassPrivateData() bool {
 	typed := &n.typed
 	secrets := n.hasKeptSecrets || len(typed.Secrets) > 0
-	localEnv := len(n.env.ofHost) > 0 || len(n.env.files) > 0
-	localFiles := n.upload.dir != "" && !n.uploadsWhatFileNames()
+	localEnv := len(n.env.fromLocalEnv) > 0 || len(n.env.files) > 0
+	localFiles := n.upload.dir != "" && !n.uploadsFileDir()
 	clusterData := len(typed.Shares) > 0 || len(typed.After) > 0 || typed.Volume != "" || isSharedCache(typed.Cache)
 	apiAccess := typed.API != "" && typed.API != model.APINone
 	return secrets || localEnv || localFiles || clusterData || apiAccess
 }
 
-// uploadsWhatFileNames reports whether the directory to upload is the one that berth.yaml asks for. That's still the
+// uploadsFileDir reports whether the directory to upload is the one that berth.yaml asks for. That's still the
 // case if the command line names the same directory, as the suggested command for uploading again does.
-func (n *createFlags) uploadsWhatFileNames() bool {
+func (n *createFlags) uploadsFileDir() bool {
 	return n.upload.dir != "" && n.upload.dir == n.fromFile.upload.dir
 }
 
@@ -317,9 +317,9 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 	return ports
 }
 
-// costsOfJob returns the settings in berth.yaml that make a job expensive, as a single grant. Jobs start without a
+// jobCostGrants returns the settings in berth.yaml that make a job expensive, as a single grant. Jobs start without a
 // price confirmation, so the user approves this combination once instead.
-func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
+func (n *createFlags) jobCostGrants(a *cli.App, planned *model.Instance) []grant {
 	file := &n.fromFile
 	typed := &n.typed
 	var parts []string

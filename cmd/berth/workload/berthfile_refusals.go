@@ -91,7 +91,7 @@ func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model
 // explainRefusal finds the settings that made the server reject r, and adds their locations to err. err may be nil.
 func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
 	err error) error {
-	if n.file == nil || !isAboutRequest(err) {
+	if n.file == nil || !isRejection(err) {
 		return err
 	}
 
@@ -120,7 +120,7 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 		other := try(n.withoutSetting(r, key))
 		if other == nil {
 			fixesError = append(fixesError, key)
-		} else if isAboutRequest(other) && other.Error() != err.Error() {
+		} else if isRejection(other) && other.Error() != err.Error() {
 			changesError = append(changesError, key)
 		}
 	}
@@ -131,8 +131,8 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 	return n.blame(err, changesError...)
 }
 
-// isAboutRequest reports whether err means that the server rejected the contents of the request.
-func isAboutRequest(err error) bool {
+// isRejection reports whether err means that the server rejected the contents of the request.
+func isRejection(err error) bool {
 	code := model.CodeOf(err)
 	switch code {
 	case model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied:

@@ -58,7 +58,7 @@ func TestGrantsOfFile(t *testing.T) {
 		typed := flagsOf(t, c.typed)
 		u := &createFlags{requestFlags: typed, file: &berthFile{}, fromFile: fileSettings{requestFlags: flagsOf(t, c.file)}, typed: typed.request}
 		var got []string
-		for _, g := range u.grantsOfFile(template) {
+		for _, g := range u.fileGrants(template) {
 			got = append(got, g.entry(strings.Join(g.names, ",")))
 		}
 		if strings.Join(got, "; ") != c.want {

@@ -92,8 +92,8 @@ var (
 	// prefix.
 	launcherVariable = regexp.MustCompile(`\$\{?((?:SKYPILOT|DSTACK)_(\w+))`)
 
-	// ownVariables maps those variables, without their prefix, to berth's equivalents.
-	ownVariables = map[string]string{
+	// equivalentVariables maps those variables, without their prefix, to berth's equivalents.
+	equivalentVariables = map[string]string{
 		"NODE_RANK":         "$BERTH_RANK",
 		"NUM_NODES":         "$BERTH_SIZE",
 		"NODES_NUM":         "$BERTH_SIZE",
@@ -115,7 +115,7 @@ func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
 			continue
 		}
 
-		replacement := cmp.Or(ownVariables[match[2]], "the variables in docs/users/gangs.md")
+		replacement := cmp.Or(equivalentVariables[match[2]], "the variables in docs/users/gangs.md")
 		a.WarnOnce("the command uses $"+name+", which won't be set", "In a gang, use "+replacement)
 	}
 }

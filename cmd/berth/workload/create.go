@@ -133,7 +133,7 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	}
 
 	if namesBackup(n.request.Volume) {
-		n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume)
+		n.request.Volume, err = resolveBackup(ctx, a, cl, n.request.Volume)
 		if err != nil {
 			return err
 		}

@@ -122,7 +122,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	}
 
 	if code > signalExitCode {
-		noteEndOfInstance(ctx, a, cl, instance)
+		noteInstanceStopped(ctx, a, cl, instance)
 	}
 	if err != nil {
 		return err
@@ -136,9 +136,9 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 // signalExitCode plus a signal's number is the exit code of a process that was killed by that signal.
 const signalExitCode = 128
 
-// noteEndOfInstance prints an instance's status if its run is stopping, has finished or is being replaced. That tells
+// noteInstanceStopped prints an instance's status if its run is stopping, has finished or is being replaced. That tells
 // the user why their command was killed.
-func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
+func noteInstanceStopped(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
 	inst, run := findLatestRun(ctx, cl, ref)
 	if run == nil {
 		return

@@ -31,8 +31,8 @@ type envFlags struct {
 	confinedTo *folder.Folder
 
 	// read fills in these lists of variable names.
-	ofFiles []string // variables defined in the env files
-	ofHost  []string // local variables whose values are used by the flags or the files
+	fromFiles    []string // variables defined in the env files
+	fromLocalEnv []string // local variables whose values are used by the flags or the files
 }
 
 func (e *envFlags) addFlags(c *cobra.Command) {
@@ -55,9 +55,9 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 				return nil, err
 			}
 			env = append(env, v.EnvVar)
-			e.ofFiles = append(e.ofFiles, v.Name)
+			e.fromFiles = append(e.fromFiles, v.Name)
 		}
-		e.ofHost = append(e.ofHost, file.OfHost...)
+		e.fromLocalEnv = append(e.fromLocalEnv, file.HostVariables...)
 	}
 
 	for _, text := range e.variables {
@@ -82,7 +82,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 				}
 				continue
 			}
-			e.ofHost = append(e.ofHost, name)
+			e.fromLocalEnv = append(e.fromLocalEnv, name)
 		}
 
 		expand := hasReferences(text, e.confinedTo != nil)
@@ -114,8 +114,8 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	}
 
 	// For a file named in berth.yaml, the approval prompt shows these names instead.
-	if len(file.OfHost) > 0 && e.confinedTo == nil {
-		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.OfHost, ", "))
+	if len(file.HostVariables) > 0 && e.confinedTo == nil {
+		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.HostVariables, ", "))
 	}
 	return file, nil
 }

@@ -95,7 +95,7 @@ func withName(name, address string) string {
 // address. Otherwise it returns an empty string.
 func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.InstanceEndpoints) string {
 	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return cli.IsLoopback(w.Host) })
-	if local < 0 || !runsOnAnotherHost(ctx, cl, access.Instance) {
+	if local < 0 || !runsOnAnotherMachine(ctx, cl, access.Instance) {
 		return ""
 	}
 
@@ -110,8 +110,8 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 
-// runsOnAnotherHost reports whether an instance is known to run on a different machine than this command.
-func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) bool {
+// runsOnAnotherMachine reports whether an instance is known to run on a different machine than this command.
+func runsOnAnotherMachine(ctx context.Context, cl *client.Client, instance string) bool {
 	if u, err := url.Parse(cl.Address()); err == nil && u.Host != "" && !cli.IsLoopback(u.Hostname()) {
 		return true
 	}

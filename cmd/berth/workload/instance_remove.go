@@ -53,7 +53,7 @@ func deleteInstance(a *cli.App) actionFunc {
 		}
 
 		if before.IsGang() {
-			noteKeptFilesOfGang(ctx, a, cl, before)
+			noteKeptGangVolumes(ctx, a, cl, before)
 		} else if before.Volume != "" {
 			for _, line := range keptFilesText(ctx, cl, before.Volume) {
 				a.PrintNote("%s", line)
@@ -81,8 +81,8 @@ func keptFilesText(ctx context.Context, cl *client.Client, id string) []string {
 		Advise("To reuse it, create an instance with --volume %s", volumeNames(volumes)[at]).Lines()
 }
 
-// noteKeptFilesOfGang says how long a deleted gang's volumes are kept, if any of them has data.
-func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
+// noteKeptGangVolumes says how long a deleted gang's volumes are kept, if any of them has data.
+func noteKeptGangVolumes(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
 	volumes, _ := listDetached(ctx, cl) // the deletion succeeded, and this note is only informational
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
 		inGang := slices.ContainsFunc(gang.GangRanks, func(rank model.RankSummary) bool {

@@ -76,7 +76,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 		}},
 	}
 
-	waiting := &waitNotes{resolver: n, isOff: l.isCut}
+	waiting := &waitNotes{resolver: n, disabled: l.truncated}
 	return output.View[model.Instance]{
 		ID:      func(i *model.Instance) string { return i.ID },
 		Name:    (*model.Instance).Ref,

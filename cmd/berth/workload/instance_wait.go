@@ -101,7 +101,7 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	p := a.NewProgress()
 	defer p.Clear()
 
-	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
+	inst, err := waitThroughMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
 		return nil, message.Errorf("interrupted").
 			Advise("The operation continues in the background. To check on it: `berth ps`")
@@ -126,9 +126,9 @@ func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase
 	return inst, err
 }
 
-// waitBeyondMove is like Client.Wait, but restarts the default timeout if the instance's volume was being moved, which
+// waitThroughMove is like Client.Wait, but restarts the default timeout if the instance's volume was being moved, which
 // can take hours.
-func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration,
+func waitThroughMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration,
 	show func(*model.Instance)) (*model.Instance, error) {
 	for {
 		sawMove := false

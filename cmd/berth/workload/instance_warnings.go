@@ -50,8 +50,8 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	return notes
 }
 
-// termLines says when a newly placed run will have to give up its resources to other work.
-func termLines(i *model.Instance) (lines []string) {
+// preemptionLines says when a newly placed run will have to give up its resources to other work.
+func preemptionLines(i *model.Instance) (lines []string) {
 	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
 		lines = append(lines, output.Ending(w.EndsAt, w.Brief()))
 		lines = append(lines, w.Lines()[1:]...)

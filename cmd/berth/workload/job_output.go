@@ -244,7 +244,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 func (o *jobOutput) copyLogs(ctx context.Context, instance string, options client.LogOptions) error {
 	out := &lineTracker{w: o.a.Stdout}
 	err := o.cl.FollowLogs(ctx, instance, options, out)
-	if out.isMidLine {
+	if out.midLine {
 		o.a.PrintNote("")
 	}
 	return err
@@ -252,14 +252,14 @@ func (o *jobOutput) copyLogs(ctx context.Context, instance string, options clien
 
 // lineTracker records whether the output so far ends in an unfinished line.
 type lineTracker struct {
-	w         io.Writer
-	isMidLine bool
+	w       io.Writer
+	midLine bool
 }
 
 func (t *lineTracker) Write(p []byte) (int, error) {
 	n, err := t.w.Write(p)
 	if n > 0 {
-		t.isMidLine = p[n-1] != '\n'
+		t.midLine = p[n-1] != '\n'
 	}
 	return n, err
 }

@@ -53,7 +53,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			// An error isn't fatal here, because a deleted job's results may still be on its volume.
 			job, err := cl.Instances.Get(ctx, ref)
 			if err == nil && job.HasParts() && run == "" {
-				return fetchResultsOfJobs(ctx, a, cl, job, to, allFiles)
+				return fetchAllPartResults(ctx, a, cl, job, to, allFiles)
 			}
 
 			runs, err := findRunsWithResults(ctx, cl, ref, run)
@@ -65,7 +65,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			}
 
 			if to != "-" {
-				noteEndOfResults(ctx, a, cl, &runs[0])
+				noteResultsRetention(ctx, a, cl, &runs[0])
 			}
 			return nil
 		}),
@@ -90,7 +90,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return []model.Run{*run}, nil
 	}
 
-	instance, volume, err := findJobAndDisk(ctx, cl, job)
+	instance, volume, err := findJobAndVolume(ctx, cl, job)
 	if err != nil {
 		return nil, err
 	}
@@ -128,9 +128,9 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
 
-// findJobAndDisk returns the IDs of a job and its volume. A deleted job is found through its volume, which has the same
+// findJobAndVolume returns the IDs of a job and its volume. A deleted job is found through its volume, which has the same
 // name.
-func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanceID, volumeID string, err error) {
+func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (instanceID, volumeID string, err error) {
 	inst, err := cl.Instances.Get(ctx, job)
 	if err == nil {
 		return inst.ID, inst.Volume, nil
@@ -146,11 +146,11 @@ func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanc
 func fetchResults(
 	ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool,
 ) error {
-	latestErr := fetchResultsOfDisk(ctx, a, cl, &runs[0], to, allFiles)
+	latestErr := fetchVolumeResults(ctx, a, cl, &runs[0], to, allFiles)
 
 	// The results from each earlier volume go in their own subdirectory.
 	for _, run := range runs[1:] {
-		folder := model.ResultsFolder(run.Volume, run.Attempt)
+		folder := model.ResultsDirName(run.Volume, run.Attempt)
 		if to == "-" {
 			a.PrintNote("Skipping results from an earlier volume (%s)", folder)
 			a.PrintNote("To include them, download to a directory: berth job results %s", job)
@@ -162,7 +162,7 @@ func fetchResults(
 			return nil
 		})
 		if err == nil {
-			err = fetchResultsOfDisk(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
+			err = fetchVolumeResults(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
 		}
 
 		switch {
@@ -185,8 +185,8 @@ func resultsSource(run *model.Run) string {
 	return cmp.Or(run.Volume, run.ID)
 }
 
-// fetchResultsOfDisk downloads the results on one run's volume to a directory, or to stdout if to is "-".
-func fetchResultsOfDisk(
+// fetchVolumeResults downloads the results on one run's volume to a directory, or to stdout if to is "-".
+func fetchVolumeResults(
 	ctx context.Context, a *cli.App, cl *client.Client, run *model.Run, to string, allFiles bool,
 ) error {
 	download := func(w io.Writer) error { return cl.Results(ctx, run.ID, w) }
@@ -207,8 +207,8 @@ func fetchResultsOfDisk(
 	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
-// noteEndOfResults tells the user how long the results on a run's volume are kept.
-func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run) {
+// noteResultsRetention tells the user how long the results on a run's volume are kept.
+func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run) {
 	volume, err := cl.Volumes.Get(ctx, run.Volume)
 	if err != nil {
 		return // the note is optional

@@ -15,9 +15,9 @@ import (
 	"berth/runtime/archive"
 )
 
-// fetchResultsOfJobs downloads the results of each task or rank of an array or gang into a numbered subdirectory, and
+// fetchAllPartResults downloads the results of each task or rank of an array or gang into a numbered subdirectory, and
 // writes a summary table. If one download fails, the others still go ahead.
-func fetchResultsOfJobs(
+func fetchAllPartResults(
 	ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool,
 ) error {
 	if to == "-" {
@@ -29,7 +29,7 @@ func fetchResultsOfJobs(
 	if err != nil {
 		return err
 	}
-	if err := prepareResultsOfJobs(a, to, array, jobs, reports); err != nil {
+	if err := preparePartResultsDir(a, to, array, jobs, reports); err != nil {
 		return err
 	}
 
@@ -40,7 +40,7 @@ func fetchResultsOfJobs(
 			break
 		}
 
-		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to, allFiles)
+		hasResults, err := fetchPartResults(ctx, a, cl, &jobs[i], to, allFiles)
 		switch {
 		case err != nil:
 			failed++
@@ -89,9 +89,9 @@ func listContainers(
 	return all, reports, nil
 }
 
-// fetchJobResults downloads the results of one task or rank into its subdirectory of to. Having no results isn't an
+// fetchPartResults downloads the results of one task or rank into its subdirectory of to. Having no results isn't an
 // error.
-func fetchJobResults(
+func fetchPartResults(
 	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, to string, allFiles bool,
 ) (hasResults bool, err error) {
 	run := part.LatestRun
@@ -132,8 +132,8 @@ func fetchJobResults(
 	return err == nil, err
 }
 
-// prepareResultsOfJobs claims a directory for the results of an array or gang, and writes the summary table there.
-func prepareResultsOfJobs(
+// preparePartResultsDir claims a directory for the results of an array or gang, and writes the summary table there.
+func preparePartResultsDir(
 	a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report,
 ) error {
 	var table bytes.Buffer

@@ -32,7 +32,7 @@ func TestSecretPlacesInOtherSpelling(t *testing.T) {
 		"/USERS": true, "/users/anna/.pgpass": true, "/Users/Anna/LIBRARY": true, "/Users/Anna/AppData/Local": true, "/x/.GIT": true,
 		"/System/Volumes/Data/Users/Anna": true, "//localhost/c$/Users": true, "/Users/Anna/cats": false,
 	} {
-		if mayHaveSecrets(local.ProcessEnv(), place) != want {
+		if mayContainSecrets(local.ProcessEnv(), place) != want {
 			t.Errorf("%s may have secrets: want %t", place, want)
 		}
 	}

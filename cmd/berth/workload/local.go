@@ -38,7 +38,7 @@ func listWithLocalView(
 		if err := listCluster(); err != nil {
 			return err
 		}
-		if !mayCutList(a, c) || filtered || len(view.Runs) == 0 {
+		if !canTruncateList(a, c) || filtered || len(view.Runs) == 0 {
 			return nil
 		}
 		a.PrintNote("Currently on %s:", view.Node)

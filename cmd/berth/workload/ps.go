@@ -15,9 +15,9 @@ import (
 // listFlags select instances, jobs, runs or volumes for a list.
 type listFlags struct {
 	client.ListOptions
-	status  string // in the form that Instance.JobStatus returns
-	metrics taskMetrics
-	isCut   bool // whether the oldest pending jobs were left out of the list
+	status    string // in the form that Instance.JobStatus returns
+	metrics   taskMetrics
+	truncated bool // whether the oldest pending jobs were left out of the list
 }
 
 // addAllWorkspacesFlag adds the -A flag to c.
@@ -69,7 +69,7 @@ runs (work that a client reports from outside the cluster).`,
 
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 		l.Current = !all && l.status == ""
-		if l.Current && l.Array == "" && mayCutList(a, c) {
+		if l.Current && l.Array == "" && canTruncateList(a, c) {
 			return l.fetchTable(ctx, a, c, cl)
 		}
 		return l.fetch(ctx, cl)

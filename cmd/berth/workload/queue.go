@@ -17,7 +17,7 @@ func queueCommand(a *cli.App) *cobra.Command {
 	var c *cobra.Command
 	all := false
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.QueueEntry, error) {
-		if !all && mayCutList(a, c) {
+		if !all && canTruncateList(a, c) {
 			return fetchQueueTable(ctx, a, c, cl)
 		}
 		return cli.Queue.All()(ctx, cl)

@@ -66,13 +66,13 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 	return lines
 }
 
-// printQueueLines prints an instance's queueLines and termLines, indented under its status.
+// printQueueLines prints an instance's queueLines and preemptionLines, indented under its status.
 func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
 	if !a.IsForPeople() {
 		return
 	}
 
-	lines := append(queueLines(ctx, cl, i), termLines(i)...)
+	lines := append(queueLines(ctx, cl, i), preemptionLines(i)...)
 	for _, line := range lines {
 		a.PrintLine("  %s", line)
 	}
@@ -112,8 +112,8 @@ type waitNotes struct {
 	resolver *cli.NameResolver
 	count    int // number of notes so far
 
-	// isOff suppresses the notes. It's set when the list omits the front of the queue, so estimates wouldn't help.
-	isOff bool
+	// disabled suppresses the notes. It's set when the list omits the front of the queue, so estimates wouldn't help.
+	disabled bool
 }
 
 // next returns the note for the next instance in the list. The first maxWaitNotes queued instances get their position
@@ -121,7 +121,7 @@ type waitNotes struct {
 func (w *waitNotes) next(i *model.Instance) []string {
 	activeArray := i.JobArray != nil && i.IsCurrent() // its tasks may be queued
 	mayWait := isQueued(i) || activeArray
-	if w.isOff || !mayWait || w.count > maxWaitNotes {
+	if w.disabled || !mayWait || w.count > maxWaitNotes {
 		return nil
 	}
 

@@ -15,9 +15,9 @@ import (
 // says how many were left out.
 const tableRows = 100
 
-// mayCutList reports whether the command prints a single table for a person to read, which can be truncated.
+// canTruncateList reports whether the command prints a single table for a person to read, which can be truncated.
 // Machine-readable formats and --watch get every row.
-func mayCutList(a *cli.App, c *cobra.Command) bool {
+func canTruncateList(a *cli.App, c *cobra.Command) bool {
 	watched, _ := c.Flags().GetBool("watch") // false if the command has no such flag
 	return a.IsForPeople() && !watched
 }
@@ -64,7 +64,7 @@ func (l *listFlags) fetchTable(
 		return nil, err
 	}
 
-	l.isCut = waiting.Total > shown
+	l.truncated = waiting.Total > shown
 	advice := "To list them all: berth ps --status PENDING (add --mine for just yours)"
 	if l.Mine {
 		advice = "To list them all: berth ps --mine --status PENDING"

@@ -317,7 +317,7 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 			return r.explainRefusal(ctx, cl, r.request, err)
 		}
 
-		costs := r.costsOfJob(a, planned)
+		costs := r.jobCostGrants(a, planned)
 		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", costs...); err != nil {
 			return err
 		}

@@ -141,7 +141,7 @@ func (n *createFlags) setupEnv(shared *requestFlags) []process.EnvVar {
 	var spec model.Spec
 	add := func(v process.EnvVar) { model.Overlay(&spec, &model.Spec{Env: []process.EnvVar{v}}) }
 	for _, v := range n.request.Env { // these values come from this machine
-		if slices.Contains(shared.env.variables, v.Name) || len(shared.env.files) > 0 && slices.Contains(n.fromFile.env.ofFiles, v.Name) {
+		if slices.Contains(shared.env.variables, v.Name) || len(shared.env.files) > 0 && slices.Contains(n.fromFile.env.fromFiles, v.Name) {
 			add(v)
 		}
 	}

@@ -27,7 +27,7 @@ func (f *berthFile) addSetupGrants(add func(kind string, names ...string)) {
 	if len(own.setup.root) > 0 {
 		script = "# as root\n" + own.setup.rootScript() + "\n# as the image's user\n" + script
 	}
-	add(grantOfSetup, script)
+	add(setupGrant, script)
 	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus > 0 {
 		add("GPUs for the setup", strconv.Itoa(*gpus))
 	}

@@ -62,7 +62,7 @@ without connection attempts, so an editor that keeps reconnecting doesn't undo t
 			for _, i := range instances {
 				hosts = append(hosts, i.Name+sshDomain)
 			}
-			part := sshConfigPart(hosts, options)
+			part := sshConfigBlock(hosts, options)
 			if show {
 				_, err := io.WriteString(a.Stdout, part)
 				return err
@@ -126,8 +126,8 @@ func proxyCommand(args []string) string {
 // escapeSSHTokens keeps ssh from expanding tokens such as %h in text.
 func escapeSSHTokens(text string) string { return strings.ReplaceAll(text, "%", "%%") }
 
-// sshConfigPart returns berth's block for ~/.ssh/config.
-func sshConfigPart(hosts []string, options []sshOption) string {
+// sshConfigBlock returns berth's block for ~/.ssh/config.
+func sshConfigBlock(hosts []string, options []sshOption) string {
 	var part strings.Builder
 	fmt.Fprintf(&part, "%s\nHost %s\n", sshConfigBegin, strings.Join(hosts, " "))
 	for _, o := range options {

@@ -90,7 +90,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 	}
 
 	c.Flags().BoolVar(&force, "force", false, "resolve conflicts by overwriting or deleting the instance's files")
-	c.Flags().BoolVar(&typed.allowsAnyName, "any-name", false,
+	c.Flags().BoolVar(&typed.allowAnyName, "any-name", false,
 		"accept a DIRECTORY with a different name, such as another clone")
 	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil,
 		"also follow symlinks into this directory (repeatable)")
@@ -148,7 +148,7 @@ func (u *uploadFlags) sync(
 		return done, err
 	}
 
-	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowsAnyName: u.allowsAnyName}
+	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowAnyName: u.allowAnyName}
 	if !u.isFromFile() {
 		from.dir = u.dir
 	}
@@ -158,7 +158,7 @@ func (u *uploadFlags) sync(
 		from.dir = cmp.Or(from.dir, origin.Dir)
 		from.followedByFile = origin.Followed
 		if dir, _ := resolvePath(a.Env, from.dir); dir == origin.Dir {
-			from.allowsAnyName = true
+			from.allowAnyName = true
 		}
 	}
 
@@ -222,7 +222,7 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 	}
 
 	// Syncing the wrong directory would delete the project's files.
-	if !u.allowsAnyName && filepath.Base(dir) != u.name {
+	if !u.allowAnyName && filepath.Base(dir) != u.name {
 		return cli.Usagef("can't sync %s: %s was created from a directory named %s", dir, inst.Name, u.name).
 			Advise("If it's the same project: `berth sync %s %s --any-name`", inst.Name, cli.LocalQuote(dir))
 	}

@@ -17,11 +17,11 @@ import (
 
 // transfer reports the progress and result of one copy. Bytes written to a transfer count as progress.
 type transfer struct {
-	a        *cli.App
-	progress *output.Progress
-	sent     int64 // bytes copied so far
-	next     int64 // value of sent at which to update the progress
-	done     archive.Stats
+	a          *cli.App
+	progress   *output.Progress
+	sent       int64 // bytes copied so far
+	nextUpdate int64 // value of sent at which to update the progress
+	done       archive.Stats
 
 	// notes holds messages about individual files. Only the first maxCopyNotes are kept, because the container controls
 	// how many files there are. noteCount counts all of them.
@@ -44,8 +44,8 @@ func newTransfer(a *cli.App) *transfer {
 
 func (t *transfer) Write(p []byte) (int, error) {
 	t.sent += int64(len(p))
-	if t.progress.IsLive && t.sent >= t.next {
-		t.next = t.sent + output.ProgressStep
+	if t.progress.IsLive && t.sent >= t.nextUpdate {
+		t.nextUpdate = t.sent + output.ProgressStep
 		t.progress.Show(words.Bytes(t.sent) + " copied")
 	}
 	return len(p), nil

@@ -146,7 +146,7 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	var others []grant
 	if old != nil {
 		question = "Recreate %s? Its files will be kept."
-		others = u.grantsOfDisk(ctx, cl, old, image)
+		others = u.volumeGrants(ctx, cl, old, image)
 		if u.upload.dir != "" && !u.upload.isFromFile() {
 			question = "Recreate %s? Uploaded files will overwrite those with the same name."
 		}

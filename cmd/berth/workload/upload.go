@@ -42,8 +42,8 @@ type uploadFlags struct {
 	// name is the directory's name in the instance. If it's empty, the local name is used.
 	name string
 
-	// allowsAnyName lets a sync use a local directory whose name differs from the one in the instance.
-	allowsAnyName bool
+	// allowAnyName lets a sync use a local directory whose name differs from the one in the instance.
+	allowAnyName bool
 
 	// synced makes send prepare the instance for later syncs.
 	synced bool

@@ -87,15 +87,15 @@ func deadLinksText(env local.Env, d folder.DeadLinks) string {
 		text = fmt.Sprintf("%s and %s point to %s, which isn't uploaded",
 			summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other symlink"), d.Place)
 	}
-	if mayHaveSecrets(env, d.Place) {
+	if mayContainSecrets(env, d.Place) {
 		return text + " and may contain secrets"
 	}
 	return text + ". To include it, add --follow-links " + cli.LocalQuote(d.Place)
 }
 
-// mayHaveSecrets reports whether a path contains the home directory, is one of its hidden files such as ~/.pgpass, or
+// mayContainSecrets reports whether a path contains the home directory, is one of its hidden files such as ~/.pgpass, or
 // has a name that is typical for secrets. Symlinks in the path must already be resolved.
-func mayHaveSecrets(env local.Env, place string) bool {
+func mayContainSecrets(env local.Env, place string) bool {
 	home, _ := env.HomeDir()
 	if resolved, err := platform.ResolveLinks(home); err == nil {
 		home = resolved

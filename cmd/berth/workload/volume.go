@@ -38,7 +38,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "ON DISK", Cell: spaceOnDisk},
 			{Title: "STATE", Cell: volumeState},
 			{Title: "POLICY", Cell: func(v *model.Volume) string { return v.Policy }},
-			{Title: "EXPIRES", Cell: volumeEnd},
+			{Title: "EXPIRES", Cell: volumeExpiryText},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
 			{Title: "LAST BACKUP", Cell: lastBackupCell},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
@@ -150,8 +150,8 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	)
 }
 
-// volumeEnd describes when a volume will be deleted under its storage policy.
-func volumeEnd(v *model.Volume) string {
+// volumeExpiryText describes when a volume will be deleted under its storage policy.
+func volumeExpiryText(v *model.Volume) string {
 	switch {
 	case v.KeepsBackups():
 		return output.Remaining(v.BackupsKeptUntil)

@@ -46,8 +46,8 @@ func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Back
 	return cl.VolumeBackups(name).Get(ctx, when)
 }
 
-// takeBackup returns the ID of the backup NAME@WHEN, and tells the user which backup that is.
-func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
+// resolveBackup returns the ID of the backup NAME@WHEN, and tells the user which backup that is.
+func resolveBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
 	backup, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return "", err
@@ -58,7 +58,7 @@ func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 
 // openBackup returns the ID of a temporary volume that holds the files of the backup NAME@WHEN.
 func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (volume string, err error) {
-	id, err := takeBackup(ctx, a, cl, ref)
+	id, err := resolveBackup(ctx, a, cl, ref)
 	if err != nil {
 		return "", err
 	}

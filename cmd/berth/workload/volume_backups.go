@@ -28,7 +28,7 @@ every stop.`,
 			if err != nil {
 				return err
 			}
-			a.PrintNote("Backing up %s to %s", args[0], storeText(cli.NewNameResolver(ctx, cl), backup))
+			a.PrintNote("Backing up %s to %s", args[0], backupLocationText(cli.NewNameResolver(ctx, cl), backup))
 
 			backup, err = cl.WaitForBackup(ctx, backup)
 			if ctx.Err() != nil {
@@ -79,7 +79,7 @@ func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 			{Title: "AGE", Wide: true, Cell: func(b *model.Backup) string { return output.Age(b.CreatedAt) }},
 			{Title: "DATA", Cell: func(b *model.Backup) string { return words.Size(b.DataMiB) }},
 			{Title: "STORED", Wide: true, Cell: func(b *model.Backup) string { return words.Size(b.StoredMiB) }},
-			{Title: "LOCATION", Cell: func(b *model.Backup) string { return storeText(n, b) }},
+			{Title: "LOCATION", Cell: func(b *model.Backup) string { return backupLocationText(n, b) }},
 			{Title: "STATE", Cell: backupState},
 			{Title: "ID", Wide: true, Cell: func(b *model.Backup) string { return b.ID }},
 			{Title: "VOLUME", Wide: true, Cell: func(b *model.Backup) string { return b.Subject.ID }},
@@ -88,8 +88,8 @@ func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 	}
 }
 
-// storeText describes where a backup is stored.
-func storeText(n *cli.NameResolver, b *model.Backup) string {
+// backupLocationText describes where a backup is stored.
+func backupLocationText(n *cli.NameResolver, b *model.Backup) string {
 	return cmp.Or(n.Node(b.Target), "cluster storage")
 }
 

@@ -44,7 +44,7 @@ func TestOnlyAMoveExtendsTheDefaultTimeout(t *testing.T) {
 			defer server.Close()
 			cl, _ := client.New(client.Options{DialSocket: func(ctx context.Context) (net.Conn, error) { return network.Dial(ctx, "laptop", "192.0.2.1:80") }})
 			defer cl.Close()
-			_, err := waitBeyondMove(t.Context(), cl, "nb", "running", timeout, func(*model.Instance) {})
+			_, err := waitThroughMove(t.Context(), cl, "nb", "running", timeout, func(*model.Instance) {})
 			return err == nil
 		}
 		if !succeeds(model.ReasonVolumeIncoming, defaultWait) {

@@ -68,7 +68,7 @@ func (f files) entries(dir string) (names []string) {
 // findFiles returns a run's container and its files. It returns an error unless name is a file or directory there.
 func (h *Host) findFiles(run, name string) (container, files, error) {
 	// Search every node, because the volume may have moved since the run.
-	for _, host := range h.Hosts() {
+	for _, host := range h.Nodes() {
 		c, ok := host.container(run)
 		if !ok {
 			continue

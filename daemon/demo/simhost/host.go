@@ -35,7 +35,7 @@ type Config struct {
 	Version   string
 	Images    []string // references to the images already on the node
 	Cluster   Cluster
-	Hosts     func() []*Host // returns all nodes in the cluster
+	Nodes     func() []*Host // returns all nodes in the cluster
 	Now       func() time.Time
 	Heartbeat func(model.Heartbeat)
 	ProgramOf func(*model.Run) Program // called once per run, when it starts
@@ -145,7 +145,7 @@ func (h *Host) report(ctx context.Context, changes *model.Report) error {
 	caller := state.Caller{Principal: h.ID, Role: model.RoleNode}
 	remaining := *changes
 	for {
-		next, rest, complete := model.DivideReport(remaining)
+		next, rest, complete := model.SplitReport(remaining)
 		next.Node = h.ID
 		next.Stamp = h.stamp()
 		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, caller); err != nil {

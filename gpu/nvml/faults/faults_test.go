@@ -24,7 +24,7 @@ func TestJudgeEvent(t *testing.T) {
 		{gpu.Event{Kind: gpu.EventError, Code: 74}, "xid_74", "nvidia-smi nvlink", gpu.Worn},
 		{gpu.Event{Kind: gpu.EventError, Code: 79}, "xid_79", "GPU 3 has fallen off the bus (Xid 79). Contact your hardware vendor if this happens again. To reboot", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 94}, "", "", ""},
-		{gpu.Event{Kind: gpu.EventError, Code: 151}, "xid_151", "reboot the node", gpu.HostDown},
+		{gpu.Event{Kind: gpu.EventError, Code: 151}, "xid_151", "reboot the node", gpu.NodeDown},
 		{gpu.Event{Kind: "news"}, "", "", ""},
 	} {
 		JudgeEvent(&test.event, 3)
@@ -105,7 +105,7 @@ func TestFaultsOfSamples(t *testing.T) {
 		{"drain and reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 4}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
 		{"a new action", map[gpu.Quantity]float64{gpu.RecoveryAction: 42}, "recovery_action", "action 42", gpu.Broken},
 	} {
-		fault := OfSample(test.values, 3)
+		fault := SampleFault(test.values, 3)
 		checkFault(t, test.name, fault, test.reason, test.say)
 		if fault.Severity != test.want {
 			t.Errorf("%s: severity %q, want %q", test.name, fault.Severity, test.want)

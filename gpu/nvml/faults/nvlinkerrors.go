@@ -80,9 +80,9 @@ func IsFatalToFabric(code uint64) bool {
 	return code == 12020 || code == 22003 || code == 22011 || (code >= 23001 && code <= 23017)
 }
 
-// OfSwitch returns a GPU's fault after a fatal error in the NVSwitch at the given PCI address. ownPort means that the
+// SwitchFault returns a GPU's fault after a fatal error in the NVSwitch at the given PCI address. ownPort means that the
 // error affects only the port that this GPU is connected to.
-func OfSwitch(code uint64, address string, index int, ownPort bool) gpu.Fault {
+func SwitchFault(code uint64, address string, index int, ownPort bool) gpu.Fault {
 	reason := gpu.ReasonPrefixSwitchError + fmt.Sprint(code)
 	if ownPort {
 		cause := fmt.Sprintf("fatal error on the NVSwitch %s port for GPU INDEX (SXid %d)", address, code)
@@ -90,5 +90,5 @@ func OfSwitch(code uint64, address string, index int, ownPort bool) gpu.Fault {
 	}
 
 	cause := fmt.Sprintf("fatal error on NVSwitch %s (SXid %d)", address, code)
-	return newFault(reason, gpu.HostDown, index, cause, adviceReboot)
+	return newFault(reason, gpu.NodeDown, index, cause, adviceReboot)
 }

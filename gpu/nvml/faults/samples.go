@@ -14,12 +14,12 @@ type values = map[gpu.Quantity]float64
 // its severity is gpu.Worn. A notice is only informational. index is the GPU's index in nvidia-smi, and replaces the
 // word INDEX in all of the messages below. gpu/nvml/DESIGN.md gives the source of each rule.
 func JudgeSample(sample *gpu.Sample, index int) {
-	sample.Fault = OfSample(sample.Values, index)
+	sample.Fault = SampleFault(sample.Values, index)
 	sample.Notices = append(sample.Notices, noticesOf(sample.Values, index)...)
 }
 
-// OfSample returns the most serious fault that a GPU's values show, or the zero Fault if they show none.
-func OfSample(v values, index int) gpu.Fault {
+// SampleFault returns the most serious fault that a GPU's values show, or the zero Fault if they show none.
+func SampleFault(v values, index int) gpu.Fault {
 	if v[gpu.RemapFailed] == 1 {
 		return newFault(gpu.ReasonRemapFailed, gpu.Broken, index, "memory row remapping failed", adviceReplace)
 	}

@@ -38,7 +38,7 @@ var xidFaults = map[uint64]xidFault{
 	140: {gpu.Broken, "unrecovered ECC error", adviceReplace},
 	142: {gpu.Broken, "video encoder (NVENC) failed on GPU INDEX", adviceReplace},
 	143: {gpu.Broken, "GPU INDEX failed to initialize", adviceReset},
-	151: {gpu.HostDown, "encryption key rotation failed", adviceRebootHost},
+	151: {gpu.NodeDown, "encryption key rotation failed", adviceRebootHost},
 	155: {gpu.Broken, "software-defined NVLink error", adviceCheckLinks},
 	156: {gpu.Broken, "faulty hardware unit was disabled on GPU INDEX", adviceReset},
 	158: {gpu.Broken, "fatal GPU timeout", adviceReset},
@@ -136,7 +136,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	fault, isFault := xidFaults[e.Code]
 	if isFault {
 		e.Fault = fault.of(e.Code, index)
-		e.MayBeOfGraphics = e.Code == contextSwitchXid
+		e.MayBeGraphics = e.Code == contextSwitchXid
 	}
 
 	notice, isNotice := xidNotices[e.Code]

@@ -109,7 +109,7 @@ func swapDirs(fresh, damaged string) error {
 	if err := unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, damaged, unix.RENAME_EXCHANGE); err != nil {
 		return &os.LinkError{Op: "swap", Old: fresh, New: damaged, Err: err}
 	}
-	return durablefile.SyncFolder(filepath.Dir(damaged))
+	return durablefile.SyncDir(filepath.Dir(damaged))
 }
 
 // keepWhileMounted protects a snapshot from garbage collection until all existing containers are deleted, because

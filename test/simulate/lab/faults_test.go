@@ -11,9 +11,9 @@ import (
 // formerFaults are faults that berth has had, each with the violation that the week must report.
 var formerFaults = []struct{ name, violation, file, old, new string }{
 	{"far reservation", "idle GPUs, " + farReservation, "state/fit/calendar.go",
-		"if t.IsUnbroken {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsUnbroken {`},
+		"if t.Uninterruptible {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.Uninterruptible {`},
 	{"no bound", "an overdue run is passed", "model/queue_overtaking.go",
-		"if r.IsOfSameJob(waiting) ||", `if planted == "no bound" || r.IsOfSameJob(waiting) ||`},
+		"if r.IsInSameJob(waiting) ||", `if planted == "no bound" || r.IsInSameJob(waiting) ||`},
 	{"own sweep", "own sweep blocks a notebook", "state/workspace_limit_concurrency.go",
 		`(!isOwnJob(other) || hasWaitingJobs || other.Array != "")`, `(!isOwnJob(other) || planted != "own sweep" && (hasWaitingJobs || other.Array != ""))`},
 	{"fewest runs", "a guarantee takes too much", "scheduler/preempt_victims.go",

@@ -219,7 +219,7 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 // claim or one that the same round places there.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
-		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.PreemptReason == model.PreemptForPriority
+		return p.Suggestion.Kind != state.SuggestPreempt || p.Suggestion.PreemptReason == model.PreemptForPriority
 	})
 	if len(claims) != 1 || claims[0].Suggestion.PreemptReason != model.PreemptForGuarantee {
 		return

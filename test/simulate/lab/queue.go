@@ -85,7 +85,7 @@ func (l *lab) watchQueue() {
 
 		w.Run = run
 		w.seenAt = l.now
-		if model.Code(w.Reason).IsOfBudget() {
+		if model.Code(w.Reason).IsAboutBudget() {
 			w.heldAt = l.now
 		}
 

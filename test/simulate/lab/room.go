@@ -22,7 +22,7 @@ func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model
 		if r.User == user || r.From.After(reservedBy) {
 			continue
 		}
-		for _, h := range r.Hosts {
+		for _, h := range r.Nodes {
 			reserved = append(reserved, h.GPUs...)
 		}
 	}
@@ -60,7 +60,7 @@ func (l *lab) ownReservationStart(run *model.Run) time.Time {
 
 		var first time.Time
 		for r := range state.Reservations(l.View()) {
-			isOwn := r.User == run.User && r.Until.After(l.now) && slices.ContainsFunc(r.Hosts, hasGPU)
+			isOwn := r.User == run.User && r.Until.After(l.now) && slices.ContainsFunc(r.Nodes, hasGPU)
 			if isOwn && (first.IsZero() || r.From.Before(first)) {
 				first = r.From
 			}
@@ -140,7 +140,7 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	needs := int64(w.gpus())
 	overWorkspaceLimit := limits.gpus > 0 && u[w.Workspace]+needs > limits.gpus
 	overUserLimit := limits.userGPUs > 0 && u[w.User]+needs > limits.userGPUs
-	overBudget := limits.dailyBudget > 0 && model.Code(w.Reason).IsOfBudget()
+	overBudget := limits.dailyBudget > 0 && model.Code(w.Reason).IsAboutBudget()
 	if overWorkspaceLimit || overUserLimit || overBudget || w.NotBefore.After(l.now) {
 		return true
 	}

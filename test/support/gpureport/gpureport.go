@@ -43,7 +43,7 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 			})
 		}
 
-		report, _, _ = model.DivideReport(report)
+		report, _, _ = model.SplitReport(report)
 		_, err := store.Propose(&state.Report{Report: report}, statetest.Node(node), at)
 		return err
 	}

@@ -302,8 +302,8 @@ func (h *Host) isRunning() bool {
 	}
 }
 
-// Runs reports whether the host's berthd is running.
-func (h *Host) Runs() bool {
+// IsRunning reports whether the host's berthd is running.
+func (h *Host) IsRunning() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.isRunning()

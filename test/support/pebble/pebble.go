@@ -38,8 +38,8 @@ type Authority struct {
 	Root *x509.Certificate
 	// Records is a directory that holds one file for each TXT record, named after the record.
 	Records string
-	// IsDown makes the server abort every request while it's set.
-	IsDown atomic.Bool
+	// Down makes the server abort every request while it's set.
+	Down atomic.Bool
 	// Orders counts the requests for a new order.
 	Orders atomic.Int32
 }
@@ -76,7 +76,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	handler := front.Handler()
 
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a.IsDown.Load() {
+		if a.Down.Load() {
 			panic(http.ErrAbortHandler)
 		}
 		if r.URL.Path == "/order-plz" {
