@@ -301,10 +301,11 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 	case strings.HasSuffix(filepath.ToSlash(to), "/") || base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
 	case err == nil:
-		to, err = platform.ResolveLinks(env.Path(to))
+		resolved, err := platform.ResolveLinks(env.Path(to))
 		if err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
 		}
+		to = resolved
 	}
 
 	dir, name = filepath.Split(filepath.Clean(to))
