@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// WorkspacePrefix, followed by a workspace ID or slug, can precede any path in any API, as in /w/vision/v1/workspaces.
+// WorkspacePrefix can precede any path in any API, followed by a workspace ID or slug, as in /w/vision/v1/workspaces.
 // It chooses a workspace for clients that can't send the X-Berth-Workspace header. Unlike the header, it also hides all
 // other workspaces. It isn't access control, though, because the caller can simply leave it out.
 const WorkspacePrefix = "/w/"

@@ -24,7 +24,7 @@ func IsRuntimeVariable(name string) bool {
 // other value, an NVIDIA runtime on the host would add devices that berth hasn't assigned.
 const NoRuntimeDevices = "NVIDIA_VISIBLE_DEVICES=void"
 
-// NoDirectCopiesVariable, when set to 1, makes NCCL route copies between GPUs through host memory.
+// NoDirectCopiesVariable makes NCCL route copies between GPUs through host memory when it's set to 1.
 const NoDirectCopiesVariable = "NCCL_P2P_DISABLE"
 
 // DriverCUDAVariable names the environment variable that holds the newest major CUDA version the host's driver supports,

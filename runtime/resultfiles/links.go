@@ -47,7 +47,8 @@ func (s *scanner) resolve(at, rest string) string {
 	for hops := 0; rest != ""; {
 		element, after, needsDir := strings.Cut(rest, "/")
 		next := path.Join(at, element)
-		if s.lookups++; s.isOverLimit() || isTooDeep(next) || hops > maxHops {
+		s.lookups++
+		if s.isOverLimit() || isTooDeep(next) || hops > maxHops {
 			return ""
 		}
 		switch target, exists := s.readLink(next, needsDir); {
@@ -56,7 +57,8 @@ func (s *scanner) resolve(at, rest string) string {
 		case target == "":
 			at, rest = next, after
 		default:
-			if hops++; path.IsAbs(target) {
+			hops++
+			if path.IsAbs(target) {
 				at = "/"
 			}
 			rest = target + rest[len(element):]

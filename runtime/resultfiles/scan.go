@@ -134,7 +134,8 @@ func (s *scanner) scan(ctx context.Context, parent *os.Root, base, name string) 
 		return ErrNeedsContainer
 	}
 	s.bytes += e.Size
-	if s.add(e); !info.IsDir() {
+	s.add(e)
+	if !info.IsDir() {
 		return ctx.Err()
 	}
 	dir, err := parent.OpenRoot(base + "/.") // fails instead of blocking if base has become a pipe

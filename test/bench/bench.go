@@ -93,7 +93,8 @@ func (b *bench) settle() {
 	const interval = 40 * time.Millisecond
 	for range sized(time.Second/interval, 0) {
 		before := machineBusyTime()
-		if time.Sleep(interval); machineBusyTime()-before <= interval/4 {
+		time.Sleep(interval)
+		if machineBusyTime()-before <= interval/4 {
 			break
 		}
 	}
@@ -116,7 +117,8 @@ func machineTimes() (time.Duration, time.Duration) {
 // await polls a condition. The pause grows with the wait, so it adds at most 2% to a time, and little load.
 func (b *bench) await(what string, isDone func() bool) {
 	for began := time.Now(); !isDone(); time.Sleep(min(time.Millisecond+time.Since(began)/50, 50*time.Millisecond)) {
-		if check(b.ctx.Err()); time.Since(began) > 4*time.Minute {
+		check(b.ctx.Err())
+		if time.Since(began) > 4*time.Minute {
 			check(fmt.Errorf("timed out waiting for %s", what))
 		}
 	}

@@ -152,7 +152,7 @@ func grantsText(i *model.Instance) string { return strings.Join(grantsOf(i), " "
 func grantsOf(i *model.Instance) []string {
 	var web model.WebAccess
 	if i.ChangeableOptions != nil {
-		web = i.ChangeableOptions.WebAccess
+		web = i.WebAccess
 	}
 	return cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, i.PublicPorts)
 }

@@ -200,8 +200,8 @@ func forwardConnection(ctx context.Context, cl *client.Client, f *portForward, l
 	// If either direction fails or ctx is canceled, close both connections to unblock the copies.
 	both, ctx := errgroup.WithContext(ctx)
 	stop := context.AfterFunc(ctx, func() {
-		local.Close()
-		remote.Close()
+		_ = local.Close()
+		_ = remote.Close()
 	})
 	defer stop()
 

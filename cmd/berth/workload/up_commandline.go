@@ -44,10 +44,10 @@ func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 			value = variableName(value)
 		}
 
-		switch {
-		case flag.NoOptDefVal == "":
+		switch flag.NoOptDefVal {
+		case "":
 			flags = append(flags, []string{"--" + flag.Name, value})
-		case flag.NoOptDefVal == value:
+		case value:
 			flags = append(flags, []string{"--" + flag.Name})
 		default:
 			flags = append(flags, []string{"--" + flag.Name + "=" + value})
