@@ -8,10 +8,13 @@ linters:
   enable:
     - errcheck
     - forbidigo
+    - gocritic
     - govet
     - importas
     - ineffassign
     - misspell
+    - nakedret
+    - nilnesserr
     - revive
     - staticcheck
     - unused
@@ -43,6 +46,15 @@ linters:
           msg: the replicated state has no clock, take the time from the log entry
         - pattern: ^rand\.
           msg: the replicated state draws nothing at random
+    gocritic:
+      disable-all: true
+      enabled-checks:
+        - initClause # a statement that hides in the header of an if or a switch
+        - ruleguard
+      settings:
+        ruleguard:
+          rules: ${base-path}/test/rules/lint/rules.go
+          failOn: all
     importas:
       no-unaliased: true
       alias:
@@ -51,7 +63,10 @@ linters:
     revive:
       rules:
         - name: context-as-argument
+        - name: early-return
         - name: error-strings
+        - name: indent-error-flow
+        - name: superfluous-else
         - name: unused-parameter
     staticcheck:
       checks: [all, -ST1000] # package comments are a test in test/rules
@@ -65,6 +80,9 @@ linters:
       - linters: [forbidigo]
         path: _test\.go$
       - linters: [errcheck, revive]
+        path: _test\.go$
+      - linters: [gocritic]
+        text: ^initClause
         path: _test\.go$
 
 issues:
