@@ -1,4 +1,4 @@
-// How to call a service.
+// The sidebar section that shows how to call a service.
 import { readAccess } from "../../components/connect";
 import { CopyLine } from "../../components/copy";
 import { Problem } from "../../components/placeholders";
@@ -6,13 +6,14 @@ import { Section } from "../../components/sections";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";
 
-/** berthd returns only a path if it doesn't know its own address. */
+/** Makes a URL absolute. berthd returns only a path when it doesn't know its own address. */
 const absolute = (url: string) => new URL(url, location.origin).href;
 
 export function CallService({ instance }: { instance: Instance }) {
   const { id, name, models } = instance;
   const access = useResource(() => readAccess(instance, { hide_secrets: true }), [id, name, models?.length]);
   const { url, models_url } = access.value.value?.service ?? {};
+
   return (
     <Section title="Call this service" class="call-service">
       <Problem of={access} />
