@@ -1,4 +1,4 @@
-// Options that most people leave as they are.
+// The collapsed sections of the create form, with the options that most people never change.
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
@@ -18,31 +18,40 @@ const webAccess: [string, string][] = [
   ["public", "Public (no sign-in)"],
 ];
 
-/** The flags of the options that have an input of their own. */
-const placed = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
+/** Flags that have a dedicated input, so "Advanced options" leaves them out. */
+const dedicated = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
+
+/** Setting one of these flags opens the "Environment, secrets, and storage" section. */
+const environmentFlags = ["env", "secret", "share", "volume", "restart", "access web"];
+
+const listShares = () => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } }));
 
 export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
   const isJob = draft.kind === "job";
   const workspace = draft.flags.workspace || homeWorkspace()?.slug || "default";
   const secrets = useSecrets(workspace);
+  const shares = useResource(listShares, []).value.value;
+
   const selectSecret = (name: string) => {
-    form.set({ secret: [...new Set([...linesOf(draft.flags.secret), name])].join("\n") });
+    const selected = new Set([...linesOf(draft.flags.secret), name]);
+    form.set({ secret: [...selected].join("\n") });
     return secrets.refresh();
   };
-  const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
-    .value;
+
   const optional = variablesOf(template).filter(({ required }) => !required);
-  const alsoPlaced = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
   const restartChoices = Object.entries(restarts)
     .filter(([value]) => !isJob || value !== "always")
     .map(([value, { label }]): [string, string] => [value, label]);
-  const others = allOptions.filter(({ flag }) => !placed.includes(flag) && !alsoPlaced.includes(flag));
+
+  const dedicatedForKind = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
+  const others = allOptions.filter(({ flag }) => !dedicated.includes(flag) && !dedicatedForKind.includes(flag));
+
   return (
     <>
       <Fold
         title="Environment, secrets, and storage"
-        isUsed={["env", "secret", "share", "volume", "restart", "access web"].some((flag) => draft.flags[flag])}
+        isUsed={environmentFlags.some((flag) => draft.flags[flag])}
         problem={problem("env", "secrets", "shares", "volume", "restart_policy", "web_access", "template.variables")}
       >
         <fieldset>
@@ -94,7 +103,7 @@ export function Extras(form: FormProps) {
   );
 }
 
-/** Inputs that are hidden until they are used or have a problem. */
+/** A collapsed section that opens by itself when one of its inputs has a value or an error. */
 function Fold({
   title,
   isUsed,
@@ -107,9 +116,12 @@ function Fold({
   children: ComponentChildren;
 }) {
   const details = useRef<HTMLDetailsElement>(null);
+
+  // Never close it automatically, or an input could disappear while the user is typing.
   useLayoutEffect(() => {
-    if (isUsed || problem) details.current!.open = true; // only the user closes the options, so that no input disappears while the user types
+    if (isUsed || problem) details.current!.open = true;
   }, [isUsed, problem]);
+
   return (
     <details ref={details}>
       <summary>{title}</summary>
@@ -118,17 +130,18 @@ function Fold({
   );
 }
 
-/** A variable of the template. */
+/** The input for one template variable. */
 export function Variable({ form, variable }: { form: FormProps; variable: TemplateVariable }) {
   const { name = "", description, options, type, required, generate } = variable;
   const value = form.draft.variables[name] ?? "";
   const set = (text: string) => form.set({}, { [name]: text });
-  const standard = variable.default ?? (generate ? "generated" : "");
+  const defaultText = variable.default ?? (generate ? "generated" : "");
+
   return (
     <Field label={name.replaceAll("_", " ")} hint={description} problem={form.problem(`template.variables.${name}`)}>
       {options?.length ? (
         <select value={value} onChange={(event) => set(event.currentTarget.value)}>
-          <option value="">{standard}</option>
+          <option value="">{defaultText}</option>
           {options.map((option) => (
             <option key={option}>{option}</option>
           ))}
@@ -137,8 +150,8 @@ export function Variable({ form, variable }: { form: FormProps; variable: Templa
         <input
           type={(type === "secret" ? "password" : "text") as "text"}
           autocomplete="off"
-          required={required && type !== "public_key"} // the stored SSH keys of the user are enough
-          placeholder={standard}
+          required={required && type !== "public_key"} // the user's saved SSH keys are enough
+          placeholder={defaultText}
           value={value}
           onInput={(event) => set(event.currentTarget.value)}
         />
@@ -157,13 +170,17 @@ interface ChecksProps {
   children?: ComponentChildren;
 }
 
-/** A checkbox for each item that a list can have. */
+/** One checkbox per available or selected item. The text in none replaces the hint when there are no items. */
 function Checks({ form, name, label, all = [], hint, none, children }: ChecksProps) {
   const chosen = linesOf(form.draft.flags[name]);
   const names = [...new Set([...all.map((item) => item.name), ...chosen])].sort();
-  const toggle = (item: string) =>
-    form.set({ [name]: (chosen.includes(item) ? chosen.filter((other) => other !== item) : [...chosen, item]).join("\n") });
   const problem = form.problem(`${name}s`);
+
+  const toggle = (item: string) => {
+    const next = chosen.includes(item) ? chosen.filter((other) => other !== item) : [...chosen, item];
+    form.set({ [name]: next.join("\n") });
+  };
+
   return (
     <fieldset class="checks">
       <legend>{label}</legend>
@@ -180,18 +197,24 @@ function Checks({ form, name, label, all = [], hint, none, children }: ChecksPro
   );
 }
 
-const canAttach = (volume: Volume) =>
-  (volume.owner === me.value?.user || mayManage(volume.workspace)) && !volume.purging && !volume.shows_backup && volume.reason !== "volume_lost" && !volume.array;
+function canAttach(volume: Volume): boolean {
+  const hasAccess = volume.owner === me.value?.user || mayManage(volume.workspace);
+  const isGone = volume.purging || volume.reason === "volume_lost";
+  return hasAccess && !isGone && !volume.shows_backup && !volume.array;
+}
 
-/** The volumes of deleted instances, whose files the new instance can use. */
+const listDetachedVolumes = (workspace: string | undefined) =>
+  listAll<Volume>((page) =>
+    api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } }),
+  );
+
+/** Lets the new instance reuse the volume of a deleted one. */
 function Volumes(form: FormProps) {
   const workspace = form.draft.flags.workspace || undefined;
-  const volumes = useResource(
-    () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } })),
-    [workspace],
-  ).value.value;
+  const volumes = useResource(() => listDetachedVolumes(workspace), [workspace]).value.value;
   const detached = (volumes ?? []).filter(canAttach);
   if (!detached.length && !form.draft.flags.volume) return null;
+
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,
     `${instance_name} (unused since ${day(updated_at)})`,

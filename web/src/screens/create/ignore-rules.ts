@@ -5,38 +5,65 @@ import type { FileEntry } from "../../model";
 import type { Entry } from "../instance/tar";
 import { ignoreFiles, readFromInstance, withoutIgnored } from "./code";
 
-const below = (directory: string, entry: Entry) => ({ ...entry, path: directory + entry.path });
+const withPrefix = (prefix: string, entry: Entry) => ({ ...entry, path: prefix + entry.path });
+
+const withTrailingSlash = (path: string) => `${path.replace(/\/$/, "")}/`;
+
+const isRepositoryRoot = (entries: FileEntry[]) => entries.some(({ name }) => name === ".git");
 
 /**
- * Returns withoutIgnored for entries of a directory in an instance, given its listing. As in the CLI, the ignore files
- * of its parents apply too, up to the root of its repository, unless they exclude the directory itself.
+ * Returns a function that filters out the ignored entries of a directory in an instance, given the directory's listing.
+ * As in the CLI, the ignore files of its parents apply too, up to the root of its repository, unless they exclude the
+ * directory itself.
  */
 export async function readIgnoreRules(id: string, path: string, listing: FileEntry[]) {
   const names = path.split("/").filter(Boolean);
   const pathAt = (depth: number) => `/${names.slice(0, depth).join("/")}`;
-  const isRoot = (entries: FileEntry[]) => entries.some(({ name }) => name === ".git");
-  const parents = isRoot(listing) ? [] : await Promise.all(names.map((_, depth) => listParent(id, pathAt(depth))));
+  const directory = pathAt(names.length);
+
+  // parents[depth] lists the ancestor at that depth, starting with "/".
+  let parents: FileEntry[][] = [];
+  if (!isRepositoryRoot(listing)) {
+    parents = await Promise.all(names.map((_, depth) => listParent(id, pathAt(depth))));
+  }
+
   const readRules = async (depth: number) => {
     const files = (parents[depth] ?? listing).filter(({ name }) => ignoreFiles.includes(name));
-    return (await readFromInstance(id, pathAt(depth), files)).map((entry) => below(`${pathAt(depth).replace(/\/$/, "")}/`, entry));
+    const entries = await readFromInstance(id, pathAt(depth), files);
+    return entries.map((entry) => withPrefix(withTrailingSlash(pathAt(depth)), entry));
   };
-  const root = parents.findLastIndex(isRoot);
-  const outer = root < 0 ? [] : (await Promise.all(parents.slice(root).map((_, at) => readRules(root + at)))).flat();
-  const own = await readRules(names.length);
-  const directory = pathAt(names.length);
-  const isIgnored = !(await withoutIgnored([...outer, { path: directory }])).some(({ path }) => path === directory);
-  const rules = isIgnored ? own : [...outer, ...own];
-  const prefix = `${directory.replace(/\/$/, "")}/`;
+
+  // Outside a repository, the parents' ignore files don't apply.
+  const rootDepth = parents.findLastIndex(isRepositoryRoot);
+  let parentRules: Entry[] = [];
+  if (rootDepth >= 0) {
+    const reads = parents.slice(rootDepth).map((_, index) => readRules(rootDepth + index));
+    parentRules = (await Promise.all(reads)).flat();
+  }
+  const ownRules = await readRules(names.length);
+
+  const keptByParents = await withoutIgnored([...parentRules, { path: directory }]);
+  const isDirectoryIgnored = !keptByParents.some(({ path }) => path === directory);
+  const rules = isDirectoryIgnored ? ownRules : [...parentRules, ...ownRules];
+
   return async (entries: Entry[]) => {
-    const placed = entries.map((entry) => below(prefix, entry));
-    const kept = new Set(await withoutIgnored([...rules, ...placed]));
-    return entries.filter((_, at) => kept.has(placed[at]));
+    const absolute = entries.map((entry) => withPrefix(withTrailingSlash(directory), entry));
+    const kept = new Set(await withoutIgnored([...rules, ...absolute]));
+    return entries.filter((_, index) => kept.has(absolute[index]));
   };
 }
 
-/** A parent that the container's user can't read has no rules. Any other error must stop the upload. */
-const listParent = (id: string, path: string) =>
-  listFiles(id, path).then(
-    ({ entries }) => entries ?? [],
-    (error: ApiError) => (["denied", "not_found", "invalid"].includes(error.code) ? [] : Promise.reject(error)),
-  );
+/**
+ * Lists a parent directory. One that the container's user can't read counts as empty, so it adds no rules. Any other
+ * error must stop the upload.
+ */
+async function listParent(id: string, path: string): Promise<FileEntry[]> {
+  try {
+    const { entries } = await listFiles(id, path);
+    return entries ?? [];
+  } catch (error) {
+    const isUnreadable = ["denied", "not_found", "invalid"].includes((error as ApiError).code);
+    if (isUnreadable) return [];
+    throw error;
+  }
+}

@@ -1,21 +1,34 @@
-// The image of a new instance. The field suggests the images on the nodes that the user may run.
+// The create form's image field. It suggests images that are already on the nodes and that the user may run.
 import { api, listAll } from "../../api";
 import { useResource } from "../../live";
 import { findWorkspace, homeWorkspace, me } from "../../me";
 import type { ImageOnNode, Template } from "../../model";
 import { type FormProps, Text } from "./input";
 
-const imageVariableOf = (template: Template | undefined) => template?.variables?.find(({ name }) => template.image === `\${${name}}`);
+/** Returns the variable that supplies the template's image, if the image is just a reference such as ${image}. */
+function imageVariableOf(template: Template | undefined) {
+  return template?.variables?.find(({ name }) => template.image === `\${${name}}`);
+}
 
-export const defaultImageOf = (template: Template | undefined) => (imageVariableOf(template) ?? { default: template?.image }).default;
+export function defaultImageOf(template: Template | undefined) {
+  const variable = imageVariableOf(template);
+  return variable ? variable.default : template?.image;
+}
+
+const listImages = () => listAll<ImageOnNode>((page) => api.GET("/berth/v1/images", { params: { query: page } }));
 
 export function Image(form: FormProps) {
   const { template } = form;
-  const images = useResource(() => listAll<ImageOnNode>((page) => api.GET("/berth/v1/images", { params: { query: page } })), []).value
-    .value;
+  const images = useResource(listImages, []).value.value;
   const chosen = findWorkspace(form.draft.flags.workspace) ?? homeWorkspace();
-  const usable = images?.filter(({ workspace, owner }) => (!workspace || workspace === chosen?.id) && (!owner || owner === me.value?.user));
-  const names = new Set(usable?.map(({ reference }) => reference));
+
+  // An image can be restricted to one workspace and to one user.
+  const isUsable = ({ workspace, owner }: ImageOnNode) => {
+    if (workspace && workspace !== chosen?.id) return false;
+    return !owner || owner === me.value?.user;
+  };
+  const names = new Set(images?.filter(isUsable).map(({ reference }) => reference));
+
   return (
     <div class="wide">
       <Text

@@ -1,4 +1,4 @@
-// The screen that creates an instance or a job. The address selects the kind and the template.
+// The screen that creates an instance or a job. The URL selects the kind and the template.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
@@ -17,7 +17,17 @@ import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
 import { CodeField, useCode } from "./code-field";
 import { commandLine } from "./command-line";
-import { type Draft, hasCommandVariable, isComplete, requestOf, sweepOf, sweepVariable, unusedParameters, variablesOf, withDefaultGpu } from "./draft";
+import {
+  type Draft,
+  hasCommandVariable,
+  isComplete,
+  requestOf,
+  sweepOf,
+  sweepVariable,
+  unusedParameters,
+  variablesOf,
+  withDefaultGpu,
+} from "./draft";
 import { Extras, Variable } from "./extras";
 import { defaultImageOf, Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
@@ -31,44 +41,59 @@ export function Create() {
   return <Form key={kind} kind={kind} />;
 }
 
+const listTemplates = () => listAll<Template>((page) => api.GET("/berth/v1/templates", { params: { query: page } }));
+
 function Form({ kind }: { kind: Draft["kind"] }) {
-  const templates = useResource(() => listAll<Template>((page) => api.GET("/berth/v1/templates", { params: { query: page } })), [], {
-    changedBy: eventsOf("template."),
-  });
+  const templates = useResource(listTemplates, [], { changedBy: eventsOf("template.") });
   const draft = useDraft(kind);
   const error = useSignal<ApiError | undefined>(undefined);
   const isBusy = useSignal(false);
-  const fitting = (templates.value.value ?? []).filter((template) => template.kind === kind);
+
+  const templatesOfKind = (templates.value.value ?? []).filter((template) => template.kind === kind);
   const template =
-    fitting.find(({ name }) => name === draft.value.flags.template) ??
-    fitting.find(({ name }) => name === standardTemplate[kind]) ??
-    fitting[0];
+    templatesOfKind.find(({ name }) => name === draft.value.flags.template) ??
+    templatesOfKind.find(({ name }) => name === defaultTemplate[kind]) ??
+    templatesOfKind[0];
+
   const { flags, variables } = draft.value;
   const chosen = {
     kind,
-    flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || standardWorkspace() },
+    flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || preselectedWorkspace() },
     variables,
   };
   useSaved(chosen, template);
+
+  // The default GPU count depends on the cluster's devices, so the form can't be submitted while they're loading.
   const devices = useDevices();
   const entered = withDefaultGpu(chosen, template, devices.value.value ?? []);
-  const isLoaded = !!template && !!(devices.value.value ?? devices.error.value); // the number of GPUs is final
+  const isLoaded = !!template && !!(devices.value.value ?? devices.error.value);
 
   const form: FormProps = {
     draft: entered,
     template,
-    set: (changed, values) => {
-      draft.value = { kind, flags: { ...draft.value.flags, ...changed }, variables: { ...draft.value.variables, ...values } };
+    set: (changedFlags, changedVariables) => {
+      draft.value = {
+        kind,
+        flags: { ...draft.value.flags, ...changedFlags },
+        variables: { ...draft.value.variables, ...changedVariables },
+      };
       error.value = undefined;
     },
-    problem: (...paths) => Object.entries(error.value?.fields ?? {}).find(([field]) => paths.some((path) => field.startsWith(path)))?.[1],
+    problem: (...paths) => {
+      for (const [field, message] of Object.entries(error.value?.fields ?? {})) {
+        if (paths.some((path) => field.startsWith(path))) return message;
+      }
+      return undefined;
+    },
   };
   const code = useCode(entered, form.set);
-  const notebook = templates.value.value?.find(({ name }) => name === standardTemplate.interactive);
+  const notebook = templates.value.value?.find(({ name }) => name === defaultTemplate.interactive);
+
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     isBusy.value = true;
     error.value = undefined;
+
     try {
       const body = { ...requestOf(entered, template, Date.now()), ...(await code.upload()) };
       const { id } = await bodyOf(api.POST("/berth/v1/instances", { body }));
@@ -82,6 +107,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
       isBusy.value = false;
     }
   };
+
   const placement = usePlacement(entered, template);
   const unanswered = isComplete(entered, template) ? (
     <Skeleton width={200} height={24} />
@@ -89,12 +115,15 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     <p class="soft">Complete the form to see the start time and price.</p>
   );
   const isReadOnly = session.value?.read_only;
+  const sentence = isReadOnly ? (
+    "You can't start runs with a read-only key."
+  ) : (
+    <Outlook kind={kind} answer={placement.answer} />
+  );
+
   return (
     <>
-      <Head
-        title="New run"
-        sentence={isReadOnly ? "You can't start runs with a read-only key." : <Outlook kind={kind} answer={placement.answer} />}
-      >
+      <Head title="New run" sentence={sentence}>
         <Segments
           label="Run type"
           options={kinds}
@@ -105,22 +134,27 @@ function Form({ kind }: { kind: Draft["kind"] }) {
       <form class="create" onSubmit={submit}>
         <div class="inputs">
           <Problem of={templates} />
-          <Templates {...form} templates={fitting} />
-          <Basics form={form}>{kind === "job" && <CodeField form={form} code={code} defaultImage={defaultImageOf(notebook)} />}</Basics>
+          <Templates {...form} templates={templatesOfKind} />
+          <Basics form={form}>
+            {kind === "job" && <CodeField form={form} code={code} defaultImage={defaultImageOf(notebook)} />}
+          </Basics>
           <Resources {...form} devices={devices.value.value ?? []} />
           <Extras {...form} />
         </div>
         <aside aria-label="Summary">
           <h2>Summary</h2>
-          <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}</div>
+          <div aria-live="polite">
+            {placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}
+          </div>
           {unusedParameters(entered).map((name) => (
             <p key={name} class="warn">
-              The command doesn't use <code>{`{${name}}`}</code>, so tasks will repeat the same work unless they read <code>${sweepVariable(name)}</code>.
+              The command doesn't use <code>{`{${name}}`}</code>, so tasks will repeat the same work unless they
+              read <code>${sweepVariable(name)}</code>.
             </p>
           ))}
           {!isReadOnly && <Failure error={error.value ?? placement.error} />}
           <button class="primary" disabled={isBusy.value || !isLoaded || isReadOnly} aria-busy={isBusy.value}>
-            {kind === "job" ? (sweepOf(entered).length ? "Submit sweep" : "Submit job") : "Create instance"}
+            {submitLabel(entered)}
           </button>
           <small>CLI equivalent:</small>
           <Command text={commandLine(entered, template)} />
@@ -130,19 +164,27 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   );
 }
 
+function submitLabel(draft: Draft): string {
+  if (draft.kind !== "job") return "Create instance";
+  return sweepOf(draft).length ? "Submit sweep" : "Submit job";
+}
+
 const kinds = [
   ["interactive", "Notebook or shell"],
   ["job", "Job"],
 ] as const;
 
-/** Returns the slug of the workspace to preselect; empty: the user has only the default workspace. */
-function standardWorkspace(): string {
+/** Returns the slug of the workspace to preselect, or an empty string if the user has only the default workspace. */
+function preselectedWorkspace(): string {
   const workspaces = openWorkspaces();
-  const standard = homeWorkspace();
-  return !standard || (standard.default && me.value?.implicit_workspace && workspaces.length === 1) ? "" : standard.slug;
+  const home = homeWorkspace();
+  if (!home) return "";
+
+  const hasOnlyDefault = home.default && me.value?.implicit_workspace && workspaces.length === 1;
+  return hasOnlyDefault ? "" : home.slug;
 }
 
-const standardTemplate = { interactive: "jupyter-notebook", job: "job" };
+const defaultTemplate = { interactive: "jupyter-notebook", job: "job" };
 
 const spans: [string, string][] = [
   ["1h", "1 hour"],
@@ -154,19 +196,35 @@ const spans: [string, string][] = [
   ["30d", "30 days"],
 ];
 
-/** The name, the image and the command, and everything that the template requires. */
+const spansUpToOneDay = spans.slice(0, 4);
+
+/** The main inputs: name, workspace, time limits, image, command and the template's required variables. */
 function Basics({ form, children }: { form: FormProps; children: ComponentChildren }) {
   const { template, draft } = form;
   const workspaces = openWorkspaces();
   const isJob = draft.kind === "job";
-  // A letter outside an input would open another screen. Phones have no such keys, and would cover the form with their keyboard.
+
+  // Focus the name, because a letter typed outside an input is a shortcut that opens another screen. Skip this on
+  // phones, which have no shortcuts and would cover the form with their keyboard.
   useLayoutEffect(() => {
-    if (!matchMedia("(pointer: coarse)").matches) document.querySelector<HTMLElement>('input[name="name"]')?.focus({ preventScroll: true });
+    const isTouchScreen = matchMedia("(pointer: coarse)").matches;
+    if (isTouchScreen) return;
+    document.querySelector<HTMLElement>('input[name="name"]')?.focus({ preventScroll: true });
   }, []);
-  const limit = template?.max_duration_seconds;
+
+  const limitSeconds = template?.max_duration_seconds;
+  const defaultLimit = limitSeconds ? span(limitSeconds * 1000) : "None";
+
   return (
     <fieldset>
-      <Text form={form} name="name" label="Name" required placeholder={isJob ? "train" : "nb"} hint="Lowercase letters, digits, and hyphens" />
+      <Text
+        form={form}
+        name="name"
+        label="Name"
+        required
+        placeholder={isJob ? "train" : "nb"}
+        hint="Lowercase letters, digits, and hyphens"
+      />
       {workspaces.length > 1 && (
         <Choice
           form={form}
@@ -177,9 +235,15 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
         />
       )}
       {isJob ? (
-        <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? span(limit * 1000) : "None"], ...spans]} />
+        <Choice form={form} name="max-duration" label="Time limit" options={[["", defaultLimit], ...spans]} />
       ) : (
-        <Choice form={form} name="lifetime" label="Delete after" path={["to_be_deleted_at"]} options={[["", "Never"], ...spans]} />
+        <Choice
+          form={form}
+          name="lifetime"
+          label="Delete after"
+          path={["to_be_deleted_at"]}
+          options={[["", "Never"], ...spans]}
+        />
       )}
       {!isJob && (
         <Choice
@@ -188,7 +252,7 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
           label="Stop when idle for"
           path={["idle_timeout_seconds"]}
           hint={<>Your files are kept. <HelpLink to="users/time-limits#idle-timeout" /></>}
-          options={[["", "Workspace default"], ...spans.slice(0, 4), ["0s", "Never stop"]]}
+          options={[["", "Workspace default"], ...spansUpToOneDay, ["0s", "Never stop"]]}
         />
       )}
       {children}
@@ -216,7 +280,8 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
             placeholder={"lr = 0.1, 0.01\nseed = 1..3"}
             hint={
               <>
-                Optional. One parameter per line. Each combination runs as its own job. Use {"{lr}"} in the command to insert the value.{" "}
+                Optional. One parameter per line. Each combination runs as its own job. Use {"{lr}"} in the command to
+                insert the value.{" "}
                 <HelpLink to="users/sweeps" />
               </>
             }

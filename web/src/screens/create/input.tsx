@@ -1,4 +1,4 @@
-// Inputs of the form that know their value, their setter and the server's message about them.
+// The create form's inputs. Each one edits a flag in the draft and shows the server's error for it.
 import type { ComponentChildren } from "preact";
 import { Field } from "../../components/controls";
 import type { Template } from "../../model";
@@ -8,22 +8,22 @@ export interface FormProps {
   draft: Draft;
   set: (flags: Draft["flags"], variables?: Draft["variables"]) => void;
   template: Template | undefined;
-  /** Returns what the server has said about a field, given by the beginning of its path in the request. */
+  /** Returns the server's error for the first request field whose path starts with one of paths. */
   problem: (...paths: string[]) => string | undefined;
 }
 
 interface InputProps {
   form: FormProps;
-  /** The flag of the value. */
+  /** The flag that this input edits. */
   name: string;
   label: string;
-  /** The fields of the request; default: that of the option with the flag, or the name. */
+  /** The request fields whose errors appear here. Defaults to the path of the flag's option, or else to name. */
   path?: string[];
   hint?: ComponentChildren;
   placeholder?: string;
 }
 
-/** The properties of an input that depend on the draft, and those of the field around the input. */
+/** Returns the props for an input and for the Field that wraps it. */
 function bind({ form, name, label, path, hint, placeholder }: InputProps) {
   const paths = path ?? [allOptions.find(({ flag }) => flag === name)?.path ?? name];
   const value = form.draft.flags[name] ?? "";
@@ -52,11 +52,15 @@ export function NumberInput(props: InputProps & { step: string; min?: string }) 
 
 export function Choice({ options, ...props }: InputProps & { options: [value: string, text: string][] }) {
   const { field, input } = bind(props);
+
+  // Add the current value if it isn't one of the options, so that it still shows as selected.
   const isKnown = options.some(([option]) => option === input.value);
+  const shown = isKnown ? options : [...options, [input.value, input.value]];
+
   return (
     <Field {...field}>
       <select {...input}>
-        {(isKnown ? options : [...options, [input.value, input.value]]).map(([option, text]) => (
+        {shown.map(([option, text]) => (
           <option key={option} value={option}>
             {text}
           </option>
@@ -75,21 +79,20 @@ export function Lines(props: InputProps & { required?: boolean; rows?: number })
   );
 }
 
-/** The input that suits the type of an option. */
+/** Renders the right kind of input for an option's type. */
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint } = option;
   const words = flag.replaceAll("-", " ").replace("gpu", "GPU");
   const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " (GiB)" : "");
   const props = { form, name: flag, label, hint };
+
   if (option.words || type === "boolean") {
-    return (
-      <Choice
-        {...props}
-        options={[["", "Default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]}
-      />
-    );
+    const values = option.words ?? ["true", "false"];
+    const choices = values.map((value): [string, string] => [value, value]);
+    return <Choice {...props} options={[["", "Default"], ...choices]} />;
   }
   if (type === "array") return <Lines {...props} />;
   if (unit === "seconds") return <Text {...props} pattern={spanPattern} placeholder="e.g. 90m, 8h, 7d" />;
-  return type === "integer" ? <NumberInput {...props} step={unit ? "any" : "1"} min="" /> : <Text {...props} />;
+  if (type === "integer") return <NumberInput {...props} step={unit ? "any" : "1"} min="" />;
+  return <Text {...props} />;
 }

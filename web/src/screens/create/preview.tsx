@@ -1,4 +1,4 @@
-// The preview of a new instance: when the instance would start, and the price.
+// Previews when a new instance would start and what it would cost.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -10,35 +10,34 @@ import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
 
-/** The place of a new instance. For a sweep, runs is the number of its runs, and the place and the price are those of one run. */
+/**
+ * Where and when a new instance would run. For a sweep, runs is the number of jobs, and the placement and price
+ * describe just one of them.
+ */
 type Plan = Placement & { runs?: number };
 
 /** The sentence at the top of the form. */
 export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | undefined }) {
-  if (!answer) return <>{kind === "job" ? "A job runs a command to completion." : "An instance keeps its files when you stop it."}</>;
-  const { fits, impossible, denied, price, expected, runs = 1 } = answer;
-  const subject = runs > 1 ? `The first of ${count(runs, "job")}` : kind === "job" ? "This job" : "This instance";
-  const rate = price?.rate_micro_usd_per_hour;
-  if (denied || impossible)
+  if (!answer) {
+    return (
+      <>{kind === "job" ? "A job runs a command to completion." : "An instance keeps its files when you stop it."}</>
+    );
+  }
+
+  const { impossible, denied, price, runs = 1 } = answer;
+  const subject = describeSubject(kind, runs);
+  if (denied || impossible) {
     return (
       <>
         {subject} <b>can't start</b> with these settings.
       </>
     );
-  const start = fits ? (
-    <>
-      start <b>now</b>
-    </>
-  ) : expected?.starts_by ? (
-    <>
-      start around <b>{when(expected.starts_by)}</b>
-    </>
-  ) : (
-    <b>be queued</b>
-  );
+  }
+
+  const rate = price?.rate_micro_usd_per_hour;
   return (
     <>
-      {subject} will {start}
+      {subject} will {describeStart(answer)}
       {!!rate && (
         <>
           {" "}
@@ -50,11 +49,37 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | 
   );
 }
 
+function describeSubject(kind: Draft["kind"], runs: number): string {
+  if (runs > 1) return `The first of ${count(runs, "job")}`;
+  return kind === "job" ? "This job" : "This instance";
+}
+
+/** Completes the sentence "This job will ...". */
+function describeStart({ fits, expected }: Plan) {
+  if (fits) {
+    return (
+      <>
+        start <b>now</b>
+      </>
+    );
+  }
+  if (expected?.starts_by) {
+    return (
+      <>
+        start around <b>{when(expected.starts_by)}</b>
+      </>
+    );
+  }
+  return <b>be queued</b>;
+}
+
+/** The price, start time and resources in the form's summary. */
 export function Answer({ answer }: { answer: Plan }) {
   const nodes = useNodes().value.value;
   const { fits, impossible, node, price, denied, resources, runs = 1 } = answer;
   const name = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
+
   return (
     <>
       {!!rate && (
@@ -75,7 +100,8 @@ export function Answer({ answer }: { answer: Plan }) {
       )}
       {price?.paid_until && runs > 1 && (
         <p class="warn">
-          Running one job at a time, {price.budget} runs out around {when(price.paid_until)}. It runs out sooner if jobs run in parallel.
+          Running one job at a time, {price.budget} runs out around {when(price.paid_until)}. It runs out sooner if jobs
+          run in parallel.
         </p>
       )}
       {price?.paid_until && runs === 1 && (
@@ -88,9 +114,10 @@ export function Answer({ answer }: { answer: Plan }) {
   );
 }
 
-const pause = 300; // ms without typing, before the server is asked
+/** How long the user must stop typing before the preview updates. */
+const debounceMs = 300;
 
-/** Asks the server about a place for the instance, after each change of the form and of the cluster. */
+/** Asks the server where the instance would run, and asks again whenever the form or the cluster changes. */
 export function usePlacement(draft: Draft, template: Template | undefined) {
   const request: CreateInstanceRequest = {
     ...requestOf(draft, template, 0),
@@ -99,22 +126,27 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
     dry_run: true,
     skip_registry: true,
   };
-  const text = isComplete(draft, template) ? JSON.stringify(request) : "";
-  const question = useSignal(text);
-  const last = useRef<Plan | undefined>(undefined);
+  const json = isComplete(draft, template) ? JSON.stringify(request) : "";
+
+  const debouncedJson = useSignal(json);
+  const lastPlan = useRef<Plan | undefined>(undefined);
   useEffect(() => {
-    const timer = setTimeout(() => (question.value = text), pause);
+    const timer = setTimeout(() => (debouncedJson.value = json), debounceMs);
     return () => clearTimeout(timer);
-  }, [text]);
-  const { value, error } = useResource(() => ask(question.value), [question.value], {
+  }, [json]);
+
+  const { value, error } = useResource(() => dryRun(debouncedJson.value), [debouncedJson.value], {
     changedBy: ({ type }) => /^(run|node|device|price)\./.test(type),
   });
-  if (value.value) last.current = value.value;
-  return { answer: error.value ? undefined : last.current, error: error.value };
+
+  // Keep showing the previous plan while the next one loads.
+  if (value.value) lastPlan.current = value.value;
+  return { answer: error.value ? undefined : lastPlan.current, error: error.value };
 }
 
-async function ask(question: string): Promise<Plan | undefined> {
-  if (!question) return undefined;
-  const answer = await bodyOf(api.POST("/berth/v1/instances", { body: JSON.parse(question) }));
+async function dryRun(requestJson: string): Promise<Plan | undefined> {
+  if (!requestJson) return undefined;
+
+  const answer = await bodyOf(api.POST("/berth/v1/instances", { body: JSON.parse(requestJson) }));
   return answer?.plan && { ...answer.plan.placement, runs: answer.job_array?.counts.total };
 }

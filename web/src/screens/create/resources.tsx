@@ -1,4 +1,4 @@
-// GPUs, cores, memory and disk of a new instance.
+// The create form's inputs for GPUs, CPUs, memory and storage.
 import { HelpLink } from "../../components/help-link";
 import { useNodes } from "../../data";
 import { cores, size } from "../../format";
@@ -6,24 +6,39 @@ import { groupBy } from "../../lists";
 import type { Device, Node } from "../../model";
 import { Choice, type FormProps, NumberInput } from "./input";
 
-const gib = 1024;
+const mibPerGib = 1024;
+const defaultStorageMib = 10 * mibPerGib;
 
 export function Resources({ devices, ...form }: FormProps & { devices: Device[] }) {
   const nodes = useNodes().value.value ?? [];
   const { gpu_count, cpu_milli, memory_mib, storage_mib } = form.template?.resources ?? {};
-  // A share of a GPU is in the same list as the numbers of GPUs.
+
+  // One dropdown offers both whole GPUs and fractions of one, so it reads and writes two flags.
   const { gpus: count, "gpu-fraction": fraction } = form.draft.flags;
-  const set = ({ gpus }: FormProps["draft"]["flags"]) => form.set(gpus.endsWith("%") ? { gpus: "1", "gpu-fraction": gpus } : { gpus, "gpu-fraction": "" });
-  const gpus = { ...form, draft: { ...form.draft, flags: { gpus: fraction || count } }, set };
+  const setGpus = ({ gpus }: FormProps["draft"]["flags"]) => {
+    const isFraction = gpus.endsWith("%");
+    form.set(isFraction ? { gpus: "1", "gpu-fraction": gpus } : { gpus, "gpu-fraction": "" });
+  };
+  const gpuForm = { ...form, draft: { ...form.draft, flags: { gpus: fraction || count } }, set: setGpus };
+
+  const defaultCpus = cpu_milli ? cores(cpu_milli) : "auto";
+  const defaultMemory = memory_mib ? String(memory_mib / mibPerGib) : "auto";
+  const defaultStorage = String((storage_mib || defaultStorageMib) / mibPerGib);
 
   return (
     <fieldset class="resources">
       <legend>Resources</legend>
-      <Choice form={gpus} name="gpus" label="GPUs" path={["resources.gpu_count", "resources.gpu_fraction"]} options={counts(devices, nodes, gpu_count)} />
-      {devices.length > 0 && <Choice form={form} name="gpu-type" label="GPU type" options={types(devices)} />}
-      <NumberInput form={form} name="cpus" label="CPUs" step="any" placeholder={cpu_milli ? cores(cpu_milli) : "auto"} />
-      <NumberInput form={form} name="memory" label="Memory (GiB)" step="any" placeholder={memory_mib ? String(memory_mib / gib) : "auto"} />
-      <NumberInput form={form} name="storage" label="Storage (GiB)" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
+      <Choice
+        form={gpuForm}
+        name="gpus"
+        label="GPUs"
+        path={["resources.gpu_count", "resources.gpu_fraction"]}
+        options={countOptions(devices, nodes, gpu_count)}
+      />
+      {devices.length > 0 && <Choice form={form} name="gpu-type" label="GPU type" options={typeOptions(devices)} />}
+      <NumberInput form={form} name="cpus" label="CPUs" step="any" placeholder={defaultCpus} />
+      <NumberInput form={form} name="memory" label="Memory (GiB)" step="any" placeholder={defaultMemory} />
+      <NumberInput form={form} name="storage" label="Storage (GiB)" step="any" placeholder={defaultStorage} />
       {form.draft.kind === "job" && nodes.length > 1 && (
         <NumberInput
           form={form}
@@ -40,23 +55,31 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
   );
 }
 
+const commonCounts = [0, 1, 2, 3, 4, 6, 8, 12, 16];
+const commonPercentages = [10, 25, 50];
+
 /**
- * Returns the numbers of GPUs that a host of the cluster has, and shares of a GPU if a host allows them.
- * The empty text stands for the number of the template.
+ * Returns the GPU counts that fit on one node, followed by fractions of a GPU if any node allows sharing. The
+ * template's own count is always included, with an empty string as its value.
  */
-function counts(devices: Device[], nodes: Node[], standard = 0): [string, string][] {
-  const perNode = groupBy(devices, ({ node }) => node);
-  const most = Math.max(standard, ...[...perNode.values()].map((list) => list.length));
-  const numbers = [...new Set([0, 1, 2, 3, 4, 6, 8, 12, 16, standard])].filter((count) => count <= most).sort((a, b) => a - b);
-  const fractions = nodes.some(({ facts }) => facts.gpu_sharing) ? [10, 25, 50] : [];
+function countOptions(devices: Device[], nodes: Node[], templateCount = 0): [string, string][] {
+  const byNode = groupBy(devices, ({ node }) => node);
+  const gpusPerNode = [...byNode.values()].map((list) => list.length);
+  const maxCount = Math.max(templateCount, ...gpusPerNode);
+
+  const counts = [...new Set([...commonCounts, templateCount])]
+    .filter((count) => count <= maxCount)
+    .sort((a, b) => a - b);
+  const fractions = nodes.some(({ facts }) => facts.gpu_sharing) ? commonPercentages : [];
+
   return [
-    ...numbers.map((count): [string, string] => [count === standard ? "" : String(count), String(count || "None")]),
+    ...counts.map((count): [string, string] => [count === templateCount ? "" : String(count), String(count || "None")]),
     ...fractions.map((fraction): [string, string] => [`${fraction}%`, `${fraction}% of a GPU`]),
   ];
 }
 
-/** Returns the types of the cluster's GPUs with their memory, and how many are free. */
-function types(devices: Device[]): [string, string][] {
+/** Returns the cluster's GPU types, each labeled with its memory and how many are free. */
+function typeOptions(devices: Device[]): [string, string][] {
   const byType = groupBy(devices, ({ type = "" }) => type);
   const options = [...byType].map(([type, all]): [string, string] => {
     const free = all.filter(({ state }) => state === "free").length;

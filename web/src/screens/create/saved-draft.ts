@@ -1,4 +1,4 @@
-// The values of the form while a person fills it in. A reload of the page keeps the values.
+// Keeps the create form's values in session storage, so that they survive a page reload.
 import { type Signal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import type { Template } from "../../model";
@@ -7,16 +7,23 @@ import { type Draft, emptyDraft } from "./draft";
 
 const keyOf = (kind: Draft["kind"]) => `berth-create-${kind}`;
 
-/** Returns the values that were entered before a reload, or an empty form. */
+/** Returns the values entered before a reload, or an empty form. Values in the URL take precedence. */
 export function useDraft(kind: Draft["kind"]): Signal<Draft> {
   return useMemo(() => {
     const saved = JSON.parse(sessionStorage.getItem(keyOf(kind)) ?? "{}") as Partial<Draft>;
-    const flags = {
+    const flags: Draft["flags"] = {
       ...saved.flags,
       template: query("template") || saved.flags?.template || "",
       workspace: query("workspace") || saved.flags?.workspace || "",
-      ...(kind === "job" && query("code") && { code: query("code"), "code-path": query("path"), "code-toggled": "" }),
     };
+
+    // The "Run as job" link names an instance and a directory to take the code from.
+    if (kind === "job" && query("code")) {
+      flags.code = query("code");
+      flags["code-path"] = query("path");
+      flags["code-toggled"] = "";
+    }
+
     return signal({ ...emptyDraft(kind), ...saved, flags });
   }, [kind]);
 }
@@ -24,11 +31,16 @@ export function useDraft(kind: Draft["kind"]): Signal<Draft> {
 /** Saves the form for a reload. Values of secret variables aren't saved. */
 export function useSaved(draft: Draft, template: Template | undefined) {
   useEffect(() => {
-    const secret = template?.variables?.filter(({ type }) => type === "secret").map(({ name }) => name) ?? [];
-    const variables = Object.fromEntries(Object.entries(draft.variables).filter(([name]) => !secret.includes(name)));
-    sessionStorage.setItem(keyOf(draft.kind), JSON.stringify({ ...draft, variables }));
+    const secretNames = template?.variables?.filter(({ type }) => type === "secret").map(({ name }) => name) ?? [];
+    const nonSecret = Object.entries(draft.variables).filter(([name]) => !secretNames.includes(name));
+    const saved = { ...draft, variables: Object.fromEntries(nonSecret) };
+    sessionStorage.setItem(keyOf(draft.kind), JSON.stringify(saved));
+
     // The URL wins after a reload, so it must not contradict what the user has entered since.
-    if (query("code") || query("workspace")) setQuery({ code: "", path: "", workspace: query("workspace") && draft.flags.workspace });
+    if (query("code") || query("workspace")) {
+      const workspace = query("workspace") ? draft.flags.workspace : "";
+      setQuery({ code: "", path: "", workspace });
+    }
   }, [draft]);
 }
 

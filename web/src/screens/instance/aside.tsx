@@ -1,4 +1,4 @@
-// The column beside the tabs: how to connect, what the instance uses now, and what the instance is.
+// The sidebar next to an instance's tabs: how to connect, current utilization and details.
 import type { ComponentChildren } from "preact";
 import { Person } from "../../components/badges";
 import { addressOf, editorAddress, EndpointLink, sshHost } from "../../components/connect";
@@ -8,7 +8,20 @@ import { Section } from "../../components/sections";
 import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
 import { readVolume } from "../../data";
-import { count, gpuName, listOf, partOf, percent, relative, runCores, runMemory, short, size, span, when } from "../../format";
+import {
+  count,
+  gpuName,
+  listOf,
+  partOf,
+  percent,
+  relative,
+  runCores,
+  runMemory,
+  short,
+  size,
+  span,
+  when,
+} from "../../format";
 import { now, useResource } from "../../live";
 import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../../me";
 import type { Instance, MetricsHistory } from "../../model";
@@ -26,13 +39,16 @@ interface AsideProps {
 }
 
 export function Aside({ instance, details }: AsideProps) {
-  const runs = instance.status === "RUNNING" && instance.reason !== "node_unreachable";
+  const isRunning = instance.status === "RUNNING" && instance.reason !== "node_unreachable";
   const metrics = details.metrics.value.value;
+  const canCall = instance.service && !instance.deleted_at && (mayChange(instance) || mayVisit(instance));
+  const canConnect = isRunning && isLive(instance) && mayChange(instance);
+
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
-      {instance.service && !instance.deleted_at && (mayChange(instance) || mayVisit(instance)) && <CallService instance={instance} />}
-      {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
-      {runs && !!metrics?.times.length && <Now instance={instance} metrics={metrics} />}
+      {canCall && <CallService instance={instance} />}
+      {canConnect && <Connect instance={instance} details={details} />}
+      {isRunning && !!metrics?.times.length && <Utilization instance={instance} metrics={metrics} />}
       {(instance.group || instance.gang_jobs) && <GangRanks job={instance} />}
       {instance.kind === "job" && <WhatRuns job={instance} />}
       <About instance={instance} details={details} />
@@ -41,20 +57,26 @@ export function Aside({ instance, details }: AsideProps) {
 }
 
 function Connect({ instance, details: { endpoints, run } }: AsideProps) {
-  const inHead = endpoints.find(addressOf);
+  // The first endpoint with a web address already has a button at the top of the screen.
+  const primary = endpoints.find(addressOf);
+  const otherEndpoints = endpoints.filter((endpoint) => endpoint !== primary);
+  const directory = run?.spec?.work_dir || run?.spec?.volume_path;
+
   return (
     <Section title="Connect">
       <div class="stack">
         <CopyLine text={`ssh ${sshHost(instance)}`} />
         <div class="halves">
-          <a class="button" href={editorAddress(instance, run?.spec?.work_dir || run?.spec?.volume_path)} target="_self">
+          <a class="button" href={editorAddress(instance, directory)} target="_self">
             Open in VS Code
           </a>
           <a class="button" href={tabAddress({ tab: "terminal" })}>
             Open terminal
           </a>
         </div>
-        {endpoints.map((endpoint) => endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />)}
+        {otherEndpoints.map((endpoint) => (
+          <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />
+        ))}
         <small>
           Run <code>berth ssh-config</code> once to set up SSH and VS Code.
         </small>
@@ -65,30 +87,57 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
 
 type Values = (number | null)[] | null | undefined;
 
-/** Adds series with the same times, and leaves out the times at which a series has no value. */
-const sumOf = (series: Values[]) =>
-  (series[0] ?? []).flatMap((_, at) => (series.every((one) => one?.[at] != null) ? series.reduce((sum, one) => sum + one![at]!, 0) : []));
+/** Adds up series that share the same times. It skips a time if any series has no value for it. */
+function sumOf(series: Values[]): number[] {
+  return (series[0] ?? []).flatMap((_, index) => {
+    const isComplete = series.every((values) => values?.[index] != null);
+    if (!isComplete) return [];
+    return series.reduce((sum, values) => sum + values![index]!, 0);
+  });
+}
 
-function Now({ instance, metrics: { times, values, gpus } }: { instance: Instance; metrics: MetricsHistory }) {
-  const ofGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
+const minuteMs = 60_000;
+const almostAnHourMs = 58 * minuteMs;
+const bytesPerMib = 2 ** 20;
+
+/** Labels the period that the gauges cover, unless it's shorter than a minute. */
+function describePeriod(lengthMs: number): string | false {
+  if (lengthMs < minuteMs) return false;
+  return `last ${lengthMs > almostAnHourMs ? "hour" : span(lengthMs)}`;
+}
+
+function Utilization({ instance, metrics }: { instance: Instance; metrics: MetricsHistory }) {
+  const { times, values, gpus } = metrics;
+  const sumOverGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
-  const length = (times.at(-1)! - times[0]) * 1000;
+  const lengthMs = (times.at(-1)! - times[0]) * 1000;
+
   return (
-    <Section title="Utilization" note={length >= 60_000 && `last ${length > 58 * 60_000 ? "hour" : span(length)}`} class="fades">
-      <Gauge name="GPU" values={ofGpus("utilization")} whole={gpus?.length} format={(part, whole) => percent(part / whole)} />
-      <Gauge name="GPU memory" values={ofGpus("memory_used")} whole={ofGpus("memory_total").at(-1)} format={partOf} />
+    <Section title="Utilization" note={describePeriod(lengthMs)} class="fades">
+      <Gauge
+        name="GPU"
+        values={sumOverGpus("utilization")}
+        whole={gpus?.length}
+        format={(part, whole) => percent(part / whole)}
+      />
+      <Gauge
+        name="GPU memory"
+        values={sumOverGpus("memory_used")}
+        whole={sumOverGpus("memory_total").at(-1)}
+        format={partOf}
+      />
       <Gauge
         name="CPU"
         values={sumOf([values.cpu])}
         whole={cpu_milli / 1000}
         format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "CPU" : "CPUs"}`}
       />
-      <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * 2 ** 20} format={partOf} />
+      <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * bytesPerMib} format={partOf} />
     </Section>
   );
 }
 
-const mostPoints = 60;
+const maxPoints = 60;
 
 function Gauge({
   name,
@@ -102,8 +151,15 @@ function Gauge({
   format: (part: number, whole: number) => string;
 }) {
   if (!values.length || !whole) return null;
-  const size = Math.ceil(values.length / mostPoints);
-  const points = values.flatMap((_, at) => (at % size ? [] : Math.max(...values.slice(at, at + size)) / whole));
+
+  // Each point shows the peak of a bucket of samples, so that short spikes stay visible.
+  const bucketSize = Math.ceil(values.length / maxPoints);
+  const points: number[] = [];
+  for (let start = 0; start < values.length; start += bucketSize) {
+    const peak = Math.max(...values.slice(start, start + bucketSize));
+    points.push(peak / whole);
+  }
+
   return (
     <div class="gauge">
       <span class="soft">{name}</span>
@@ -113,6 +169,7 @@ function Gauge({
   );
 }
 
+/** One row of the details list. It's hidden if it has no content. */
 const Fact = ({ title, children }: { title: string; children: ComponentChildren }) =>
   children ? (
     <>
@@ -122,9 +179,14 @@ const Fact = ({ title, children }: { title: string; children: ComponentChildren 
   ) : null;
 
 function About({ instance, details }: AsideProps) {
-  const { latest_run: run, array, web_users: visitors, web_access: access, idle_timeout_seconds: timeout } = instance;
+  const { latest_run: run, array, idle_timeout_seconds: timeout } = instance;
   const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
   const spec = details.run?.spec;
+
+  const arrayName = instance.name.replace(/_\d+$/, "");
+  const shortImage = spec?.image?.replace(/^docker\.io\/(library\/)?/, "");
+  const secretNames = spec?.secrets?.map(({ name }) => name) ?? [];
+
   return (
     <Section title="Details">
       <dl class="facts">
@@ -134,22 +196,24 @@ function About({ instance, details }: AsideProps) {
           <Person user={instance.owner} />
         </Fact>
         <Fact title="Description">{instance.description}</Fact>
-        <Fact title="Web access">
-          {access === "public" ? "Public (no sign-in)" : access === "members" ? "All workspace members" : listOf(visitors ?? [])}
-        </Fact>
+        <Fact title="Web access">{describeWebAccess(instance)}</Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
-        <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>
-        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Node"}>
+        <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{arrayName}</a>}</Fact>
+        <Fact title={placeTitle(gpu_count)}>
           {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
         </Fact>
-        <Fact title="Resources">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} storage`}</Fact>
+        <Fact title="Resources">
+          {`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} storage`}
+        </Fact>
         <Fact title="Sleeps after">{instance.service && !!timeout && `${span(timeout * 1000)} without requests`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="Depends on">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
-        <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
-        <Fact title="Secrets">{!!spec?.secrets?.length && <code>{spec.secrets.map(({ name }) => name).join(", ")}</code>}</Fact>
+        <Fact title="Image">{instance.kind !== "job" && shortImage && <code>{shortImage}</code>}</Fact>
+        <Fact title="Secrets">{secretNames.length > 0 && <code>{secretNames.join(", ")}</code>}</Fact>
         {instance.kind !== "job" && <Provenance of={spec} canSync />}
-        <Fact title="Volume">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
+        <Fact title="Volume">
+          {instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}
+        </Fact>
         {instance.volume && <VolumeFacts id={instance.volume} instance={instance} />}
         <Fact title="ID">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
@@ -159,16 +223,34 @@ function About({ instance, details }: AsideProps) {
   );
 }
 
-/** The move of the volume, and its last backup. */
+function describeWebAccess({ web_access, web_users }: Instance) {
+  if (web_access === "public") return "Public (no sign-in)";
+  if (web_access === "members") return "All workspace members";
+  return listOf(web_users ?? []);
+}
+
+function placeTitle(gpuCount: number | undefined): string {
+  if (!gpuCount) return "Node";
+  return gpuCount > 1 ? "GPUs" : "GPU";
+}
+
+/** Shows whether the volume is being moved, and when it was last backed up. */
 function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
-  const volume = useResource(() => readVolume(id), [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
+  const volume = useResource(() => readVolume(id), [id], {
+    changedBy: (event) => event.object === id,
+    polls: true,
+  }).value.value;
   if (!volume) return null;
+
   const { incoming, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
+  const isMovingInBackground = incoming && instance.reason !== "volume_incoming";
+  const hasResultsBackup = results_backup_at && !is_backup_current;
+
   return (
     <>
-      <Fact title="Volume move">{incoming && instance.reason !== "volume_incoming" && sentence(message, instance)}</Fact>
+      <Fact title="Volume move">{isMovingInBackground && sentence(message, instance)}</Fact>
       <Fact title="Last backup">
-        {results_backup_at && !is_backup_current && `results: ${relative(results_backup_at, now.value)}, full volume: `}
+        {hasResultsBackup && `results: ${relative(results_backup_at, now.value)}, full volume: `}
         {last_backup_at ? relative(last_backup_at, now.value) : "never"}
         {is_backup_current && " (up to date)"}
         {backup_problem && <div class="warn">Backup overdue: {clause(backup_problem, instance)}</div>}
@@ -179,32 +261,44 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
 
 function describeStorage({ kind, array, storage_policy }: Instance): string {
   if (array || (kind === "job" && !storage_policy)) return "kept until the job is deleted";
+
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after deletion` : "kept after deletion";
+  if (policy === "delete") return "deleted with the instance";
+  if (days) return `kept for ${count(Number(days), "day")} after deletion`;
+  return "kept after deletion";
 }
 
-/** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
+/** Shows the latest run's GPUs and node, or the requested GPUs if it has no node yet. */
 function Place({ instance, details: { lanes } }: AsideProps) {
   const { gpu_count = 0, gpu_fraction, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
   const { node, node_name } = instance.latest_run ?? {};
+
   const type = lanes?.type ? gpuName(lanes.type) : gpu_type || "GPU";
-  const amount =
-    gpu_fraction && gpu_fraction < 1000
-      ? `${percent(gpu_fraction / 1000)} of ${type}`
-      : type === "GPU"
-        ? count(gpu_count, type)
-        : gpu_count > 1
-          ? `${gpu_count} × ${type}`
-          : type;
+  const amount = describeGpus(type, gpu_count, gpu_fraction);
+  const minimumMemory = !node && gpu_memory_mib ? ` with at least ${size(gpu_memory_mib)}` : "";
+  const separator = node ? ", " : "";
+
+  const nodeName = node_name ?? "removed node";
+  const location = lanes ? `GPU ${lanes.gpus.join(", ")} on ${node_name}` : nodeName;
+
   return (
     <>
-      {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with at least ${size(gpu_memory_mib)}` : ""}${node ? ", " : ""}`}
-      {node && <a href={href(`nodes/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} on ${node_name}` : (node_name ?? "removed node")}</a>}
+      {gpu_count > 0 && `${amount}${minimumMemory}${separator}`}
+      {node && <a href={href(`nodes/${node}`)}>{location}</a>}
     </>
   );
 }
 
-/** The jobs that the instance waits for. */
+const milliPerGpu = 1000;
+
+/** Returns text such as "25% of A100", "2 GPUs" or "4 × A100". */
+function describeGpus(type: string, gpuCount: number, milli: number | undefined): string {
+  if (milli && milli < milliPerGpu) return `${percent(milli / milliPerGpu)} of ${type}`;
+  if (type === "GPU") return count(gpuCount, type);
+  return gpuCount > 1 ? `${gpuCount} × ${type}` : type;
+}
+
+/** Lists the jobs that the instance depends on. */
 function Dependencies({ instance }: { instance: Instance }) {
   return (
     <>

@@ -16,37 +16,43 @@ import { Folder } from "./files";
 import { Restore } from "./restore";
 import { tabAddress, type TabProps } from "./tab";
 
+const listBackups = (id: string) =>
+  listAll<Backup>((page) => api.GET("/berth/v1/volumes/{id}/backups", { params: { path: { id }, query: page } }));
+
+const listDetachedVolumes = ({ id, workspace }: Instance) =>
+  listAll<Volume>((page) =>
+    api.GET("/berth/v1/volumes", { params: { query: { workspace, instance: id, detached: true, ...page } } }),
+  );
+
 export function Backups({ instance }: TabProps) {
   const { id } = instance;
-  const follows = { changedBy: eventsOf("volume.", "backup.", "instance.restored"), polls: true };
-  const backups = useResource(
-    () => listAll<Backup>((page) => api.GET("/berth/v1/volumes/{id}/backups", { params: { path: { id }, query: page } })),
-    [id],
-    follows,
-  );
-  const volumes = useResource(
-    () =>
-      listAll<Volume>((page) =>
-        api.GET("/berth/v1/volumes", { params: { query: { workspace: instance.workspace, instance: id, detached: true, ...page } } }),
-      ),
-    [id],
-    follows,
-  );
+  const refreshOptions = { changedBy: eventsOf("volume.", "backup.", "instance.restored"), polls: true };
+  const backups = useResource(() => listBackups(id), [id], refreshOptions);
+  const volumes = useResource(() => listDetachedVolumes(instance), [id], refreshOptions);
+
   const all = backups.value.value?.toReversed();
-  const earlier = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
   const isRunning = !!all?.some(({ phase }) => phase === "open");
   useRefresh(backups.refresh, isRunning);
+
+  // These volumes hold the files that the instance had before a restore.
+  const earlier = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
 
   const browsed = all?.find((backup) => backup.id === query("backup"));
   const browsedVolume = earlier.find((volume) => volume.id === query("volume"));
   if (browsed) return <BackupFiles key={browsed.id} instance={instance} backup={browsed} />;
   if (browsedVolume) return <EarlierFiles volume={browsedVolume} />;
-  const backUp = () => bodyOf(api.POST("/berth/v1/volumes/{id}/backups", { params: { path: { id } } })).then(backups.refresh);
+
+  const backUp = async () => {
+    await bodyOf(api.POST("/berth/v1/volumes/{id}/backups", { params: { path: { id } } }));
+    return backups.refresh();
+  };
+
   return (
     <div class="backups">
       <div class="tools plain">
         <p class="soft">
-          Browse a backup to download a file, or restore it to get all files back. <HelpLink to="users/volumes#back-up-and-restore" />
+          Browse a backup to download a file, or restore it to get all files back.{" "}
+          <HelpLink to="users/volumes#back-up-and-restore" />
         </p>
         {mayChange(instance) && instance.volume && (
           <div class="end">
@@ -67,7 +73,7 @@ export function Backups({ instance }: TabProps) {
   );
 }
 
-/** Refreshes every second while isActive, since progress causes no events. */
+/** Calls refresh every second while isActive is true, because the server sends no events for progress. */
 function useRefresh(refresh: () => unknown, isActive: boolean) {
   useEffect(() => {
     const timer = isActive ? setInterval(refresh, 1000) : undefined;
@@ -75,7 +81,7 @@ function useRefresh(refresh: () => unknown, isActive: boolean) {
   }, [refresh, isActive]);
 }
 
-/** Returns why a backup can't be read right now, if anything. */
+/** Returns why a backup can't be read right now, or undefined if it can. */
 function obstacleOf({ phase, problem, is_unreachable }: Backup): string | undefined {
   if (phase === "open") return "In progress";
   if (problem) return `Damaged: ${problem}`;
@@ -105,11 +111,17 @@ function BackupEntry({ instance, backup }: { instance: Instance; backup: Backup 
   );
 }
 
+function describeRetention({ purge_at, awaits_node }: Volume): string {
+  if (purge_at) return `Kept until ${when(purge_at)}`;
+  if (awaits_node) return "Available once their node is back";
+  return "Kept until you delete them";
+}
+
 const VolumeEntry = ({ volume }: { volume: Volume }) => (
   <li>
     <span class="two-lines">
       <b>Files from before a restore</b>
-      <small>{volume.purge_at ? `Kept until ${when(volume.purge_at)}` : volume.awaits_node ? "Available once their node is back" : "Kept until you delete them"}</small>
+      <small>{describeRetention(volume)}</small>
     </span>
     <a class="button small" href={tabAddress({ tab: "backups", volume: volume.id })}>
       Browse old files
@@ -120,6 +132,7 @@ const VolumeEntry = ({ volume }: { volume: Volume }) => (
 function RestoreButton({ instance, backup }: { instance: Instance; backup: Backup }) {
   const isOpen = useSignal(false);
   if (instance.array) return null; // array tasks can't start from a backup
+
   return (
     <>
       <button type="button" class="small" onClick={() => (isOpen.value = true)}>
@@ -136,20 +149,29 @@ const BackLink = () => (
   </a>
 );
 
-/** The server restores the backup to a temporary, read-only volume first. */
+/** Browses a backup's files. The server first restores the backup to a temporary, read-only volume. */
 function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup }) {
-  const opened = useSignal("");
+  const volumeId = useSignal("");
   const read = async () => {
-    opened.value ||= (await bodyOf(api.POST("/berth/v1/backups/{id}/show", { params: { path: { id: backup.id } } }))).id!;
-    const found = await readVolume(opened.value);
+    if (!volumeId.value) {
+      const created = await bodyOf(api.POST("/berth/v1/backups/{id}/show", { params: { path: { id: backup.id } } }));
+      volumeId.value = created.id!;
+    }
+
+    const found = await readVolume(volumeId.value);
     if (found) return found;
-    opened.value = "";
+
+    // The temporary volume is gone, so a retry must ask for a new one.
+    volumeId.value = "";
     throw new ApiError("Couldn't open this backup. The History tab may say why.", "conflict");
   };
+
   const resource = useResource(read, [backup.id]);
   const volume = resource.value.value;
   const { data_mib = 0, received_mib = 0 } = volume?.incoming ?? {};
+  const progress = received_mib / (data_mib || 1);
   useRefresh(resource.refresh, !!volume?.incoming && !resource.error.value);
+
   return (
     <div class="backups">
       <div class="tools plain">
@@ -163,14 +185,16 @@ function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup 
       {volume && !volume.incoming ? (
         <VolumeFolder volume={volume} />
       ) : (
-        !resource.error.value && <p role="status">Opening the backup ({percent(received_mib / (data_mib || 1))})</p>
+        !resource.error.value && <p role="status">Opening the backup ({percent(progress)})</p>
       )}
     </div>
   );
 }
 
 function EarlierFiles({ volume: { id } }: { volume: Volume }) {
-  const resource = useResource(() => readVolume(id), [id]); // lists omit start_dir
+  // Fetch the volume again, because list responses omit start_dir.
+  const resource = useResource(() => readVolume(id), [id]);
+
   return (
     <div class="backups">
       <div class="tools plain">
@@ -183,10 +207,18 @@ function EarlierFiles({ volume: { id } }: { volume: Volume }) {
   );
 }
 
-const VolumeFolder = ({ volume }: { volume: Volume }) => (
-  <Folder
-    source={{ id: volume.id, name: volume.instance_name }}
-    path={query("path") || volume.start_dir || "/"}
-    linkTo={(path) => tabAddress({ tab: "backups", ...(query("backup") ? { backup: query("backup") } : { volume: volume.id }), path })}
-  />
-);
+function VolumeFolder({ volume }: { volume: Volume }) {
+  const linkTo = (path: string) => {
+    const backup = query("backup");
+    if (backup) return tabAddress({ tab: "backups", backup, path });
+    return tabAddress({ tab: "backups", volume: volume.id, path });
+  };
+
+  return (
+    <Folder
+      source={{ id: volume.id, name: volume.instance_name }}
+      path={query("path") || volume.start_dir || "/"}
+      linkTo={linkTo}
+    />
+  );
+}

@@ -1,13 +1,13 @@
-// Files and folders that the user has chosen or dropped.
+// Collects the files and directories that the user picked or dropped for upload.
 import type { Entry } from "./tar";
 
-/** Returns chosen files. Files of a chosen folder have their path in the folder. */
+/** Returns the files picked in a file input. Files from a picked directory keep their relative paths. */
 export const fromInput = (input: HTMLInputElement): Entry[] =>
   [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
 
-/** Returns all dropped files, and the files in dropped folders. */
+/** Returns all dropped files, including everything inside dropped directories. */
 export async function fromDrop(data: DataTransfer): Promise<Entry[]> {
-  // The list is empty after the event, so that all items are taken before the first wait.
+  // The browser empties the list once the event is over, so take every item before the first await.
   const items = [...data.items].map((item) => item.webkitGetAsEntry()).filter((item) => item !== null);
   return (await Promise.all(items.map(readItem))).flat();
 }
@@ -18,16 +18,18 @@ async function readItem(item: FileSystemEntry): Promise<Entry[]> {
     const file = await new Promise<File>((resolve, reject) => (item as FileSystemFileEntry).file(resolve, reject));
     return [{ path, file }];
   }
-  const children = await readFolder((item as FileSystemDirectoryEntry).createReader());
-  return [{ path }, ...(await Promise.all(children.map(readItem))).flat()];
+
+  const children = await readDirectory((item as FileSystemDirectoryEntry).createReader());
+  const descendants = await Promise.all(children.map(readItem));
+  return [{ path }, ...descendants.flat()];
 }
 
-/** Browsers return the content of a folder in several parts. */
-async function readFolder(reader: FileSystemDirectoryReader): Promise<FileSystemEntry[]> {
+/** Reads a whole directory. Browsers return its entries in batches, ending with an empty one. */
+async function readDirectory(reader: FileSystemDirectoryReader): Promise<FileSystemEntry[]> {
   const all: FileSystemEntry[] = [];
   for (;;) {
-    const part = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
-    if (!part.length) return all;
-    all.push(...part);
+    const batch = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
+    if (!batch.length) return all;
+    all.push(...batch);
   }
 }

@@ -1,5 +1,5 @@
-// What the screen of an instance reads besides the instance: its latest run, the history of its GPUs (lanes), its place in the queue, its
-// measurements, and the addresses of its ports.
+// Loads the rest of what the instance screen shows: the latest run, the history of its GPUs (lanes), its queue
+// position, its metrics and its endpoints.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
 import { isSleeping } from "../../components/status";
@@ -13,55 +13,71 @@ import { type End, findEnd } from "./end";
 import { useMetrics } from "./metrics";
 import { findLanes, type Lanes } from "./run-spans";
 
-/** Parts that aren't read yet, or don't apply, are undefined. */
+/** A field is undefined if it hasn't loaded yet or doesn't apply. */
 export interface Details {
-  /** The run or its timeline, if one of them can't be read. */
+  /** The request for the run or its timeline, if one of them failed. */
   failed: Resource<unknown> | undefined;
   run: Run | undefined;
   lanes: Lanes | undefined;
   queue: QueueEntry | undefined;
   metrics: Resource<MetricsHistory>;
   endpoints: Endpoint[];
-  /** The time in ms since which all GPUs of the run are idle. */
+  /** When the last of the run's GPUs went idle, in ms since the epoch. */
   idleSince: number | undefined;
   end: End | undefined;
 }
 
 export const isNotebook = ({ template }: Instance) => /notebook|jupyter/.test(template.name);
 
-export const isLive = ({ status, desired }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
+/** Reports whether the instance is running or about to, and nobody has asked it to stop. */
+export const isLive = ({ status, desired }: Instance) =>
+  desired === "running" && (status === "RUNNING" || status === "PENDING");
 
 export function useDetails(instance: Instance): Details {
   const { id, status, latest_run: summary } = instance;
-  const follows = { changedBy: (event: { instance?: string }) => standsFor(instance, event.instance), polls: !!summary && !summary.ended_at };
-  const latest = useResource(
-    async () => (summary ? readRun(summary.id) : undefined),
-    [summary?.id],
-    follows,
-  );
+  const refreshOptions = {
+    changedBy: (event: { instance?: string }) => standsFor(instance, event.instance),
+    polls: !!summary && !summary.ended_at,
+  };
+  const latest = useResource(async () => (summary ? readRun(summary.id) : undefined), [summary?.id], refreshOptions);
   const run = latest.value.value;
 
+  // A run has a timeline only once it has been assigned GPUs. In a gang, the latest run belongs to one of the ranks.
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
-  const holder = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id; // of the latest run
-  const readLanes = async () =>
-    findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: holder, from, to: summary?.ended_at } } })), run!.id);
-  const timeline = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows);
+  const to = summary?.ended_at;
+  const runInstance = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id;
+  const readLanes = async () => {
+    if (!from) return undefined;
+
+    const query = { instance: runInstance, from, to };
+    const response = await bodyOf(api.GET("/berth/v1/timeline", { params: { query } }));
+    return findLanes(response, run!.id);
+  };
+  const timeline = useResource(readLanes, [from, to], refreshOptions);
   const lanes = timeline.value.value;
 
   const isWaiting = summary?.phase === "pending";
-  const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
-  const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], {
+  const readQueue = async () => {
+    if (!isWaiting) return undefined;
+
+    const explanation = await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }));
+    return explanation.queue;
+  };
+  const queue = useResource(readQueue, [id, isWaiting], {
     changedBy: eventsOf("run.", "node.", "instance.", "reservation."),
     polls: true,
   }).value.value;
 
-  const takesRequests = isSleeping(instance) || (status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable");
+  // A sleeping service counts too, because a request wakes it up.
+  const isRunning = status === "RUNNING" && instance.reason !== "node_unreachable";
+  const takesRequests = isSleeping(instance) || (isRunning && isLive(instance));
   const mayOpen = takesRequests && (mayChange(instance) || mayVisit(instance));
-  const endpoints =
-    useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
+  const readOpenEndpoints = async () => (mayOpen ? readEndpoints(instance) : []);
+  const endpoints = useResource(readOpenEndpoints, [summary?.id, instance.name, mayOpen]).value.value ?? [];
 
-  const idleSince = status === "RUNNING" && instance.reason !== "node_unreachable" ? lanes?.idleSince : undefined;
+  const idleSince = isRunning ? lanes?.idleSince : undefined;
   const failed = [latest, timeline].find(({ error }) => error.value);
+
   return {
     failed,
     run,

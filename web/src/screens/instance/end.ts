@@ -1,8 +1,8 @@
-// When an instance ends by itself.
+// Works out when an instance will be stopped or deleted automatically, and how to postpone that.
 import type { Instance, Run } from "../../model";
 
 export interface End {
-  /** In ms. */
+  /** The time, in ms since the epoch. */
   at: number;
   cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost node" | "GPU memory";
   isForecast?: boolean;
@@ -22,39 +22,73 @@ const causes: Record<string, End["cause"]> = {
   node_unreachable: "lost node",
 };
 
-/** Returns the earliest end that is known or expected. idleSince is the time since which all GPUs of the run are idle. */
-export function findEnd(instance: Instance, run: Run | undefined, idleSince: number | undefined, now: number): End | undefined {
+const minuteMs = 60_000;
+
+/** Returns the earliest end that is known or expected. idleSince is when the last of the run's GPUs went idle. */
+export function findEnd(
+  instance: Instance,
+  run: Run | undefined,
+  idleSince: number | undefined,
+  now: number,
+): End | undefined {
   const ends: End[] = [];
-  const cause = causes[instance.ends_reason ?? ""] ?? "budget";
-  if (instance.ends_at) ends.push({ at: Date.parse(instance.ends_at), cause, isForecast: cause === "budget" });
-  if (instance.price?.paid_until) ends.push({ at: Date.parse(instance.price.paid_until), cause: "budget", isForecast: true });
-  const timeout = (run?.spec?.idle_timeout_seconds ?? 0) * 1000;
-  if (idleSince && timeout && !run?.warnings?.some((warning) => warning.reason === "idle_timeout")) {
-    // The server warns before it stops an idle run, but doesn't stop the run while its cores or its connections are used.
-    // So if the warning is a minute late, no stop is expected.
-    const warnedBefore = Math.max(Math.min(600_000, timeout / 2), timeout / 12);
-    const isOverdue = now > idleSince + timeout - warnedBefore + 60_000;
-    if (!isOverdue)
-      ends.push({ at: Math.max(idleSince + timeout, Date.parse(run?.kept_until ?? "") || 0), cause: "idle", isForecast: true });
+
+  if (instance.ends_at) {
+    const cause = causes[instance.ends_reason ?? ""] ?? "budget";
+    ends.push({ at: Date.parse(instance.ends_at), cause, isForecast: cause === "budget" });
   }
+  if (instance.price?.paid_until) {
+    ends.push({ at: Date.parse(instance.price.paid_until), cause: "budget", isForecast: true });
+  }
+
+  const idleEnd = forecastIdleEnd(run, idleSince, now);
+  if (idleEnd) ends.push(idleEnd);
+
   return ends.sort((a, b) => a.at - b.at)[0];
 }
 
-/** The changes that keep an instance running until a time. Absent parts need no change. */
+/** Predicts when the idle timeout will stop a run that the server hasn't warned about yet. */
+function forecastIdleEnd(run: Run | undefined, idleSince: number | undefined, now: number): End | undefined {
+  const timeoutMs = (run?.spec?.idle_timeout_seconds ?? 0) * 1000;
+  if (!idleSince || !timeoutMs) return undefined;
+  if (run?.warnings?.some((warning) => warning.reason === "idle_timeout")) return undefined;
+
+  // The server warns before it stops an idle run, but never stops a run whose CPUs or connections are in use. So if
+  // the warning is a minute late, assume that the run is busy in one of those ways.
+  const timeoutAt = idleSince + timeoutMs;
+  const warningAt = timeoutAt - warningLeadMs(timeoutMs);
+  if (now > warningAt + minuteMs) return undefined;
+
+  const keptUntil = Date.parse(run?.kept_until ?? "") || 0;
+  return { at: Math.max(timeoutAt, keptUntil), cause: "idle", isForecast: true };
+}
+
+/**
+ * Returns how long before an idle timeout the server warns. That's 10 minutes, but at most half of the timeout and at
+ * least a twelfth of it.
+ */
+function warningLeadMs(timeoutMs: number): number {
+  const lead = Math.min(10 * minuteMs, timeoutMs / 2);
+  return Math.max(lead, timeoutMs / 12);
+}
+
+/** The changes that keep an instance running until a given time. Fields that need no change are undefined. */
 export interface Postponement {
   isIdleAllowed: boolean;
   max_duration_seconds?: number;
   to_be_deleted_at?: string;
 }
 
-/** Returns what must change so that neither idle GPUs nor a time limit nor the deletion end an instance before a time. */
+/** Returns the changes that put off the idle timeout, time limit and scheduled deletion until the given time. */
 export function postpone(instance: Instance, run: Run | undefined, until: number): Postponement {
-  const limit = run?.spec?.max_duration_seconds ?? 0;
-  const began = Date.parse(run?.times?.starting ?? run?.times?.running ?? "");
-  const needed = Math.ceil((until - began) / 60_000) * 60;
+  const limitSeconds = run?.spec?.max_duration_seconds ?? 0;
+  const startedAt = Date.parse(run?.times?.starting ?? run?.times?.running ?? "");
+  const neededSeconds = Math.ceil((until - startedAt) / minuteMs) * 60;
+  const isDeletedTooSoon = Date.parse(instance.to_be_deleted_at ?? "") < until;
+
   return {
     isIdleAllowed: !!run?.spec?.idle_timeout_seconds,
-    max_duration_seconds: limit && needed > limit ? needed : undefined,
-    to_be_deleted_at: Date.parse(instance.to_be_deleted_at ?? "") < until ? new Date(until).toISOString() : undefined,
+    max_duration_seconds: limitSeconds && neededSeconds > limitSeconds ? neededSeconds : undefined,
+    to_be_deleted_at: isDeletedTooSoon ? new Date(until).toISOString() : undefined,
   };
 }

@@ -1,32 +1,52 @@
-// The events of an instance, and the messages of the server as sentences.
+// Loads an instance's events, and turns the server's messages into sentences.
 import { api, listAll } from "../../api";
 import { withWorkspace } from "../../commands";
 import { inLocalTime } from "../../format";
 import { useResource } from "../../live";
 import type { Event, Instance } from "../../model";
 
-/** Keeps the stored events of an instance up to date, the oldest first. */
+const listEvents = (id: string) =>
+  listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: id, ...page } } }));
+
+/** Loads an instance's stored events, oldest first, and keeps them up to date. */
 export const useEvents = ({ id }: Instance) =>
-  useResource(() => listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: id, ...page } } })), [id], {
-    changedBy: (event) => event.instance === id,
-  });
+  useResource(() => listEvents(id), [id], { changedBy: (event) => event.instance === id });
 
-/** Returns a server message as it is, but in local time and with commands that can be pasted. */
-export const phrase = (message: string | undefined, { workspace }: Instance) => withWorkspace(workspace, inLocalTime(message));
+/** Returns a server message with its times in local time and its commands ready to paste. */
+export const phrase = (message: string | undefined, { workspace }: Instance) =>
+  withWorkspace(workspace, inLocalTime(message));
 
-/** Returns a message of the server as the end of a sentence. A message with a command gets no full stop, because people copy the command. */
+/**
+ * Formats a server message as the end of a sentence. A message that contains a command gets no period, because people
+ * would copy it along with the command.
+ */
 export function clause(message: string | undefined, instance: Instance): string {
   const text = phrase(message, instance);
-  return !text || /\bberth [a-z-]|[.!?]$/.test(text) ? text : `${text}.`;
+  const hasCommand = /\bberth [a-z-]/.test(text);
+  const hasPunctuation = /[.!?]$/.test(text);
+  if (!text || hasCommand || hasPunctuation) return text;
+  return `${text}.`;
 }
 
-/** Returns a message of the server as a sentence. A command, an identifier and the names of the instance, its owner and user stay lowercase. */
-export const sentence = (message: string | undefined, instance: Instance, user?: string) =>
-  clause(message, instance).replace(/^[a-z]+(?![\w/@-])/, (word) =>
-    ["berth", "berthd", instance.name, instance.owner, user].includes(word) ? word : word[0].toUpperCase() + word.slice(1),
-  );
+/** Matches a lowercase first word, unless it's the start of an identifier, path or address. */
+const plainFirstWord = /^[a-z]+(?![\w/@-])/;
 
-/** Reports whether the message of a stopped run only names a user. A task of an array can end with its array instead. */
+/**
+ * Formats a server message as a full sentence. The first word is capitalized unless it's a command, an identifier, or
+ * the name of the instance, its owner or the given user.
+ */
+export function sentence(message: string | undefined, instance: Instance, user?: string): string {
+  const names = ["berth", "berthd", instance.name, instance.owner, user];
+  return clause(message, instance).replace(plainFirstWord, (word) => {
+    if (names.includes(word)) return word;
+    return word[0].toUpperCase() + word.slice(1);
+  });
+}
+
+/**
+ * Reports whether a stopped run's message just names the user who stopped it. Array tasks don't count, because they
+ * may have been stopped along with their array.
+ */
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
 
 export function describeEvent({ type, principal, message = "" }: Event, instance: Instance): string {
@@ -35,5 +55,7 @@ export function describeEvent({ type, principal, message = "" }: Event, instance
   if (type === "run.stopped") return "Stopped";
   if (type === "run.succeeded") return "Finished successfully";
   if (type === "run.failed") return `Failed: ${phrase(message, instance)}`;
-  return sentence(message || type.replace(/[._]/g, " "), instance, principal).replace(/\.$/, "");
+
+  const text = message || type.replace(/[._]/g, " ");
+  return sentence(text, instance, principal).replace(/\.$/, "");
 }

@@ -1,4 +1,4 @@
-// The four figures of an instance: its cost, its price, its end, and what is left of the budget.
+// The key numbers at the top of the instance screen: cost so far, price, start or end time, and remaining budget.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
 import { isSleeping } from "../../components/status";
@@ -25,6 +25,7 @@ const Figure = ({ title, unit, children }: { title: string; unit?: string | fals
 export function Figures({ instance, details }: { instance: Instance; details: Details }) {
   const run = instance.latest_run;
   const rate = run?.node ? sumOf(latestRuns(instance), (one) => one.rate_micro_usd_per_hour) : undefined;
+
   return (
     <div class="figures fades">
       <Figure title="Cost so far" unit={instance.attempts > 1 && `across ${count(instance.attempts, "run")}`}>
@@ -58,59 +59,79 @@ const conditions: Record<End["cause"], string> = {
   "lost node": "if the node is still unreachable",
 };
 
-const distance = (at: number) => (at - now.value < 1000 ? "any moment now" : `in ${span(at - now.value)}`);
+function timeUntil(at: number): string {
+  const remainingMs = at - now.value;
+  return remainingMs < 1000 ? "any moment now" : `in ${span(remainingMs)}`;
+}
 
-/** The start of a waiting run, the end of an active run, or the past end. */
+/** Shows when a queued run will start, when an active run will end, or when a finished run ended. */
 function NextMoment({ instance, details: { queue, end } }: { instance: Instance; details: Details }) {
   const { phase, started_at, ended_at } = instance.latest_run ?? {};
   if (phase === "pending") {
     const start = queue?.starts_at && Math.max(now.value, Date.parse(queue.starts_at));
     return (
-      <Figure title={start ? "Estimated start" : "Starts"} unit={!!start && distance(start)}>
+      <Figure title={start ? "Estimated start" : "Starts"} unit={!!start && timeUntil(start)}>
         {start ? when(start) : "Unknown"}
       </Figure>
     );
   }
+
   if (ended_at) {
+    const duration = started_at && `after ${span(Date.parse(ended_at) - Date.parse(started_at))}`;
     return (
-      <Figure title={isSleeping(instance) ? "Asleep since" : "Ended"} unit={started_at && `after ${span(Date.parse(ended_at) - Date.parse(started_at))}`}>
+      <Figure title={isSleeping(instance) ? "Asleep since" : "Ended"} unit={duration}>
         {when(ended_at)}
       </Figure>
     );
   }
+
   if (!isLive(instance)) return null;
   return (
-    <Figure
-      title={end?.isForecast ? "Estimated end" : "Ends"}
-      unit={
-        end
-          ? `${distance(end.at)}, ${conditions[end.cause]}`
-          : instance.kind === "job"
-            ? "runs until the command exits"
-            : `runs until ${instance.service && instance.idle_timeout_seconds ? "idle" : "stopped"}`
-      }
-    >
+    <Figure title={end?.isForecast ? "Estimated end" : "Ends"} unit={describeEnd(end, instance)}>
       {end ? when(end.at) : "Not set"}
     </Figure>
   );
 }
 
+function describeEnd(end: End | undefined, instance: Instance): string {
+  if (end) return `${timeUntil(end.at)}, ${conditions[end.cause]}`;
+  if (instance.kind === "job") return "runs until the command exits";
+
+  const sleepsWhenIdle = instance.service && instance.idle_timeout_seconds;
+  return `runs until ${sleepsWhenIdle ? "idle" : "stopped"}`;
+}
+
+function periodSuffix(budget: string): string {
+  if (budget.endsWith("daily")) return " today";
+  if (budget.endsWith("monthly")) return " this month";
+  return "";
+}
+
+const possessive = (user: string) => (isMe(user) ? "Your" : `${user}'s`);
+
 function titleOf({ budget, user = "" }: BudgetUsage): string {
-  const period = budget.endsWith("daily") ? " today" : budget.endsWith("monthly") ? " this month" : "";
-  if (user) return `${isMe(user) ? "Your" : `${user}'s`} budget${period}`;
+  const period = periodSuffix(budget);
+  if (user) return `${possessive(user)} budget${period}`;
   return `${budget.startsWith("cluster") ? "Cluster" : "Workspace"} budget${period}`;
 }
 
-/** The budget with the least money left, or else what the owner has spent today. */
+/** Shows the budget with the least money left. If no budget has a limit, it shows what the owner has spent today. */
 function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   const found = findWorkspace(workspace);
   const usage = useWorkspaceUsages(found ? [found] : []).value.value?.[0];
   if (!usage) return null;
-  const own = usage.budgets?.filter(({ user }) => !user || user === owner) ?? [];
-  const left = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
-  const [budget] = own.filter(({ limit_micro_usd }) => limit_micro_usd != null).sort((a, b) => left(a) - left(b));
-  const rate = (user?: string) =>
-    rateOf(usage.concurrency.holders?.filter((run) => run.phase === "running" && (!user || run.user === user)) ?? []);
+
+  const applicable = usage.budgets?.filter(({ user }) => !user || user === owner) ?? [];
+  const limited = applicable.filter(({ limit_micro_usd }) => limit_micro_usd != null);
+  const remaining = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
+  const [budget] = limited.sort((a, b) => remaining(a) - remaining(b));
+
+  // This is the hourly spend of one user, or of the whole workspace if no user is given.
+  const rate = (user?: string) => {
+    const running = usage.concurrency.holders?.filter((run) => run.phase === "running") ?? [];
+    return rateOf(running.filter((run) => !user || run.user === user));
+  };
+
   if (budget) {
     return (
       <Figure title={titleOf(budget)} unit={`left of ${money(budget.limit_micro_usd).replace(/\.00$/, "")}`}>
@@ -123,9 +144,10 @@ function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
       </Figure>
     );
   }
-  const today = own.find(({ budget }) => budget === "user_daily");
+
+  const today = applicable.find(({ budget }) => budget === "user_daily");
   return (
-    <Figure title={`${isMe(owner) ? "Your" : `${owner}'s`} spend today`}>
+    <Figure title={`${possessive(owner)} spend today`}>
       <LiveAmount key={today?.day} micro={today?.spent_micro_usd ?? 0} perHour={rate(owner)} />
     </Figure>
   );

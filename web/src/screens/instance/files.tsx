@@ -1,4 +1,4 @@
-// The files of an instance, which may be stopped.
+// The Files tab, which works for both running and stopped instances.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { quote, refOf, workspaceOption } from "../../commands";
@@ -14,46 +14,69 @@ import { href, query, setQuery } from "../../router";
 import { tabAddress, type TabProps, useTabQuery } from "./tab";
 import { Uploads } from "./uploads";
 
-/** Returns the address of a request about a path in an instance. */
+/** Returns the API URL for a path in an instance. With "/content", the URL downloads a single file. */
 const fileAddress = (instance: string, what: "" | "/content", path: string) =>
   `/berth/v1/instances/${instance}/files${what}?${new URLSearchParams({ path })}`;
 
 const join = (folder: string, name: string) => `${folder === "/" ? "" : folder}/${name}`;
 
-/** Returns the command that copies the shown folder to the current directory. */
-export const copyCommand = (instance: Instance) =>
-  ["berth cp", quote(`${refOf(instance)}:${query("path") || "/"}`), ".", workspaceOption(instance.workspace)].filter(Boolean).join(" ");
+/** Returns the CLI command that copies the directory on screen to the user's current directory. */
+export function copyCommand(instance: Instance): string {
+  const source = quote(`${refOf(instance)}:${query("path") || "/"}`);
+  return ["berth cp", source, ".", workspaceOption(instance.workspace)].filter(Boolean).join(" ");
+}
 
-/** The tab first shows the start directory. Uploads continue while the user looks at another tab. */
+/** Opens at the instance's start directory. Uploads continue while the user looks at another tab. */
 export function Files({ instance, isShown }: TabProps) {
   const path = useTabQuery(isShown)("path");
   useEffect(() => {
     if (path || !isShown) return;
-    let isLeft = false;
-    const open = (folder: string) => !isLeft && setQuery({ path: folder });
+
+    let isCanceled = false;
+    const open = (directory: string) => {
+      if (!isCanceled) setQuery({ path: directory });
+    };
     readStartDirectory(instance).then(open, () => open("/"));
-    return () => void (isLeft = true);
+
+    return () => {
+      isCanceled = true;
+    };
   }, [path, isShown]);
-  if (!instance.run && !instance.volume) return <Empty>No files yet. Start {instance.name} to create its volume.</Empty>;
+
+  if (!instance.run && !instance.volume) {
+    return <Empty>No files yet. Start {instance.name} to create its volume.</Empty>;
+  }
   if (!path) return null;
+
   const isWriter = mayChange(instance);
-  const form = new URLSearchParams({ kind: "job", code: instance.id, path, workspace: findWorkspace(instance.workspace)?.slug ?? "" });
+  const workspace = findWorkspace(instance.workspace)?.slug ?? "";
+  const jobQuery = new URLSearchParams({ kind: "job", code: instance.id, path, workspace });
+  const canRunAsJob = isWriter && instance.kind !== "job" && isMe(instance.owner);
+  const runAsJob = canRunAsJob && (
+    <a class="button small" href={href(`create?${jobQuery}`)}>
+      Run as job
+    </a>
+  );
+
+  const renderUploads = (onEnd: () => void) =>
+    isWriter && (
+      <Uploads
+        address={fileAddress(instance.id, "", path)}
+        folder={path}
+        isShown={isShown}
+        list={() => listFiles(instance.id, path)}
+        onEnd={onEnd}
+      />
+    );
+
   return (
     <Folder
       source={instance}
       path={path}
       isShown={isShown}
       linkTo={(path) => tabAddress({ tab: "files", path })}
-      tools={
-        isWriter && instance.kind !== "job" && isMe(instance.owner) && (
-          <a class="button small" href={href(`create?${form}`)}>
-            Run as job
-          </a>
-        )
-      }
-      uploads={(onEnd) =>
-        isWriter && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} list={() => listFiles(instance.id, path)} onEnd={onEnd} />
-      }
+      tools={runAsJob}
+      uploads={renderUploads}
     />
   );
 }
@@ -73,12 +96,18 @@ interface FolderProps {
 export function Folder(props: FolderProps) {
   const { source: { id, name }, path, isShown = true, tools, uploads } = props;
   const files = useResource(() => listFiles(id, path), [id, path]);
+
+  // Refresh when the user comes back to this tab.
   const wasShown = useRef(isShown);
   useEffect(() => {
     if (isShown && !wasShown.current) void files.refresh();
     wasShown.current = isShown;
   }, [isShown]);
+
   const list = files.value.value;
+  const isSingleFile = list && !list.entries;
+  const archiveName = `${path.split("/").at(-1) || name}.tar`;
+
   return (
     <>
       <div class="tools plain">
@@ -88,18 +117,23 @@ export function Folder(props: FolderProps) {
           <button type="button" class="small" onClick={files.refresh}>
             Refresh
           </button>
-          <a class="button small" href={fileAddress(id, "", path)} download={`${path.split("/").at(-1) || name}.tar`}>
+          <a class="button small" href={fileAddress(id, "", path)} download={archiveName}>
             Download directory
           </a>
         </div>
       </div>
       <Problem of={files} />
-      {!(list && !list.entries) && uploads?.(files.refresh)}
-      {list && !list.entries && <File instance={id} file={list} />}
+      {!isSingleFile && uploads?.(files.refresh)}
+      {isSingleFile && <File instance={id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This directory is empty</Empty>}
       {!!list?.entries?.length && (
         <div class="files">
-          <Table label={`Files in ${path}`} rows={inOrder(list.entries)} columns={columnsOf(props)} idOf={({ name }) => name} />
+          <Table
+            label={`Files in ${path}`}
+            rows={inOrder(list.entries)}
+            columns={columnsOf(props)}
+            idOf={({ name }) => name}
+          />
         </div>
       )}
       {list?.truncated && <p class="soft">Some files aren't shown. Download the directory to get them all.</p>}
@@ -109,8 +143,12 @@ export function Folder(props: FolderProps) {
 
 const isFolder = ({ type, target_type }: FileEntry) => (target_type ?? type) === "directory";
 
-/** Directories come first, and hidden files last. */
-const rank = (entry: FileEntry) => (entry.name.startsWith(".") ? 2 : 0) + (isFolder(entry) ? 0 : 1);
+/** Returns an entry's sort key. Hidden entries come last, and within each group directories come before files. */
+function rank(entry: FileEntry): number {
+  const isHidden = entry.name.startsWith(".");
+  if (isHidden) return isFolder(entry) ? 2 : 3;
+  return isFolder(entry) ? 0 : 1;
+}
 
 const inOrder = (entries: FileEntry[]) => entries.toSorted((a, b) => rank(a) - rank(b));
 
@@ -126,7 +164,13 @@ const columnsOf = (folder: FolderProps): Column<FileEntry>[] => [
     cell: ({ type, size_bytes }) => (type === "file" ? bytes(size_bytes) : ""),
     align: "right",
   },
-  { title: "Modified", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => when(modified_at), align: "right", priority: 2 },
+  {
+    title: "Modified",
+    sort: ({ modified_at }) => modified_at,
+    cell: ({ modified_at }) => when(modified_at),
+    align: "right",
+    priority: 2,
+  },
   { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, align: "right", priority: 3 },
 ];
 
@@ -141,14 +185,19 @@ function Name({ folder, entry }: { folder: FolderProps; entry: FileEntry }) {
       </>
     );
   }
-  // A name that isn't UTF-8 contains U+FFFD, and can't be part of a request.
-  if ((entry.target_type ?? entry.type) !== "file" || entry.name.includes("\ufffd"))
+
+  // A name that isn't valid UTF-8 arrives with U+FFFD in it, so it can't be used in a request.
+  const isFile = (entry.target_type ?? entry.type) === "file";
+  const canDownload = isFile && !entry.name.includes("\ufffd");
+  if (!canDownload) {
     return (
       <span>
         {entry.name}
         {target}
       </span>
     );
+  }
+
   return (
     <>
       <a href={fileAddress(folder.source.id, "/content", path)} download={entry.name} title={`Download ${entry.name}`}>
@@ -168,7 +217,7 @@ const File = ({ instance, file }: { instance: string; file: Listing }) => (
   </p>
 );
 
-/** The path with a link for each folder above. */
+/** Shows the path as breadcrumbs, with a link to each parent directory. */
 function Path({ path, linkTo }: FolderProps) {
   const names = path.split("/").filter(Boolean);
   return (

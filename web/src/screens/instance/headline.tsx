@@ -1,4 +1,4 @@
-// What an instance is doing and what comes next, in words.
+// The headline of the instance screen, which says what the instance is doing and what happens next.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { State } from "../../components/badges";
@@ -22,7 +22,7 @@ interface HeadlineProps {
 
 const isNodeLost = ({ reason, latest_run }: Instance) => reason === "node_unreachable" || latest_run?.phase === "lost";
 
-/** The state beside the title. */
+/** The status badge next to the title. */
 export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) {
   const isIdle = idleSince && isLive(instance);
   if (isNodeLost(instance)) return <State kind="failed">Node lost</State>;
@@ -31,76 +31,102 @@ export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) 
 
 const at = (time: string | number | undefined) => <b>{when(time)}</b>;
 
-/** The sentence below the title, with the offers that belong to the state. */
+/** The sentence below the title, followed by the actions that make sense in this state. */
 export function Headline({ instance, details, onChange }: HeadlineProps & { onChange: () => void }) {
   const isKeeping = useSignal(false);
   const { end, run } = details;
-  const runs = instance.status === "RUNNING" && isLive(instance) && !isNodeLost(instance);
-  const canKeep =
-    runs &&
-    mayChange(instance) &&
-    !isPart(instance) &&
-    !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
-  const isAwaited =
-    isMe(instance.owner) && isLive(instance) && !isPart(instance) && (instance.kind === "job" || instance.latest_run?.phase === "pending");
+  const isRunning = instance.status === "RUNNING" && isLive(instance) && !isNodeLost(instance);
+
+  // Deletion and the start timeout also apply to an instance that isn't running.
+  const showsEnd = end && (isRunning || end.cause === "deletion" || end.cause === "start");
+
+  const hasLimit = !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
+  const canKeep = isRunning && mayChange(instance) && !isPart(instance) && hasLimit;
+
+  const isJobOrQueued = instance.kind === "job" || instance.latest_run?.phase === "pending";
+  const canNotify = isMe(instance.owner) && isLive(instance) && !isPart(instance) && isJobOrQueued;
+
   return (
     <>
-      {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end, instance)}{" "}
+      {describe(instance, details)} {showsEnd && describeEnd(end, instance)}{" "}
       {canKeep && (
         <button type="button" class="link" onClick={() => (isKeeping.value = true)}>
           Keep running…
         </button>
       )}{" "}
-      {isAwaited && <NotifyMe text={instance.kind === "job" ? undefined : "Notify me when it starts"} />}
-      {isKeeping.value && <Keep instance={instance} details={details} onChange={onChange} onClose={() => (isKeeping.value = false)} />}
+      {canNotify && <NotifyMe text={instance.kind === "job" ? undefined : "Notify me when it starts"} />}
+      {isKeeping.value && (
+        <Keep instance={instance} details={details} onChange={onChange} onClose={() => (isKeeping.value = false)} />
+      )}
     </>
   );
 }
 
-function describe(instance: Instance, { idleSince, queue, run: full }: Details): ComponentChildren {
-  const { owner, kind, reason, status, latest_run: run } = instance;
-  const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : instance.service ? "service" : isNotebook(instance) ? "notebook" : "instance"}`;
-  const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
-  const host = <b>{nodeNames(instance) || "its node"}</b>;
+function nounOf(instance: Instance): string {
+  if (instance.kind === "job") return "job";
+  if (instance.service) return "service";
+  if (isNotebook(instance)) return "notebook";
+  return "instance";
+}
+
+/** Describes the instance's current state. Several cases can apply at once, and the first one wins. */
+function describe(instance: Instance, { idleSince, queue, run: fullRun }: Details): ComponentChildren {
+  const { owner, reason, status, latest_run: run } = instance;
+  const whose = isMe(owner) ? "Your" : `${owner}'s`;
+  const it = `${whose} ${nounOf(instance)}`;
+  const node = <b>{nodeNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
+
+  // Prefer the cause to the full message, because a button already offers the message's remedy.
+  const why = clause(instance.cause ?? instance.message, instance);
+
   if (status === "DELETED") return `${it} is being deleted.`;
-  if (isSleeping(instance))
+  if (isSleeping(instance)) {
     return (
       <>
         {it} has been asleep since {at(instance.since)}: {why}
       </>
     );
-  if (instance.service && run && status === "STOPPED") return `${it} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
-  if (!run)
-    return instance.attempts || reason !== "never_started"
-      ? `${it}: ${why}`
-      : `${it} hasn't been started. It costs nothing until it runs.`;
-  if (reason === "node_unreachable")
+  }
+  if (instance.service && run && status === "STOPPED") {
+    return `${it} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
+  }
+  if (!run) {
+    if (instance.attempts || reason !== "never_started") return `${it}: ${why}`;
+    return `${it} hasn't been started. It costs nothing until it runs.`;
+  }
+  if (reason === "node_unreachable") {
     return (
       <>
         {it} is unreachable: {why}
       </>
     );
-  if (run.phase === "lost")
+  }
+
+  // The run has finished.
+  if (run.phase === "lost") {
     return (
       <>
         {it} lost its node at {at(run.ended_at)}: {why}
       </>
     );
-  if (run.phase === "failed")
+  }
+  if (run.phase === "failed") {
     return (
       <>
         {it} failed at {at(run.ended_at)}: {why}
       </>
     );
-  if (run.phase === "succeeded")
+  }
+  if (run.phase === "succeeded") {
     return (
       <>
         {it} finished successfully at {at(run.ended_at)}.
       </>
     );
+  }
   if (run.phase === "stopped") {
-    const cause = full?.stop_message || instance.message;
+    const cause = fullRun?.stop_message || instance.message;
     const files = instance.volume ? " Its files are kept." : "";
     return isStoppedByUser(reason, instance) ? (
       <>
@@ -112,27 +138,36 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
       </>
     );
   }
+
+  // The run is stopping.
   if (reason === "restarting") return `${it} is restarting.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
+
+  // The run hasn't started yet.
   if (reason === "dependency_failed") return `${it} can't start: ${why}`;
   if (reason === "volume_incoming") return `${it} is waiting for its volume: ${why}`;
   if (run.phase === "pending" && queue?.position) return describeWait(it, queue, instance);
   if (run.phase === "pending") return `${it} is pending. ${sentence(instance.cause ?? instance.message, instance)}`;
-  if (status === "PENDING")
+  if (status === "PENDING") {
+    const progress = run.pull_percent === undefined ? why : `pulling image (${percent(run.pull_percent / 100)}).`;
     return (
       <>
-        {it} is starting on {host}: {run.pull_percent === undefined ? why : `pulling image (${percent(run.pull_percent / 100)}).`}
+        {it} is starting on {node}: {progress}
       </>
     );
-  if (idleSince)
+  }
+
+  // The run is up.
+  if (idleSince) {
     return (
       <>
         {it} hasn't used its {gpus === 1 ? "GPU" : count(gpus, "GPU")} since {at(idleSince)}.
       </>
     );
+  }
   return (
     <>
-      {it} has been running on {host} since {at(run.started_at)}
+      {it} has been running on {node} since {at(run.started_at)}
       {gpus > 0 && ` with ${count(countRunGpus(instance), "GPU")}`}.
     </>
   );
@@ -140,12 +175,14 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
 
 function describeWait(it: string, queue: QueueEntry, instance: Instance) {
   const place = queue.position === 1 ? <b>next</b> : <b>#{queue.position}</b>;
-  if (!queue.starts_at)
+  if (!queue.starts_at) {
     return (
       <>
         {it} is {place} in the queue. No estimated start: {clause(queue.unknown_because, instance)}
       </>
     );
+  }
+
   const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>around {at(queue.starts_at)}</>;
   return (
     <>
@@ -163,5 +200,6 @@ function describeEnd({ at, cause, isForecast }: End, { service }: Instance): str
   if (cause === "GPU memory") return `It will be stopped ${time} unless it uses less GPU memory.`;
   if (cause === "lost node") return `It will be stopped ${time} unless its node reconnects.`;
   if (cause === "drain") return `It will be stopped ${time} for maintenance.`;
-  return `${cause === "time limit" ? "It reaches its time limit" : "It will be stopped"} ${time}. Files are kept.`;
+  if (cause === "time limit") return `It reaches its time limit ${time}. Files are kept.`;
+  return `It will be stopped ${time}. Files are kept.`;
 }

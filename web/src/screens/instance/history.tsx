@@ -1,4 +1,4 @@
-// All runs of an instance, and what has happened.
+// The History tab, which lists an instance's runs and events.
 import { State, type StateKind } from "../../components/badges";
 import { Empty, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
@@ -10,7 +10,12 @@ import type { Instance, Run } from "../../model";
 import { clause, describeEvent, isStoppedByUser, useEvents } from "./events";
 import { tabAddress, type TabProps } from "./tab";
 
-const shown = 100; // the newest runs and events
+const maxRows = 100;
+
+/** Returns the last maxRows items of a chronological list, newest first. */
+function newestFirst<T>(items: T[] | undefined) {
+  return items?.slice(-maxRows).toReversed();
+}
 
 export function History({ instance }: TabProps) {
   const runs = useResource(() => readRuns(instance.id), [instance.id], {
@@ -18,6 +23,7 @@ export function History({ instance }: TabProps) {
     polls: true,
   });
   const events = useEvents(instance);
+
   return (
     <div class="history">
       <Section title="Runs">
@@ -26,43 +32,44 @@ export function History({ instance }: TabProps) {
           <Empty>{instance.run ? "Run history has expired" : "No runs yet"}</Empty>
         )}
         <ol>
-          {runs.value.value
-            ?.slice(-shown)
-            .toReversed()
-            .map((run) => (
-              <RunRow key={run.id} run={run} instance={instance} />
-            ))}
+          {newestFirst(runs.value.value)?.map((run) => (
+            <RunRow key={run.id} run={run} instance={instance} />
+          ))}
         </ol>
       </Section>
       <Section title="Events">
         <Problem of={events} />
         {events.value.value?.length === 0 && <Empty>No recent events</Empty>}
         <ol>
-          {events.value.value
-            ?.slice(-shown)
-            .toReversed()
-            .map((event) => (
-              <li key={event.id}>
-                <time class="soft" dateTime={event.at} title={absolute(event.at)}>
-                  {when(event.at)}
-                </time>
-                <span>{describeEvent(event, instance)}</span>
-              </li>
-            ))}
+          {newestFirst(events.value.value)?.map((event) => (
+            <li key={event.id}>
+              <time class="soft" dateTime={event.at} title={absolute(event.at)}>
+                {when(event.at)}
+              </time>
+              <span>{describeEvent(event, instance)}</span>
+            </li>
+          ))}
         </ol>
       </Section>
     </div>
   );
 }
 
-const kinds: Record<string, StateKind> = { running: "running", succeeded: "done", failed: "failed", lost: "failed", stopped: "stopped" };
+const kinds: Record<string, StateKind> = {
+  running: "running",
+  succeeded: "done",
+  failed: "failed",
+  lost: "failed",
+  stopped: "stopped",
+};
 
 function RunRow({ run, instance }: { run: Run; instance: Instance }) {
+  const hasLogs = mayReadLog(instance) && run.node;
   return (
     <li>
       <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
       <p>
-        {describeRun(run, instance)} {mayReadLog(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>View logs</a>}
+        {describeRun(run, instance)} {hasLogs && <a href={tabAddress({ tab: "logs", run: run.id })}>View logs</a>}
       </p>
       <span>{run.cost_micro_usd ? money(run.cost_micro_usd) : ""}</span>
     </li>
@@ -71,14 +78,21 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
 
 function describeRun({ times, phase, reason, message, stop_message }: Run, instance: Instance): string {
   const why = clause(stop_message || message, instance);
-  if (!times?.running)
-    return times?.ended
-      ? `Ended at ${when(times.ended)} without starting: ${why}`
-      : `Pending since ${when(times?.created)}.`;
-  const length = span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
+  if (!times?.running) {
+    if (times?.ended) return `Ended at ${when(times.ended)} without starting: ${why}`;
+    return `Pending since ${when(times?.created)}.`;
+  }
+
+  const end = times.ended ? Date.parse(times.ended) : now.value;
+  const length = span(end - Date.parse(times.running));
   if (!times.ended) return `Running since ${when(times.running)} (${length}).`;
-  const ran = `Started ${when(times.running)}`;
-  if (phase === "succeeded") return `${ran}, succeeded after ${length}.`;
-  if (phase === "stopped" && isStoppedByUser(reason, instance)) return `${ran}, stopped after ${length} (${stop_message || message}).`;
-  return `${ran}, ${phase === "lost" || phase === "stopped" ? phase : "failed"} after ${length}: ${why}`;
+
+  const started = `Started ${when(times.running)}`;
+  if (phase === "succeeded") return `${started}, succeeded after ${length}.`;
+  if (phase === "stopped" && isStoppedByUser(reason, instance)) {
+    return `${started}, stopped after ${length} (${stop_message || message}).`;
+  }
+
+  const outcome = phase === "lost" || phase === "stopped" ? phase : "failed";
+  return `${started}, ${outcome} after ${length}: ${why}`;
 }

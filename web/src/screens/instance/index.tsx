@@ -1,4 +1,4 @@
-// The screen of one instance or job: a sentence, four figures, the life of its run, and the tabs.
+// The screen for one instance or job: a headline, key figures, a chart of its run, and the tabs.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { addressOf } from "../../components/connect";
@@ -27,24 +27,28 @@ import { Tabs } from "./tabs";
 
 const crumbOf = (isJob: boolean) => (isJob ? (["Jobs", "jobs"] as const) : (["Instances", "instances"] as const));
 
-/** Shows an instance, given by its id, or by its name with ?workspace= in the address. */
+/** Shows an instance. The id can also be a name, if the URL has a workspace parameter. */
 export function InstanceScreen({ id }: { id: string }) {
   const workspace = query("workspace") || undefined;
-  const resource: Resource<Instance> = useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
-    [id, workspace],
-    {
-      changedBy: ({ type, instance, job }) => {
-        const shown = resource.value.value;
-        return type.startsWith("node.") || [instance, job].some((changed) => (shown ? standsFor(shown, changed) : changed === id));
-      },
-      polls: true,
-    }, // the costs cause no events
-  );
+  const read = async () => {
+    const params = { path: { id }, query: { workspace } };
+    return (await bodyOf(api.GET("/berth/v1/instances/{id}", { params }))) as Instance;
+  };
+  const resource: Resource<Instance> = useResource(read, [id, workspace], {
+    changedBy: ({ type, instance, job }) => {
+      const shown = resource.value.value;
+      const isShown = (changed: string | undefined) => (shown ? standsFor(shown, changed) : changed === id);
+      return type.startsWith("node.") || isShown(instance) || isShown(job);
+    },
+    polls: true, // costs change without an event
+  });
+
   const instance = resource.value.value;
-  const crumb = crumbOf(instance ? instance.kind === "job" : path.value[0] === "jobs");
+  const isJob = instance ? instance.kind === "job" : path.value[0] === "jobs";
+  const crumb = crumbOf(isJob);
+
   if (resource.error.value?.code === "not_found") {
-    if (!instance)
+    if (!instance) {
       return (
         <Head
           crumb={crumb}
@@ -52,6 +56,7 @@ export function InstanceScreen({ id }: { id: string }) {
           sentence="This instance was deleted or transferred, or you don't have access to its workspace."
         />
       );
+    }
     return (
       <Head
         crumb={crumb}
@@ -60,8 +65,10 @@ export function InstanceScreen({ id }: { id: string }) {
       />
     );
   }
+
   if (instance?.job_array && me.value) return <Sweep key={instance.id} array={instance} resource={resource} />;
   if (instance && me.value) return <Loaded instance={instance} resource={resource} />;
+
   const hasFailed = !!resource.error.value;
   return (
     <>
@@ -80,14 +87,24 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const container = useShownContainer(instance);
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
+
   const canShare = mayChange(instance) && !isPart(instance) && !instance.deleted_at;
-  const share = (look: string, close?: () => void) =>
-    canShare && (
-      <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>
+  const shareButton = (className: string, closeMenu?: () => void) => {
+    if (!canShare) return false;
+
+    const openDialog = () => {
+      closeMenu?.();
+      isSharing.value = true;
+    };
+    return (
+      <button type="button" class={className} onClick={openDialog}>
         Share
       </button>
     );
-  const showsResultsFirst = instance.kind === "job" && !!instance.latest_run?.started_at; // until then, the forecast matters most
+  };
+
+  // Until a job starts, its forecast matters more than its results.
+  const showsResultsFirst = instance.kind === "job" && !!instance.latest_run?.started_at;
   const costAndTime = (
     <section class="life" aria-label="Cost and time">
       <Figures instance={instance} details={details} />
@@ -95,6 +112,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       {details.failed && <Problem of={details.failed} />}
     </section>
   );
+
   return (
     <>
       <Head
@@ -109,8 +127,8 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
           </a>
         )}
         <AgainButton job={instance} kind={page || instance.remedy ? undefined : "primary"} />
-        {share("hide")}
-        <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => share("on-phones", close)} />
+        {shareButton("hide")}
+        <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => shareButton("on-phones", close)} />
       </Head>
       <Problem of={resource} />
       <Remarks instance={instance} queue={details.queue} onChange={resource.refresh} />
@@ -118,14 +136,21 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <div class={showsResultsFirst ? "split results-first" : "split"}>
         <div>
           {instance.kind === "job" && mayReadResults(instance) && <JobResults key={instance.id} job={instance} />}
-          {container && container !== instance && <p class="small soft block">The tabs below show {container.name} only.</p>}
+          {container && container !== instance && (
+            <p class="small soft block">The tabs below show {container.name} only.</p>
+          )}
           {container && <Tabs instance={container} />}
         </div>
         <Aside instance={instance} details={details} />
       </div>
       {showsResultsFirst && costAndTime}
       {isSharing.value && (
-        <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />
+        <Share
+          instance={instance}
+          details={details}
+          onChange={resource.refresh}
+          onClose={() => (isSharing.value = false)}
+        />
       )}
     </>
   );

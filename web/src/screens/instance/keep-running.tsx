@@ -1,4 +1,4 @@
-// The dialog that keeps an instance running until a time, whichever of its limits would end it before.
+// The dialog that keeps an instance running until a chosen time, by extending every limit that would stop it sooner.
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { Action, Dialog, Field } from "../../components/controls";
@@ -11,17 +11,25 @@ import type { Details } from "./details";
 import { postpone } from "./end";
 
 const hour = 3_600_000;
-const longest = 30 * 24 * hour; // the server's limit
+const maxExtension = 30 * 24 * hour; // the server's limit
+const morningHour = 9;
 
-/** Returns a time as the value of an input for the local time. */
-const inputValue = (at: number) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+/** The reasons for a coming stop that this dialog can postpone. */
+const postponableReasons = ["idle_timeout", "max_duration", "lifetime"];
 
-/** Returns round times after a time: soon, the next morning, and some days later. */
-function proposals(after: number): number[] {
-  const fullHour = new Date(after).setMinutes(60, 0, 0);
-  const morning = (days: number) => new Date(after).setHours(24 * days + 9, 0, 0, 0);
-  return [...new Set([fullHour + hour, fullHour + 3 * hour, morning(1), morning(3)])]
-    .filter((at) => at < Date.now() + longest)
+/** Formats a time in the local time zone, for a datetime-local input. */
+function inputValue(at: number): string {
+  const offsetMs = new Date(at).getTimezoneOffset() * 60_000;
+  return new Date(at - offsetMs).toISOString().slice(0, "YYYY-MM-DDThh:mm".length);
+}
+
+/** Suggests round times after the given one: a few hours later, the next morning, and the morning three days later. */
+function suggestTimes(after: number): number[] {
+  const nextFullHour = new Date(after).setMinutes(60, 0, 0);
+  const morning = (days: number) => new Date(after).setHours(24 * days + morningHour, 0, 0, 0);
+
+  return [...new Set([nextFullHour + hour, nextFullHour + 3 * hour, morning(1), morning(3)])]
+    .filter((at) => at < Date.now() + maxExtension)
     .sort((a, b) => a - b);
 }
 
@@ -33,18 +41,27 @@ interface KeepProps {
 }
 
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
-  // If the end is days away, the user has come to prevent a stop for idle GPUs, and the proposals begin now.
+  // Suggestions normally start at the scheduled end. If that's more than a day away and there's an idle timeout, the
+  // user is here to pause the timeout, so they start now.
   const postponesEnd = end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds);
   const after = postponesEnd ? Math.max(end.at, now.value) : now.value;
-  const choices = useSignal(proposals(after)).value; // the signal keeps the first value while the dialog is open
+
+  // The signal keeps its initial value, so the suggestions don't change while the dialog is open.
+  const choices = useSignal(suggestTimes(after)).value;
+
   const typed = useSignal(inputValue(choices[0] ?? now.value + hour));
   const until = new Date(typed.value).getTime();
-  const problem = until > now.value && until < now.value + longest ? undefined : "Choose a time within the next 30 days.";
+  const isInRange = until > now.value && until < now.value + maxExtension;
+  const problem = isInRange ? undefined : "Choose a time within the next 30 days.";
+
   const { isIdleAllowed, ...change } = postpone(instance, run, until);
   const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
+
   const keep = async () => {
     const { max_duration_seconds } = change;
-    let notice = max_duration_seconds ? await update(instance, { max_duration_seconds }) : "";
+    let notice = "";
+    if (max_duration_seconds) notice = await update(instance, { max_duration_seconds });
+
     if (isIdleAllowed || change.to_be_deleted_at) {
       const request = api.POST("/berth/v1/instances/{id}/keep", {
         params: { path: { id: instance.id } },
@@ -53,18 +70,20 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
       await bodyOf(request);
       notice ||= (await request).response.headers.get("X-Berth-Notice") ?? "";
     }
+
     onChange();
     if (notice) throw new ApiError(`Saved with a warning: ${notice}`, "conflict");
     toast(`Keeping ${instance.name} running until ${when(until)}`);
     onClose();
   };
+
   const rate = run?.rate_micro_usd_per_hour ?? 0;
-  const unavoidableEnd = [
-    ...(instance.warnings ?? [])
-      .filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason))
-      .map(({ ends_at }) => ends_at),
-    instance.price?.paid_until,
-  ].find((at) => at && Date.parse(at) < until);
+
+  // The dialog can't postpone other stops, such as for a budget or a preemption, so it warns about them.
+  const otherWarnings = (instance.warnings ?? []).filter(({ reason }) => !postponableReasons.includes(reason));
+  const otherEnds = [...otherWarnings.map(({ ends_at }) => ends_at), instance.price?.paid_until];
+  const unavoidableEnd = otherEnds.find((at) => at && Date.parse(at) < until);
+
   return (
     <Dialog title={`Keep ${instance.name} running`} onClose={onClose}>
       <div class="content">
@@ -76,18 +95,32 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
           ))}
         </div>
         <Field label="Until" problem={problem}>
-          <input type="datetime-local" name="until" value={typed.value} onInput={(event) => (typed.value = event.currentTarget.value)} />
+          <input
+            type="datetime-local"
+            name="until"
+            value={typed.value}
+            onInput={(event) => (typed.value = event.currentTarget.value)}
+          />
         </Field>
         {!problem && (
           <div class="stack">
             {isIdleAllowed && <p>The idle timeout is paused until then.</p>}
-            {change.max_duration_seconds && <p>The time limit increases to {span(change.max_duration_seconds * 1000)} for this and future runs.</p>}
-            {change.to_be_deleted_at && <p>It will be deleted at that time instead of {when(instance.to_be_deleted_at)}.</p>}
+            {change.max_duration_seconds && (
+              <p>The time limit increases to {span(change.max_duration_seconds * 1000)} for this and future runs.</p>
+            )}
+            {change.to_be_deleted_at && (
+              <p>It will be deleted at that time instead of {when(instance.to_be_deleted_at)}.</p>
+            )}
             {!isIdleAllowed && !hasChange && <p>No change needed. It can already run until then.</p>}
-            {unavoidableEnd && <p class="warn">It will still stop around {when(unavoidableEnd)} due to a budget, node issue, or preemption.</p>}
+            {unavoidableEnd && (
+              <p class="warn">
+                It will still stop around {when(unavoidableEnd)} due to a budget, node issue, or preemption.
+              </p>
+            )}
             {rate > 0 && (
               <p>
-                Running for another {span(until - now.value)} costs about <b>{money((rate * (until - now.value)) / hour)}</b>.
+                Running for another {span(until - now.value)} costs about{" "}
+                <b>{money((rate * (until - now.value)) / hour)}</b>.
               </p>
             )}
           </div>

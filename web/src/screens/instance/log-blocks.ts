@@ -1,43 +1,59 @@
-// The lines of a log in blocks. Only the last block changes, so that the page draws only a few lines again.
+// Groups log lines into blocks. Only the last block ever changes, so new output re-renders just a few lines.
 import { type Level, type Line, plainText } from "./log-text";
 
 export interface Block {
-  /** The place of the first line among all lines that the page has received. Places never change. */
+  /** The index of the block's first line among all lines received. It stays the same when old blocks are dropped. */
   first: number;
   lines: Line[];
 }
 
 const blockSize = 200;
-const maxBlocks = 50; // while the reader is at the end
-const maxUnreadBlocks = 150; // while the reader has scrolled up, the visible lines must stay
+/** How many blocks are kept while the reader is at the end of the log. */
+const maxBlocks = 50;
+/** More blocks are kept while the reader has scrolled up, so that the visible lines don't disappear. */
+const maxUnreadBlocks = 150;
 
-/** Returns the blocks with new lines at the end. Old blocks are dropped. */
+/** Returns blocks with lines added at the end, and the oldest blocks dropped if there are too many. */
 export function append(blocks: Block[], lines: Line[], isAtEnd: boolean): Block[] {
   const next = [...blocks];
-  let at = 0;
+
+  // Fill up the last block first.
+  let taken = 0;
   const last = next.at(-1);
   if (last && last.lines.length < blockSize) {
-    at = blockSize - last.lines.length;
-    next[next.length - 1] = { first: last.first, lines: [...last.lines, ...lines.slice(0, at)] };
+    taken = blockSize - last.lines.length;
+    next[next.length - 1] = { first: last.first, lines: [...last.lines, ...lines.slice(0, taken)] };
   }
-  for (; at < lines.length; at += blockSize) {
-    const before = next.at(-1);
-    next.push({ first: before ? before.first + before.lines.length : 0, lines: lines.slice(at, at + blockSize) });
+
+  for (; taken < lines.length; taken += blockSize) {
+    const previous = next.at(-1);
+    const first = previous ? previous.first + previous.lines.length : 0;
+    next.push({ first, lines: lines.slice(taken, taken + blockSize) });
   }
+
   return next.slice(isAtEnd ? -maxBlocks : -maxUnreadBlocks);
 }
 
-/** Counts the lines of each level. */
+/** Counts the lines at each level. */
 export function countLevels(blocks: Block[]): Record<Level, number> {
   const counts = { info: 0, warning: 0, error: 0 };
-  for (const { lines } of blocks) for (const { level } of lines) counts[level]++;
+  for (const { lines } of blocks) {
+    for (const { level } of lines) counts[level]++;
+  }
   return counts;
 }
 
-/** Returns the places of the lines that contain a text, and have the level unless the level is empty. Upper and lower case are the same. */
+/** Returns the indexes of the lines that contain search, ignoring case. If level is set, only its lines count. */
 export function findMatches(blocks: Block[], search: string, level = ""): number[] {
   if (!search) return [];
+
   const text = search.toLowerCase();
-  const isMatch = (line: Line) => (!level || line.level === level) && plainText(line.text).toLowerCase().includes(text);
-  return blocks.flatMap(({ first, lines }) => lines.flatMap((line, at) => (isMatch(line) ? [first + at] : [])));
+  const matches: number[] = [];
+  for (const { first, lines } of blocks) {
+    for (const [index, line] of lines.entries()) {
+      if (level && line.level !== level) continue;
+      if (plainText(line.text).toLowerCase().includes(text)) matches.push(first + index);
+    }
+  }
+  return matches;
 }

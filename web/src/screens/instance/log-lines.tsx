@@ -1,10 +1,10 @@
-// The lines of a log as elements of the page. Text of programs is only ever text.
+// Renders log lines. A program's output is always rendered as text, never as HTML.
 import { useMemo } from "preact/hooks";
 import { absolute } from "../../format";
 import type { Block } from "./log-blocks";
-import { type Line, markMatches, parseColours } from "./log-text";
+import { type Line, markMatches, parseColours, type Piece } from "./log-text";
 
-/** A line that berth adds to the output of the program. */
+/** A line that berth inserts into the program's output. */
 export interface Note {
   id: string;
   time: string;
@@ -13,66 +13,76 @@ export interface Note {
 
 interface LinesProps {
   blocks: Block[];
-  /** The oldest first. */
+  /** Sorted oldest first. */
   notes: Note[];
-  /** In lower case; empty: no search. */
+  /** The search text in lowercase, or empty if there is no search. */
   search: string;
-  /** The only level to show; empty: all lines. */
+  /** The only level to show, or empty to show all lines. */
   level: string;
-  /** The place of the selected match. */
+  /** The line index of the selected search match. */
   current: number | undefined;
 }
 
-/** Removes the notes up to the time of a line from a list, and returns these notes. */
+/** Removes and returns the notes up to the time of line. If the line has no time, it takes none. */
 function takeNotes(notes: Note[], line: Line | undefined): Note[] {
-  const later = notes.findIndex(({ time }) => !(Date.parse(time) <= Date.parse(line?.time ?? "")));
-  return notes.splice(0, later < 0 ? notes.length : later);
+  const lineTime = Date.parse(line?.time ?? "");
+  const isDue = ({ time }: Note) => Date.parse(time) <= lineTime;
+
+  const firstLater = notes.findIndex((note) => !isDue(note));
+  return notes.splice(0, firstLater < 0 ? notes.length : firstLater);
 }
 
 export function LogLines({ blocks, notes, current, ...rest }: LinesProps) {
-  const left = [...notes];
+  const remainingNotes = [...notes];
+
+  // A block gets only its own notes and selected match, so that changes elsewhere don't re-render it.
   const shown = blocks.map((block) => {
-    const isInside = current !== undefined && current >= block.first && current < block.first + block.lines.length;
+    const lastTimedLine = block.lines.findLast(({ time }) => time);
+    const blockNotes = takeNotes(remainingNotes, lastTimedLine);
+    const hasCurrent = current !== undefined && current >= block.first && current < block.first + block.lines.length;
     return (
       <LogBlock
         key={block.first}
         block={block}
-        notes={takeNotes(
-          left,
-          block.lines.findLast(({ time }) => time),
-        )}
-        current={isInside ? current : undefined}
+        notes={blockNotes}
+        current={hasCurrent ? current : undefined}
         {...rest}
       />
     );
   });
+
   return (
     <>
       {shown}
-      {left.map(noteLine)}
+      {remainingNotes.map(noteLine)}
     </>
   );
 }
 
 function LogBlock({ block, notes, search, level, current }: Omit<LinesProps, "blocks"> & { block: Block }) {
+  const noteIds = notes.map(({ id }) => id).join();
+
   return useMemo(() => {
-    const left = [...notes];
-    return (
-      <div class={level ? undefined : "log-block"}>
-        {block.lines.flatMap((line, at) => [
-          ...(left.length ? takeNotes(left, line).map(noteLine) : []),
-          ...(level && line.level !== level
-            ? []
-            : [<LogLine key={at} place={block.first + at} line={line} search={search} isCurrent={current === block.first + at} />]),
-        ])}
-      </div>
-    );
-  }, [block, notes.map(({ id }) => id).join(), search, level, current]);
+    const remainingNotes = [...notes];
+    const rows = [];
+    for (const [index, line] of block.lines.entries()) {
+      if (remainingNotes.length) {
+        const due = takeNotes(remainingNotes, line);
+        rows.push(...due.map(noteLine));
+      }
+      if (level && line.level !== level) continue;
+
+      const place = block.first + index;
+      rows.push(<LogLine key={index} place={place} line={line} search={search} isCurrent={current === place} />);
+    }
+    return <div class={level ? undefined : "log-block"}>{rows}</div>;
+  }, [block, noteIds, search, level, current]);
 }
 
+/** Shows the time of day, with the full date in a tooltip. */
 function timeOf(time: string) {
   const text = time && absolute(time);
-  return <i title={text}>{text.slice(-8)}</i>;
+  return <i title={text}>{text.slice(-"hh:mm:ss".length)}</i>;
 }
 
 const noteLine = ({ id, time, text }: Note) => (
@@ -84,17 +94,28 @@ const noteLine = ({ id, time, text }: Note) => (
   </div>
 );
 
-function LogLine({ place, line, search, isCurrent }: { place: number; line: Line; search: string; isCurrent: boolean }) {
+interface LogLineProps {
+  /** The line's index among all lines received. */
+  place: number;
+  line: Line;
+  search: string;
+  isCurrent: boolean;
+}
+
+function LogLine({ place, line, search, isCurrent }: LogLineProps) {
+  const pieces = markMatches(parseColours(line.text), search);
+  const renderPiece = ({ text, style, isMatch }: Piece & { isMatch: boolean }) => {
+    if (isMatch) return <mark class={isCurrent ? `current ${style}` : style}>{text}</mark>;
+    if (style) return <span class={style}>{text}</span>;
+    return text;
+  };
+
   return (
     <div class={`log-line is-${line.level}`} id={`line-${place}`}>
       <i>{line.number}</i>
       {timeOf(line.time)}
       <i>{line.time && line.level}</i>
-      <span>
-        {markMatches(parseColours(line.text), search).map(({ text, style, isMatch }) =>
-          isMatch ? <mark class={isCurrent ? `current ${style}` : style}>{text}</mark> : style ? <span class={style}>{text}</span> : text,
-        )}
-      </span>
+      <span>{pieces.map(renderPiece)}</span>
     </div>
   );
 }

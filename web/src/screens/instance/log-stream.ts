@@ -1,23 +1,31 @@
-// The output of a run, as it arrives.
+// Streams a run's output from the server.
 import { api, ApiError, bodyOf, linesOf } from "../../api";
 import { type Line, parseLine } from "./log-text";
 
 interface Options {
   instance: string;
   run: string;
-  /** Gets new lines a few times per second. */
+  /** Called with new lines, several times per second. */
   onLines: (lines: Line[]) => void;
   onError: (error: ApiError | undefined) => void;
-  /** Whether more output can come. */
+  /** Reports whether the run can still produce output. */
   isActive: () => boolean;
 }
 
-/** The number of lines that are read at the beginning. */
+/** Where to resume after a reconnect: the time of the last line, and how many lines with that time were received. */
+interface Position {
+  time: string;
+  count: number;
+}
+
+/** How many lines from the end of the log the first request fetches. */
 const firstLines = 5000;
+const retryDelayMs = 2000;
+const batchIntervalMs = 100;
 
 /**
- * Reads the output of a run until the run has ended. After a broken connection, the stream continues after
- * the last line. Returns a function that stops the stream.
+ * Streams a run's output until the run ends. If the connection breaks, the stream resumes after the last line it
+ * received. Returns a function that stops the stream.
  */
 export function followLog(options: Options): () => void {
   const stop = new AbortController();
@@ -25,11 +33,11 @@ export function followLog(options: Options): () => void {
   return () => stop.abort();
 }
 
-/** Codes of errors after which the page asks again. */
+/** Error codes that are worth a retry. A conflict means that the run has no container yet. */
 const temporaryErrors = ["unreachable", "unavailable", "conflict"];
 
 async function repeat(options: Options, signal: AbortSignal) {
-  const seen = { time: "", count: 0 }; // the time of the last line, and the number of lines with this time
+  const seen: Position = { time: "", count: 0 };
   for (;;) {
     let code: string | undefined;
     try {
@@ -37,62 +45,82 @@ async function repeat(options: Options, signal: AbortSignal) {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ApiError)) throw error;
+
       code = error.code;
       if (code !== "conflict") options.onError(error);
       if (!temporaryErrors.includes(code)) return;
     }
-    const isComplete = code === undefined || code === "conflict"; // a conflict: the run has no container yet
+
+    // After any other error, some output may be unread, so retry even if the run has ended.
+    const isComplete = code === undefined || code === "conflict";
     if (isComplete && !options.isActive()) return;
-    await new Promise((resolve) => setTimeout(resolve, 2000));
+
+    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
     if (signal.aborted) return;
   }
 }
 
-async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: { time: string; count: number }) {
-  const part = seen.time ? { since: seen.time } : { tail: firstLines };
-  const query = { run, follow: true, timestamps: true, line_numbers: true, ...part };
+async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: Position) {
+  const range = seen.time ? { since: seen.time } : { tail: firstLines };
+  const query = { run, follow: true, timestamps: true, line_numbers: true, ...range };
   const body = await bodyOf(
     api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }),
   );
   onError(undefined);
-  // After a reconnection, the server sends all lines with the time of the last line again. isNew skips those that were shown.
+
+  // After a reconnect, the server resends every line that has the same time as the last one. acceptIfNew skips those
+  // that were already received, and advances seen past the others.
   let repeated = seen.count;
-  const isNew = ({ time }: Line) => {
+  const acceptIfNew = ({ time }: Line) => {
     if (time === seen.time && repeated > 0) {
       repeated--;
       return false;
     }
+
     repeated = 0;
     seen.count = time === seen.time ? seen.count + 1 : 1;
     seen.time = time || seen.time;
     return true;
   };
-  let last: Line | undefined;
-  const parse = (text: string) => (last = parseLine(text, last?.level));
+
+  // A line can inherit the level of the one before it, as in a stack trace.
+  let previous: Line | undefined;
+  const parse = (text: string) => {
+    previous = parseLine(text, previous?.level);
+    return previous;
+  };
+
   const batch = batched(onLines);
   try {
-    for await (const lines of linesOf(body)) batch.add(lines.map(parse).filter(isNew));
+    for await (const texts of linesOf(body)) {
+      const lines = texts.map(parse);
+      batch.add(lines.filter(acceptIfNew));
+    }
   } finally {
     batch.flush();
   }
 }
 
-/** Collects lines, so that a program with much output changes the page only ten times per second. */
+/** Buffers lines, so that a program with a lot of output updates the page at most ten times per second. */
 function batched(onLines: (lines: Line[]) => void) {
   let waiting: Line[] = [];
   let timer: ReturnType<typeof setTimeout> | undefined;
+
   const flush = () => {
     clearTimeout(timer);
     timer = undefined;
     if (waiting.length) onLines(waiting);
     waiting = [];
   };
+
   return {
     flush,
     add(lines: Line[]) {
       for (const line of lines) waiting.push(line);
+
+      // If output arrives faster than it can be shown, keep only the newest lines.
       if (waiting.length > 2 * firstLines) waiting = waiting.slice(-firstLines);
-      timer ??= setTimeout(flush, 100);
+      timer ??= setTimeout(flush, batchIntervalMs);
     },
   };
 }

@@ -1,116 +1,200 @@
-// Lines of a log as pieces of text with colours. Programs mark colours by escape sequences (ECMA-48).
+// Parses log lines: their time, their level, and the colors that programs set with escape sequences (ECMA-48).
 
 export type Level = "info" | "warning" | "error";
 
 export interface Line {
-  /** The number in the stored output of the run, from 1. */
+  /** The line number in the run's stored output, starting at 1. */
   number?: number;
   level: Level;
-  /** A time in ISO 8601, or an empty text. */
+  /** An ISO 8601 time, or empty if the line has none. */
   time: string;
   text: string;
 }
 
-/** The longest shown line, in characters. */
+/** Longer lines are truncated to this many characters. */
 const maxLength = 16_384;
+
+/** Only this many characters at the start of a line are searched for its level. */
+const levelSearchLength = 400;
 
 const prefix = /^(?:(\d+) )?(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
 
-/** Splits the number and the time, which the server writes before each line, from the text. */
+/** Parses a line from the server, which prefixes the text with a line number and a time. */
 export function parseLine(line: string, levelBefore: Level = "info"): Line {
   const [start = "", number, time = ""] = prefix.exec(line) ?? [];
-  const whole = line.slice(start.length);
-  const text = whole.length > maxLength ? `${whole.slice(0, maxLength)}… (truncated; download for the full line)` : whole;
-  return { number: number ? Number(number) : undefined, time, text, level: levelOf(plainText(text.slice(0, 400)), levelBefore) };
+
+  let text = line.slice(start.length);
+  if (text.length > maxLength) text = `${text.slice(0, maxLength)}… (truncated; download for the full line)`;
+
+  const head = plainText(text.slice(0, levelSearchLength));
+  return { number: number ? Number(number) : undefined, time, text, level: levelOf(head, levelBefore) };
 }
 
-/** The marks of the usual log formats: Python, Go, glog, Jupyter, compilers, JSON. A word such as "error" in "test error 0.12" is no mark. */
-const marks = new RegExp(
-  [
-    String.raw`(?<error>\b(?:ERROR|FATAL|CRITICAL)\b|\b[A-Z]\w*(?:Error|Exception)(?::|$)|(?:^|: )(?:[Ee]rror|[Ff]atal|panic):|^Traceback |^\[?[EFC](?:\d{4})? \d|level\W{1,4}(?:error|fatal)\b|^Segmentation fault|^Killed$)`,
-    String.raw`(?<warning>\bWARN(?:ING)?\b|\b\w*Warning:|(?:^|: )warning:|^\[?W(?:\d{4})? \d|level\W{1,4}warn)`,
-    String.raw`\b(?:INFO|DEBUG)\b|^\[?[ID](?:\d{4})? \d|level\W{1,4}(?:info|debug)\b`,
-  ].join("|"),
+// These patterns match the level markers of common log formats: Python, Go, glog, Jupyter, compilers and JSON. A plain
+// word, such as "error" in "test error 0.12", isn't a marker.
+const errorMarkers = [
+  /\b(?:ERROR|FATAL|CRITICAL)\b/,
+  /\b[A-Z]\w*(?:Error|Exception)(?::|$)/,
+  /(?:^|: )(?:[Ee]rror|[Ff]atal|panic):/,
+  /^Traceback /,
+  /^\[?[EFC](?:\d{4})? \d/,
+  /level\W{1,4}(?:error|fatal)\b/,
+  /^Segmentation fault/,
+  /^Killed$/,
+];
+const warningMarkers = [
+  /\bWARN(?:ING)?\b/,
+  /\b\w*Warning:/,
+  /(?:^|: )warning:/,
+  /^\[?W(?:\d{4})? \d/,
+  /level\W{1,4}warn/,
+];
+const infoMarkers = [/\b(?:INFO|DEBUG)\b/, /^\[?[ID](?:\d{4})? \d/, /level\W{1,4}(?:info|debug)\b/];
+
+const anyOf = (patterns: RegExp[]) => patterns.map(({ source }) => source).join("|");
+
+const markers = new RegExp(
+  `(?<error>${anyOf(errorMarkers)})|(?<warning>${anyOf(warningMarkers)})|${anyOf(infoMarkers)}`,
 );
 
-/** Guesses the level from the first mark in a line. An indented line without a mark continues the line before, as in a stack trace. */
+/**
+ * Guesses a line's level from its first marker. An indented line without a marker continues the previous line, as in
+ * a stack trace.
+ */
 function levelOf(text: string, before: Level): Level {
-  const mark = marks.exec(text)?.groups;
-  if (!mark) return /^\s+[^\s\d]/.test(text) ? before : "info";
-  return mark.error ? "error" : mark.warning ? "warning" : "info";
+  const marker = markers.exec(text)?.groups;
+  if (!marker) {
+    const isContinuation = /^\s+[^\s\d]/.test(text);
+    return isContinuation ? before : "info";
+  }
+
+  if (marker.error) return "error";
+  if (marker.warning) return "warning";
+  return "info";
 }
 
 export interface Piece {
   text: string;
-  /** Classes for the colour and weight, such as "c1 bold". */
+  /** CSS classes for the color and weight, such as "c1 bold". */
   style: string;
 }
 
-// A sequence of colours ends with m. All other sequences move the cursor or set a title, which means nothing in a log.
-const sequences = /\x1b\[([\d;:]*)([ -/]*[@-~])|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f\x7f]/g;
+// Only control sequences that end in "m" set colors. The others move the cursor or set a title, which means nothing in
+// a log, so they're dropped.
+const sequences = new RegExp(
+  anyOf([
+    /\x1b\[([\d;:]*)([ -/]*[@-~])/, // a control sequence, capturing its parameters and its command
+    /\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)/, // an operating system command, such as a window title
+    /\x1b[ -/]*[0-~]/, // any other escape sequence
+    /[\x00-\x08\x0b-\x1f\x7f]/, // a control character other than tab and newline
+  ]),
+  "g",
+);
 
-/** Returns the visible text of a line in pieces of one style each. */
+/** Splits a line's visible text into pieces that each have one style. */
 export function parseColours(line: string): Piece[] {
   const pieces: Piece[] = [];
   const style = { colour: "", isBold: false, isDim: false };
-  let end = 0;
-  const text = visiblePart(line);
   const add = (part: string) => {
     const classes = [style.colour, style.isBold && "bold", style.isDim && "dim"].filter(Boolean).join(" ");
     if (part) pieces.push({ text: part, style: classes });
   };
+
+  const text = visiblePart(line);
+  let end = 0;
   for (const match of text.matchAll(sequences)) {
+    const [sequence, parameters, command] = match;
     add(text.slice(end, match.index));
-    end = match.index + match[0].length;
-    if (match[2] === "m") applyCodes(style, match[1]);
+    end = match.index + sequence.length;
+    if (command === "m") applyCodes(style, parameters);
   }
   add(text.slice(end));
+
   return pieces;
 }
 
-/** Returns what a terminal shows of a line: progress bars write the line again after each carriage return. */
+/** Returns the part of a line that a terminal would show. Progress bars redraw the line after each carriage return. */
 function visiblePart(line: string): string {
   const trimmed = line.replace(/\r+$/, "");
   return trimmed.slice(trimmed.lastIndexOf("\r") + 1);
 }
 
+/** The SGR ("select graphic rendition") codes that the log understands. */
+const sgr = {
+  reset: 0,
+  bold: 1,
+  dim: 2,
+  normalWeight: 22,
+  firstColor: 30,
+  lastColor: 37,
+  extendedColor: 38,
+  defaultColor: 39,
+  extendedBackground: 48,
+  firstBrightColor: 90,
+  lastBrightColor: 97,
+};
+
 function applyCodes(style: { colour: string; isBold: boolean; isDim: boolean }, codes: string) {
   const list = codes.split(/[;:]/).map(Number);
-  for (let at = 0; at < list.length; at++) {
-    const code = list[at];
-    if (code === 0) Object.assign(style, { colour: "", isBold: false, isDim: false });
-    else if (code === 1) style.isBold = true;
-    else if (code === 2) style.isDim = true;
-    else if (code === 22) style.isBold = style.isDim = false;
-    else if (code === 39) style.colour = "";
-    else if (code >= 30 && code <= 37) style.colour = `c${code - 30}`;
-    else if (code >= 90 && code <= 97) style.colour = `c${code - 90}`;
-    else if (code === 38 || code === 48) at += list[at + 1] === 2 ? 4 : 2; // one of 256 colours, or red, green and blue
+  for (let index = 0; index < list.length; index++) {
+    const code = list[index];
+    if (code === sgr.reset) {
+      style.colour = "";
+      style.isBold = false;
+      style.isDim = false;
+    } else if (code === sgr.bold) {
+      style.isBold = true;
+    } else if (code === sgr.dim) {
+      style.isDim = true;
+    } else if (code === sgr.normalWeight) {
+      style.isBold = false;
+      style.isDim = false;
+    } else if (code === sgr.defaultColor) {
+      style.colour = "";
+    } else if (code >= sgr.firstColor && code <= sgr.lastColor) {
+      style.colour = `c${code - sgr.firstColor}`;
+    } else if (code >= sgr.firstBrightColor && code <= sgr.lastBrightColor) {
+      style.colour = `c${code - sgr.firstBrightColor}`;
+    } else if (code === sgr.extendedColor || code === sgr.extendedBackground) {
+      // These colors aren't supported, so skip their arguments: "2;R;G;B", or "5;N" for one of 256 colors.
+      const isRgb = list[index + 1] === 2;
+      index += isRgb ? 4 : 2;
+    }
   }
 }
 
-/** Returns the text of a line without colours, such as for a search. */
+/** Returns a line's visible text without its escape sequences. */
 export const plainText = (line: string) => parseColours(line).reduce((text, piece) => text + piece.text, "");
 
 interface MarkedPiece extends Piece {
   isMatch: boolean;
 }
 
-/** Splits the pieces of a line where the matches of a search begin and end. Upper and lower case are the same. */
+/** Splits a line's pieces where search matches start and end. Matching ignores case, and search must be lowercase. */
 export function markMatches(pieces: Piece[], search: string): MarkedPiece[] {
   if (!search) return pieces.map((piece) => ({ ...piece, isMatch: false }));
+
+  // Search the whole line, because a match can span several pieces. The borders alternate between start and end.
   const text = pieces.reduce((all, piece) => all + piece.text, "").toLowerCase();
   const borders: number[] = [];
-  for (let at = text.indexOf(search); at >= 0; at = text.indexOf(search, at + search.length)) borders.push(at, at + search.length);
+  let matchStart = text.indexOf(search);
+  while (matchStart >= 0) {
+    const matchEnd = matchStart + search.length;
+    borders.push(matchStart, matchEnd);
+    matchStart = text.indexOf(search, matchEnd);
+  }
+
   const marked: MarkedPiece[] = [];
-  let start = 0; // of the piece in the line
+  let pieceStart = 0;
   for (const { text: part, style } of pieces) {
-    const cuts = [0, ...borders.map((border) => border - start).filter((cut) => cut > 0 && cut < part.length), part.length];
+    const innerCuts = borders.map((border) => border - pieceStart).filter((cut) => cut > 0 && cut < part.length);
+    const cuts = [0, ...innerCuts, part.length];
     for (let i = 1; i < cuts.length; i++) {
-      const before = borders.filter((border) => border <= start + cuts[i - 1]).length;
-      marked.push({ text: part.slice(cuts[i - 1], cuts[i]), style, isMatch: before % 2 === 1 });
+      // Text is inside a match if an odd number of borders come before it.
+      const bordersBefore = borders.filter((border) => border <= pieceStart + cuts[i - 1]).length;
+      marked.push({ text: part.slice(cuts[i - 1], cuts[i]), style, isMatch: bordersBefore % 2 === 1 });
     }
-    start += part.length;
+    pieceStart += part.length;
   }
   return marked;
 }

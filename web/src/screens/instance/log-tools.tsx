@@ -1,4 +1,4 @@
-// The search in a log, and the choice of the run.
+// The controls above a log: the search box and the run picker.
 import { readRuns } from "../../data";
 import { count, when } from "../../format";
 import { useResource } from "../../live";
@@ -13,11 +13,19 @@ interface SearchProps {
   onStep: (step: number) => void;
 }
 
+function describeMatches(matches: number, position: number): string {
+  if (!matches) return "No matches";
+
+  const selected = position < 0 ? "" : `${position + 1} of `;
+  return selected + count(matches, "match", "matches");
+}
+
 export function LogSearch({ search, matches, position, onStep }: SearchProps) {
   const keyDown = (event: KeyboardEvent) => {
     if (event.key === "Enter" && matches) onStep(event.shiftKey ? -1 : 1);
     if (event.key === "Escape") setQuery({ find: "" });
   };
+
   return (
     <>
       <input
@@ -30,13 +38,23 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
       />
       {search && (
         <>
-          <small role="status">
-            {matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No matches"}
-          </small>
-          <button type="button" class="small icon" aria-label="Previous match" onClick={() => onStep(-1)} disabled={!matches}>
+          <small role="status">{describeMatches(matches, position)}</small>
+          <button
+            type="button"
+            class="small icon"
+            aria-label="Previous match"
+            onClick={() => onStep(-1)}
+            disabled={!matches}
+          >
             ↑
           </button>
-          <button type="button" class="small icon" aria-label="Next match" onClick={() => onStep(1)} disabled={!matches}>
+          <button
+            type="button"
+            class="small icon"
+            aria-label="Next match"
+            onClick={() => onStep(1)}
+            disabled={!matches}
+          >
             ↓
           </button>
         </>
@@ -45,17 +63,17 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
   );
 }
 
-/** A choice of the run, if the instance had several. */
+/** Lets the user pick a run, if the instance has had more than one. */
 export function RunChoice({ instance, run }: { instance: Instance; run: string }) {
   const runs = useResource(() => readRuns(instance.id), [instance.id, instance.run]);
   const list = runs.value.value?.toReversed() ?? [];
   if (list.length < 2) return null;
+
+  // The latest run stays out of the URL, so that the log moves on to the next run after a restart.
+  const select = (id: string) => setQuery({ run: id === instance.run ? "" : id });
+
   return (
-    <select
-      aria-label="Run"
-      value={run}
-      onChange={(event) => setQuery({ run: event.currentTarget.value === instance.run ? "" : event.currentTarget.value })}
-    >
+    <select aria-label="Run" value={run} onChange={(event) => select(event.currentTarget.value)}>
       {list.map(({ id, attempt, times }) => (
         <option key={id} value={id}>
           Run {attempt}, {when(times?.created)}

@@ -1,4 +1,4 @@
-// The output of a run: live, with berth's own lines, a search and a filter.
+// The Logs tab: a run's live output mixed with berth's own events, with a search and a level filter.
 import { useSignal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import type { ApiError } from "../../api";
@@ -18,37 +18,50 @@ import { type TabProps, useTabQuery } from "./tab";
 interface RunLogProps extends TabProps {
   run: string;
   search: string;
-  /** The only level to show; empty: all lines. */
+  /** The only level to show, or empty to show all lines. */
   level: string;
 }
 
-/** The tab stays open, so that a reader who looks at another tab finds the same lines again. */
+/** This tab stays mounted while it's hidden, so that the reader comes back to the same lines. */
 export function Logs({ instance, isShown }: TabProps) {
   const read = useTabQuery(isShown);
   const chosen = read("run");
   const run = chosen || instance.run;
   if (!run) return <Empty>No logs yet. Output will appear here once {instance.name} starts.</Empty>;
-  return <RunLog key={chosen} instance={instance} run={run} search={read("find")} level={read("level")} isShown={isShown} />;
+
+  return (
+    <RunLog key={chosen} instance={instance} run={run} search={read("find")} level={read("level")} isShown={isShown} />
+  );
 }
 
 /**
- * Shows the output of a run. The output of a new run of the instance follows below, so that nothing moves
- * that somebody reads.
+ * Shows a run's output. When the instance restarts, the new run's output is added below, so that the lines being read
+ * don't move.
  */
 function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
   const blocks = useSignal<Block[]>([]);
   const view = useFollowedScroll(blocks.value, isShown);
-  const { error, isActive } = useOutput(instance, run, (lines) => (blocks.value = append(blocks.value, lines, view.isAtEnd.peek())));
-  const first = blocks.value[0];
-  const isCut = !!first && (first.first > 0 || (first.lines[0].number ?? 1) > 1);
-  const notes = useNotes(instance, run, isCut ? first.lines[0].time : "");
+  const addLines = (lines: Line[]) => {
+    blocks.value = append(blocks.value, lines, view.isAtEnd.peek());
+  };
+  const { error, isActive } = useOutput(instance, run, addLines);
+
+  // The start of the log is missing if old blocks were dropped, or if the server only sent the tail.
+  const firstBlock = blocks.value[0];
+  const isTruncated = !!firstBlock && (firstBlock.first > 0 || (firstBlock.lines[0].number ?? 1) > 1);
+  const notes = useNotes(instance, run, isTruncated ? firstBlock.lines[0].time : "");
   const counts = useMemo(() => countLevels(blocks.value), [blocks.value]);
+  const isLevelEmpty = (level === "warning" || level === "error") && !counts[level];
 
   const matches = useMemo(() => findMatches(blocks.value, search, level), [blocks.value, search, level]);
-  const current = useSignal<number | undefined>(undefined); // the place of the line
-  useEffect(() => void (current.value = undefined), [search]);
+  const current = useSignal<number | undefined>(undefined); // the line index of the selected match
+  useEffect(() => {
+    current.value = undefined;
+  }, [search]);
+
+  // Stepping wraps around at both ends. With nothing selected, stepping back goes to the last match.
   const position = current.value === undefined ? -1 : matches.indexOf(current.value);
-  const show = (step: number) => {
+  const stepToMatch = (step: number) => {
     const next = position < 0 && step < 0 ? matches.length - 1 : position + step;
     current.value = matches.at(next % matches.length);
     view.toLine(document.getElementById(`line-${current.value}`));
@@ -59,14 +72,21 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
     ["warning", `Warnings ${counts.warning}`],
     ["error", `Errors ${counts.error}`],
   ] as const;
+  const downloadAddress = `/berth/v1/instances/${instance.id}/logs?run=${run}`;
+
   return (
     <>
       <div class="tools plain log-tools">
-        <LogSearch search={search} matches={matches.length} position={position} onStep={show} />
+        <LogSearch search={search} matches={matches.length} position={position} onStep={stepToMatch} />
         <div class="end">
           <RunChoice instance={instance} run={run} />
-          <Segments<string> label="Level" options={levels} value={level} onChange={(value) => setQuery({ level: value })} />
-          <a class="button small" download={`${instance.name}.log`} href={`/berth/v1/instances/${instance.id}/logs?run=${run}`}>
+          <Segments<string>
+            label="Level"
+            options={levels}
+            value={level}
+            onChange={(value) => setQuery({ level: value })}
+          />
+          <a class="button small" download={`${instance.name}.log`} href={downloadAddress}>
             Download
           </a>
         </div>
@@ -75,7 +95,9 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
       <div class="log-frame">
         <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Logs for ${instance.name}`}>
           <div>
-            {isCut && <p>Download the log to see earlier lines. Search and filters only cover the lines shown.</p>}
+            {isTruncated && (
+              <p>Download the log to see earlier lines. Search and filters only cover the lines shown.</p>
+            )}
             <LogLines
               blocks={blocks.value}
               notes={level ? [] : notes}
@@ -83,12 +105,8 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
               level={level}
               current={current.value}
             />
-            {!first && !error && (
-              <p>{isActive ? "Waiting for output…" : "This run produced no output"}</p>
-            )}
-            {first && (level === "warning" || level === "error") && !counts[level] && (
-              <p>No {level}s found</p>
-            )}
+            {!firstBlock && !error && <p>{isActive ? "Waiting for output…" : "This run produced no output"}</p>}
+            {firstBlock && isLevelEmpty && <p>No {level}s found</p>}
           </div>
         </div>
         {!view.isAtEnd.value && (
@@ -101,41 +119,53 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
   );
 }
 
-/** Returns berth's own lines: the events of the runs that the log has shown, from a time on. */
+/** Returns berth's own log lines, which are the events of every run shown so far. If since is set, they start there. */
 function useNotes(instance: Instance, run: string, since: string): Note[] {
   const events = useEvents(instance).value.value;
-  const runs = useRef(new Set<string | undefined>()).current.add(run);
-  return useMemo(
-    () =>
-      (events ?? [])
-        .filter((event) => runs.has(event.run) && event.type.startsWith("run.") && !(Date.parse(event.at) < Date.parse(since)))
-        .map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) })),
-    [events, run, since],
-  );
+  const shownRuns = useRef(new Set<string | undefined>()).current;
+  shownRuns.add(run);
+
+  return useMemo(() => {
+    const runEvents = (events ?? []).filter((event) => shownRuns.has(event.run) && event.type.startsWith("run."));
+    const isTooOld = (at: string) => Date.parse(at) < Date.parse(since);
+    return runEvents
+      .filter((event) => !isTooOld(event.at))
+      .map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) }));
+  }, [events, run, since]);
 }
 
 const phasesWithoutContainer = ["pending", "assigned", "pulling"];
 
-/** Reads the output of a run, and then of each new run of the instance. */
+/** Streams a run's output to add, followed by the output of each later run of the instance. */
 function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void) {
   const error = useSignal<ApiError | undefined>(undefined);
   const isLatest = run === instance.run;
   const isActive = useRef(false);
   isActive.current = isLatest && ["RUNNING", "PENDING"].includes(instance.status);
-  const started = useRef(""); // the latest run that has a container
-  const earlier = useRef("");
-  if (!isLatest || !phasesWithoutContainer.includes(instance.latest_run?.phase ?? "")) started.current = run;
+
+  // Don't switch to a new run until it has a container.
+  const followedRun = useRef("");
+  const previousRun = useRef("");
+  const awaitsContainer = isLatest && phasesWithoutContainer.includes(instance.latest_run?.phase ?? "");
+  if (!awaitsContainer) followedRun.current = run;
+
   useEffect(() => {
-    if (!started.current) return;
-    if (earlier.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
-    earlier.current = started.current;
+    if (!followedRun.current) return;
+
+    if (previousRun.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
+    previousRun.current = followedRun.current;
+
     return followLog({
       instance: instance.id,
-      run: started.current,
+      run: followedRun.current,
       onLines: add,
-      onError: (problem) => (error.value = problem?.code === "unreachable" ? undefined : problem), // the page has a notice about lost connections
+      onError: (problem) => {
+        // The page already shows a notice when the connection is lost.
+        error.value = problem?.code === "unreachable" ? undefined : problem;
+      },
       isActive: () => isActive.current,
     });
-  }, [started.current]);
+  }, [followedRun.current]);
+
   return { error: error.value, isActive: isActive.current };
 }

@@ -1,4 +1,4 @@
-// What an instance has used during the last hour.
+// The Metrics tab, which plots an instance's resource usage over the last hour.
 import { api, bodyOf } from "../../api";
 import { Empty, Problem } from "../../components/placeholders";
 import { Plot, type Series } from "../../components/plot";
@@ -8,17 +8,22 @@ import { useResource } from "../../live";
 import type { Instance, MetricsHistory } from "../../model";
 import type { TabProps } from "./tab";
 
-/** Keeps the measurements of the last hour up to date. They have no times while the instance has no container. */
+type Values = (number | null)[] | null | undefined;
+
+async function readUtilization(id: string) {
+  const request = api.GET("/berth/v1/instances/{id}/utilization", { params: { path: { id } } });
+  return (await bodyOf(request)) as MetricsHistory;
+}
+
+/** Loads the last hour of samples and keeps them up to date. There are none while the instance has no container. */
 export const useMetrics = ({ id, run, status }: Instance) =>
-  useResource(async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/utilization", { params: { path: { id } } }))) as MetricsHistory, [id, run, status], {
-    polls: status === "RUNNING",
-  });
+  useResource(() => readUtilization(id), [id, run, status], { polls: status === "RUNNING" });
 
 export function Metrics({ instance }: TabProps) {
   const samples = useMetrics(instance);
-  const hour = samples.value.value;
-  if (!hour) return <Problem of={samples} />;
-  if (!hour.times.length)
+  const history = samples.value.value;
+  if (!history) return <Problem of={samples} />;
+  if (!history.times.length) {
     return (
       <Empty>
         {instance.status === "RUNNING"
@@ -26,31 +31,61 @@ export function Metrics({ instance }: TabProps) {
           : `Metrics are available while ${instance.name} is running.`}
       </Empty>
     );
-  const { times, values } = hour;
-  const gpus = hour.gpus ?? [];
-  const named = (label: string, values: (number | null)[] | null | undefined): Series[] => (values ? [{ label, values, user: instance.owner }] : []);
-  const ofGpus = (name: string): Series[] => gpus.flatMap((gpu, at) => named(gpus.length > 1 ? `cuda:${at}` : "GPU", gpu.values?.[name]));
+  }
+
+  const { times, values } = history;
+  const gpus = history.gpus ?? [];
+  const seriesOf = (label: string, values: Values): Series[] => {
+    if (!values) return [];
+    return [{ label, values, user: instance.owner }];
+  };
+  const gpuSeries = (name: string): Series[] =>
+    gpus.flatMap((gpu, index) => {
+      const label = gpus.length > 1 ? `cuda:${index}` : "GPU";
+      return seriesOf(label, gpu.values?.[name]);
+    });
+
   return (
     <>
       <Problem of={samples} />
       <div class="measurements">
-        <Quantity title="GPU utilization" times={times} series={ofGpus("utilization")} format={percent} max={1} />
-        <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />
+        <Quantity title="GPU utilization" times={times} series={gpuSeries("utilization")} format={percent} max={1} />
+        <Quantity
+          title="GPU memory"
+          times={times}
+          series={gpuSeries("memory_used")}
+          format={bytes}
+          max={largest(gpus[0]?.values?.memory_total)}
+          isBinary
+        />
         <Quantity
           title="CPU usage"
           times={times}
-          series={named("CPU", values.cpu)}
+          series={seriesOf("CPU", values.cpu)}
           format={(count) => cores(count && count * 1000)}
           max={(instance.latest_run?.resources.cpu_milli ?? 0) / 1000}
         />
-        <Quantity title="Memory" times={times} series={named("Used", values.memory_used)} format={bytes} max={largest(values.memory_limit)} isBinary />
+        <Quantity
+          title="Memory"
+          times={times}
+          series={seriesOf("Used", values.memory_used)}
+          format={bytes}
+          max={largest(values.memory_limit)}
+          isBinary
+        />
       </div>
     </>
   );
 }
 
-const largest = (values: (number | null)[] | null | undefined) =>
-  values?.reduce<number | undefined>((most, value) => (value === null ? most : Math.max(most ?? 0, value)), undefined);
+/** Returns the largest value, or undefined if there are none. */
+function largest(values: Values): number | undefined {
+  let max: number | undefined;
+  for (const value of values ?? []) {
+    if (value !== null) max = Math.max(max ?? 0, value);
+  }
+  return max;
+}
 
 interface QuantityProps {
   title: string;
@@ -61,7 +96,7 @@ interface QuantityProps {
   isBinary?: boolean;
 }
 
-/** A plot with a title. A quantity that was never measured has none. */
+/** A plot with a title. It's hidden if the quantity was never measured. */
 function Quantity({ title, ...plot }: QuantityProps) {
   if (!plot.series.length) return null;
   return (

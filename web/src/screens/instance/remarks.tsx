@@ -1,5 +1,5 @@
-// The warnings and the advice below the headline of an instance. The server suggests two kinds of commands: a remedy gives the instance
-// more of a resource that was too small, and a fix prevents an end that is near.
+// The warnings and advice below an instance's headline. The server suggests two kinds of commands. A remedy gives the
+// instance more of a resource that it ran out of, and a fix prevents an upcoming stop.
 import { about, berth } from "../../commands";
 import { Command } from "../../components/copy";
 import { GiveMore } from "../../components/lifecycle";
@@ -11,8 +11,11 @@ import type { Instance, QueueEntry } from "../../model";
 import { clause, sentence } from "./events";
 import { ContinueElsewhere } from "./restore";
 
-/** Reasons of a running instance about which the sentence says all. */
+/** For a running instance with one of these reasons, the headline already says everything. */
 const usualReasons = ["running", "stopping", "node_unreachable"];
+
+/** Warnings with these reasons aren't listed, because the headline already announces them. */
+const headlineWarnings = ["idle_timeout", "max_duration", "lifetime"];
 
 interface RemarksProps {
   instance: Instance;
@@ -20,14 +23,15 @@ interface RemarksProps {
   onChange: () => void;
 }
 
-/** What the user should know or can do, beyond the sentence. */
+/** Everything the user should know or can do that the headline doesn't cover. */
 export function Remarks({ instance, queue, onChange }: RemarksProps) {
   const { price, remedy, warnings = [] } = instance;
-  const told = warnings?.filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)) ?? [];
-  const hasProblem =
-    instance.status === "RUNNING" &&
-    !instance.job_array &&
-    (!usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error);
+  const listedWarnings = warnings?.filter(({ reason }) => !headlineWarnings.includes(reason)) ?? [];
+  const hasBudgetWarning = listedWarnings.some(({ reason }) => isBudget(reason));
+
+  const isUnusual = !usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error;
+  const hasProblem = instance.status === "RUNNING" && !instance.job_array && isUnusual;
+
   return (
     <div class="remarks">
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
@@ -38,24 +42,26 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
           <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />
         </div>
       )}
-      {told.map(({ reason, message, command, ends_at, fix }) => (
+      {listedWarnings.map(({ reason, message, command, ends_at, fix }) => (
         <p key={reason} class="warn">
           Stops at {when(ends_at)}: {clause(message, instance)} {!command && <Fix instance={instance} fix={fix} />}
         </p>
       ))}
-      {price?.paid_until && !told.some(({ reason }) => isBudget(reason)) && (
+      {price?.paid_until && !hasBudgetWarning && (
         <p>
-          At this rate, {price.budget} runs out around {when(price.paid_until)}. <Fix instance={instance} fix={price.fix} />
+          At this rate, {price.budget} runs out around {when(price.paid_until)}.{" "}
+          <Fix instance={instance} fix={price.fix} />
         </p>
       )}
       {price?.note && <p>{sentence(price.note, instance)}</p>}
       {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
       {instance.pinned_image?.command && (
         <p class={instance.pinned_image.is_withdrawn ? "warn" : undefined}>
-          {sentence(instance.pinned_image.notice ?? "", instance)} <Command text={about(instance, instance.pinned_image.command)} />
+          {sentence(instance.pinned_image.notice ?? "", instance)}{" "}
+          <Command text={about(instance, instance.pinned_image.command)} />
         </p>
       )}
-      {instance.borrowed && !told.length && <p>{borrowedText}</p>}
+      {instance.borrowed && !listedWarnings.length && <p>{borrowedText}</p>}
       <NextStart instance={instance} />
       <Retention instance={instance} onChange={onChange} />
       {queue?.position && <Obstacles instance={instance} queue={queue} />}
@@ -63,17 +69,31 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
   );
 }
 
-/** The runs that must end before a waiting run, and what would help. */
+const maxListedBlockers = 4;
+
+function describeBlockers(queue: QueueEntry): string[] {
+  const runs = (queue.in_the_way ?? []).map(({ name, owner, holds, node, ends_by }) => {
+    const run = name ? `${owner}'s ${name}` : "a run in another workspace";
+    const end = ends_by ? `until ${when(ends_by)}` : "no end time";
+    return `${run} (${holds} on ${node}, ${end})`;
+  });
+  if (runs.length <= maxListedBlockers) return runs;
+
+  // The count of the remaining runs takes the last slot.
+  const listed = runs.slice(0, maxListedBlockers - 1);
+  return [...listed, `${runs.length - listed.length} more runs`];
+}
+
+/** Lists the runs that block a queued run, and the changes that would let it start sooner. */
 function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry }) {
+  const blockers = describeBlockers(queue);
+
+  // For an array task, the suggested command changes the whole array.
   const changed = { ...instance, name: queue.array ?? instance.name };
-  const runs =
-    queue.in_the_way?.map(
-      ({ name, owner, holds, node, ends_by }) =>
-        `${name ? `${owner}'s ${name}` : "a run in another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no end time"})`,
-    ) ?? [];
+
   return (
     <>
-      {runs.length > 0 && <p>Blocked by {listOf(runs.length > 4 ? [...runs.slice(0, 3), `${runs.length - 3} more runs`] : runs)}.</p>}
+      {blockers.length > 0 && <p>Blocked by {listOf(blockers)}.</p>}
       {mayChange(instance) &&
         queue.advice?.map(({ flags, starts_at }) => (
           <p key={flags}>
@@ -87,7 +107,7 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
 
 const seconds = (count: number) => (count ? span(count * 1000) : "none");
 
-/** The formats of the settings with a unit, by flag. */
+/** Formatters for the settings that have a unit, keyed by flag. */
 const formats: Record<string, (value: number) => string> = {
   memory: size,
   storage: size,
@@ -100,13 +120,20 @@ const formats: Record<string, (value: number) => string> = {
   "stop-grace": seconds,
 };
 
-/** The settings that the active run doesn't have yet. */
+function formatSetting(flag: string, value: unknown): string {
+  if (typeof value === "number" && formats[flag]) return formats[flag](value);
+  return String(value ?? "") || "none";
+}
+
+/** Lists the changed settings that won't take effect until the next start. */
 function NextStart({ instance }: { instance: Instance }) {
   if (!instance.next_start?.length) return null;
+
   const changes = instance.next_start.map(({ flag, item, has, wants }) => {
-    const text = (value: unknown) => (typeof value === "number" && formats[flag] ? formats[flag](value) : String(value ?? "") || "none");
-    return item ? `${flag} ${item}` : `${flag} ${text(has)} → ${text(wants)}`;
+    if (item) return `${flag} ${item}`;
+    return `${flag} ${formatSetting(flag, has)} → ${formatSetting(flag, wants)}`;
   });
+
   return (
     <p role="status">
       Pending changes: <span class="mono">{changes.join(", ")}</span>.{" "}

@@ -1,5 +1,5 @@
-// The latest run of an instance as a horizontal band over time: the wait, the load, used and idle time with their prices, and what comes
-// next.
+// Draws an instance's latest run as a horizontal band over time. It shows the wait in the queue, the load, the active
+// and idle time with their costs, and what happens next.
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { clock, day, money, span, when } from "../../format";
@@ -10,9 +10,16 @@ import { combine, loadLayers, type LoadSeries } from "../../utilization";
 import type { Details } from "./details";
 import { cutSpans, findTicks, type Span } from "./run-spans";
 
-const [height, top, bottom] = [132, 24, 110]; // in pixels
+// The SVG's height and the band's position in it, in pixels.
+const height = 132;
+const top = 24;
+const bottom = 110;
 const middle = (top + bottom) / 2;
-const shortest = 5 * 60_000; // the band shows at least this time
+
+const minuteMs = 60_000;
+
+/** The band of an unfinished run covers at least this much time. */
+const minActiveMs = 5 * minuteMs;
 
 interface RunChartProps {
   instance: Instance;
@@ -27,6 +34,7 @@ export function RunChart({ instance, details }: RunChartProps) {
     sizes.observe(box.current!);
     return () => sizes.disconnect();
   }, []);
+
   return (
     <div class="life-band fades" ref={box} hidden={!instance.run}>
       {details.run && width.value > 0 ? (
@@ -41,8 +49,11 @@ export function RunChart({ instance, details }: RunChartProps) {
 const timeOf = (text: string | undefined) => (text ? Date.parse(text) : undefined);
 
 /**
- * Returns the moments of a run in ms. last is its end or the present, expected the start of a waiting run, and next the coming end.
- * The band shows the time between from and to, which includes the coming end only if that end is near.
+ * Returns the times that the band is drawn from, in ms since the epoch:
+ * - last is when the run ended, or the current time.
+ * - expected is the estimated start of a queued run.
+ * - next is the run's upcoming end.
+ * - from and to are the edges of the band, which includes the upcoming end only if it's near.
  */
 function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   const created = timeOf(run.times?.created) ?? now.value;
@@ -50,47 +61,107 @@ function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   const ended = timeOf(run.times?.ended);
   const last = ended ?? Math.max(staleSince.value ?? now.value, placed ?? created);
   const expected = placed || ended ? undefined : timeOf(queue?.starts_at);
-  const next = ended ? undefined : placed ? end?.at : expected && timeOf(queue?.ends_at);
-  // A long wait is cut off, because it would leave no room for the run.
-  const first = placed && placed - created > last - placed ? placed - (last - placed) / 4 : created;
-  const past = Math.max(last - first, ended ? 1000 : shortest);
+
+  let next: number | undefined;
+  if (placed && !ended) next = end?.at;
+  if (expected) next = timeOf(queue?.ends_at);
+
+  // A wait that is longer than the run would crowd it out, so it's cut to a quarter of the run's length.
+  let first = created;
+  if (placed && placed - created > last - placed) first = placed - (last - placed) / 4;
+  const pastLength = Math.max(last - first, ended ? 1000 : minActiveMs);
+
+  // Look ahead from the expected start, or from now. The band reaches to the upcoming end if that's within the
+  // lookahead, and otherwise covers half of the lookahead.
   const ahead = Math.max(last, expected ?? last);
-  const room = ended ? 0 : expected ? Math.max(past, ahead - first) : past / 2;
-  const edge = next && next - ahead <= room ? Math.max(next, last) : ahead + room / 2;
-  const length = Math.max(edge - first, past);
-  return { created, placed, ended, last, expected, next, from: first - length * 0.04, to: first + length * (isWide ? 1.09 : 1.05) };
+  let lookahead = 0;
+  if (!ended) lookahead = expected ? Math.max(pastLength, ahead - first) : pastLength / 2;
+  const edge = next && next - ahead <= lookahead ? Math.max(next, last) : ahead + lookahead / 2;
+
+  // Add a margin on both sides.
+  const length = Math.max(edge - first, pastLength);
+  const from = first - length * 0.04;
+  const to = first + length * (isWide ? 1.09 : 1.05);
+
+  return { created, placed, ended, last, expected, next, from, to };
 }
 
+// These sizes are in pixels.
+const minWideWidth = 600;
+const tickSpacing = { wide: 100, narrow: 70 };
+const tickMargin = 20;
+
+/** How many of the latest spans are read out by screen readers. */
+const maxSpokenSpans = 10;
+
 function Band({ instance, details, run, width }: RunChartProps & { run: Run; width: number }) {
-  const isWide = width > 600;
+  const isWide = width > minWideWidth;
   const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
-  const x = (at: number) => Math.min(width, Math.max(0, ((at - from) / (to - from)) * width));
+
+  const x = (at: number) => {
+    const position = ((at - from) / (to - from)) * width;
+    return Math.min(width, Math.max(0, position));
+  };
   const box = (start: number, end: number, fraction = 1) => ({
     x: x(start),
     width: Math.max(0, x(end) - x(start)),
     y: top,
     height: (bottom - top) * fraction,
   });
-  const [load, held, edge] = (["load", "held", "edge"] as const).map((use) => colour(instance.owner, use));
+
+  const load = colour(instance.owner, "load");
+  const held = colour(instance.owner, "held");
+  const edge = colour(instance.owner, "edge");
+  const inks = { load, edge };
+
   const gpus = details.lanes?.gpus.length ?? 0;
   const spans = placed ? cutSpans(placed, last, run.cost_micro_usd ?? 0, details.lanes) : [];
+
+  // Every span gets a label. So does the wait, unless the run was placed within a minute.
+  const labels: { from: number; until: number; texts: string[] }[] = [];
   const wait = (placed ?? last) - created;
-  const parts = [
-    ...(wait >= 60_000 || !placed
-      ? [{ from: created, until: created + wait, texts: [`${placed || ended ? "queued" : "queued for"} ${span(wait)}`, span(wait)] }]
-      : []),
-    ...spans.map((part) => ({ ...part, texts: labelsOf(part, gpus, run) })),
-  ];
+  if (wait >= minuteMs || !placed) {
+    const word = placed || ended ? "queued" : "queued for";
+    labels.push({ from: created, until: created + wait, texts: [`${word} ${span(wait)}`, span(wait)] });
+  }
+  for (const part of spans) {
+    labels.push({ from: part.from, until: part.until, texts: labelsOf(part, gpus, run) });
+  }
+  const spoken = labels.slice(-maxSpokenSpans).map(({ texts }) => texts[0]);
+
+  // Stripes cover the full height during a fault, and the idle GPUs' share of it otherwise.
+  const renderStripes = (part: Span) => {
+    if (part.isBroken) return <rect {...box(part.from, part.until)} fill="url(#life-broken)" />;
+    if (part.idleGpus === 0) return false;
+
+    const idleShare = Math.min(1, part.idleGpus / gpus);
+    return <rect {...box(part.from, part.until, idleShare)} fill="url(#life-idle)" />;
+  };
+
+  const ticks = findTicks(from, to, width / (isWide ? tickSpacing.wide : tickSpacing.narrow));
+  const renderTick = (at: number) => {
+    const fits = x(at) > tickMargin && x(at) < width - tickMargin;
+    if (!fits) return false;
+
+    const isMidnight = clock(at) === "00:00";
+    return (
+      <text x={x(at)} y={height - 5} text-anchor="middle">
+        {isMidnight ? day(at) : clock(at)}
+      </text>
+    );
+  };
+
+  const heldUntil = ended ?? Math.max(last, next ?? to);
+  const hasUpcomingEnd = placed && next && next > last;
   const nextWord = details.end?.cause === "deletion" ? "expires" : "stops";
+  const endedWord = run.phase === "failed" || run.phase === "lost" ? "failed" : "ended";
+
   return (
     <svg
       width={width}
       height={height}
       role="img"
-      aria-label={`Run timeline since ${when(created)}: ${parts
-        .slice(-10)
-        .map(({ texts }) => texts[0])
-        .join("; ")}`}
+      aria-label={`Run timeline since ${when(created)}: ${spoken.join("; ")}`}
     >
       <defs>
         <Stripes id="life-idle" angle={45} colour={edge} />
@@ -100,79 +171,94 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
         </clipPath>
       </defs>
       <rect {...box(from, to)} rx="6" fill="var(--lane)" />
-      {placed && <rect {...box(placed, ended ?? Math.max(last, next ?? to))} fill={held} />}
-      {expected && <rect {...box(Math.max(last, expected), next || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />}
+      {placed && <rect {...box(placed, heldUntil)} fill={held} />}
+      {expected && (
+        <rect {...box(Math.max(last, expected), next || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />
+      )}
       {placed &&
         loadLayers.map(({ series, ink, opacity }) => (
-          <path key={series} d={areaOf(loadOf(details, series), x, placed, last)} fill={{ load, edge }[ink]} opacity={opacity} clip-path="url(#life-run)" />
+          <path
+            key={series}
+            d={areaOf(loadOf(details, series), x, placed, last)}
+            fill={inks[ink]}
+            opacity={opacity}
+            clip-path="url(#life-run)"
+          />
         ))}
-      {spans.map(
-        (part) =>
-          (part.isBroken || part.idleGpus > 0) && (
-            <rect
-              {...box(part.from, part.until, part.isBroken ? 1 : Math.min(1, part.idleGpus / gpus))}
-              fill={`url(#life-${part.isBroken ? "broken" : "idle"})`}
-            />
-          ),
-      )}
-      {parts.map((part) => (
-        <SpanLabel {...box(part.from, part.until)} texts={part.texts} tip={`${when(part.from)} to ${when(part.until)}: ${part.texts[0]}`} />
+      {spans.map(renderStripes)}
+      {labels.map((label) => (
+        <SpanLabel
+          {...box(label.from, label.until)}
+          texts={label.texts}
+          tip={`${when(label.from)} to ${when(label.until)}: ${label.texts[0]}`}
+        />
       ))}
-      {findTicks(from, to, width / (isWide ? 100 : 70)).map(
-        (at) =>
-          x(at) > 20 &&
-          x(at) < width - 20 && (
-            <text x={x(at)} y={height - 5} text-anchor="middle">
-              {clock(at) === "00:00" ? day(at) : clock(at)}
-            </text>
-          ),
-      )}
+      {ticks.map(renderTick)}
       {expected && <Mark x={x(Math.max(last, expected))} width={width} word="est. start" at={expected} />}
-      {placed && next && next > last && (
+      {hasUpcomingEnd && (
         <Mark x={next < to ? x(next) : x(last)} width={width} word={next < to ? nextWord : "until"} at={next} />
       )}
-      {ended ? (
-        <Mark x={x(ended)} width={width} word={run.phase === "failed" || run.phase === "lost" ? "failed" : "ended"} at={ended} />
-      ) : (
-        <Now x={x(last)} at={last} />
-      )}
+      {ended ? <Mark x={x(ended)} width={width} word={endedWord} at={ended} /> : <Now x={x(last)} at={last} />}
     </svg>
   );
 }
 
-/** Returns the texts for a span, the longest first. */
+/** Returns the possible labels for a span, longest first. */
 function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number, run: Run): string[] {
   const length = span(until - from);
   if (isBroken) return [`GPU fault ${length}, not billed`, "fault", "✕"];
-  const idleWord = idleGpus < gpus ? `${idleGpus} of ${gpus} GPUs idle` : "idle";
-  const busyWord = gpus ? "active" : "ran";
-  const word = idleGpus ? idleWord : run.times?.running ? busyWord : "starting for";
-  return cost > 0 ? [`${word} ${length}, ${money(cost)}`, money(cost)] : [`${word} ${length}`, length];
+
+  const word = activityWord(idleGpus, gpus, run);
+  if (cost > 0) return [`${word} ${length}, ${money(cost)}`, money(cost)];
+  return [`${word} ${length}`, length];
 }
 
-/** Returns the load by time. The measurements of the last hour are finer than the timeline; a run without GPUs shows its cores. */
+function activityWord(idleGpus: number, gpus: number, run: Run): string {
+  if (idleGpus) return idleGpus < gpus ? `${idleGpus} of ${gpus} GPUs idle` : "idle";
+  if (!run.times?.running) return "starting for";
+  return gpus ? "active" : "ran";
+}
+
+/**
+ * Returns the run's load as [time, load] pairs. The last hour comes from its metrics, which are finer than the
+ * timeline. A run without GPUs shows its CPU load.
+ */
 function loadOf({ lanes, metrics, run }: Details, layer: LoadSeries): [number, number][] {
   const { times = [], values, gpus } = metrics.value.value ?? {};
   const cores = (run?.resources.cpu_milli || 1000) / 1000;
   const series = run?.resources.gpu_count
     ? (gpus ?? []).map((gpu) => gpu.values?.utilization)
     : [values?.cpu?.map((used) => used && used / cores)];
-  const recent = times.flatMap((seconds, at): [number, number][] => {
-    const known = series.flatMap((one) => one?.[at] ?? []);
+
+  const recent = times.flatMap((seconds, index): [number, number][] => {
+    const known = series.flatMap((samples) => samples?.[index] ?? []);
     return known.length ? [[seconds * 1000, combine[layer](known)]] : [];
   });
   const coarse = lanes?.load(layer) ?? [];
-  // In a long run, the detail would be noise.
-  const coversQuarter = recent.length > 0 && coarse.filter(([at]) => at >= recent[0][0]).length * 4 >= coarse.length;
-  return coversQuarter ? [...coarse.filter(([at]) => at < recent[0][0]), ...recent] : coarse;
+  if (!recent.length) return coarse;
+
+  // If the metrics cover less than a quarter of the run, their detail would only be noise.
+  const [recentStart] = recent[0];
+  const overlap = coarse.filter(([at]) => at >= recentStart);
+  if (overlap.length < coarse.length / 4) return coarse;
+
+  const older = coarse.filter(([at]) => at < recentStart);
+  return [...older, ...recent];
 }
 
-/** Returns the outline of the load. The last value continues to the end, and the first value back to a near start. */
+/** If the first sample is closer than this to the start of the run, the area extends back to the start. */
+const maxStartGapPx = 12;
+
+/** Returns the SVG path of the area under the load. The last value extends to until. */
 function areaOf(load: [number, number][], x: (at: number) => number, from: number, until: number): string {
   if (!load.length) return "";
+
   const y = (value: number) => (bottom - (bottom - top) * Math.min(1, value)).toFixed(1);
-  const start = x(load[0][0]) - x(from) < 12 ? x(from) : x(load[0][0]);
-  return `M${start},${bottom}V${y(load[0][1])}${load.map(([at, value]) => `L${x(at).toFixed(1)},${y(value)}`).join("")}H${x(until)}V${bottom}Z`;
+  const [firstAt, firstValue] = load[0];
+  const start = x(firstAt) - x(from) < maxStartGapPx ? x(from) : x(firstAt);
+  const curve = load.map(([at, value]) => `L${x(at).toFixed(1)},${y(value)}`).join("");
+
+  return `M${start},${bottom}V${y(firstValue)}${curve}H${x(until)}V${bottom}Z`;
 }
 
 const Stripes = ({ id, angle, colour }: { id: string; angle: number; colour: string }) => (
@@ -183,17 +269,26 @@ const Stripes = ({ id, angle, colour }: { id: string; angle: number; colour: str
 
 let ruler: CanvasRenderingContext2D | undefined;
 
-/** Returns the width of a label for a text, in pixels. */
+const labelPaddingPx = 18;
+
+/** Returns the width of a label in pixels, including its padding. */
 function widthOf(text: string): number {
-  ruler ??= Object.assign(document.createElement("canvas").getContext("2d")!, {
-    font: `600 12px ${getComputedStyle(document.body).fontFamily}`,
-  });
-  return ruler.measureText(text).width + 18;
+  if (!ruler) {
+    ruler = document.createElement("canvas").getContext("2d")!;
+    ruler.font = `600 12px ${getComputedStyle(document.body).fontFamily}`;
+  }
+  return ruler.measureText(text).width + labelPaddingPx;
 }
 
-/** The longest text that fits into a span, and a tooltip for the whole span. */
+/** Shows the longest of texts that fits in a span, and adds a tooltip for the whole span. */
 function SpanLabel({ x, width, texts, tip }: { x: number; width: number; texts: string[]; tip: string }) {
-  const text = texts.find((text) => widthOf(text) * (text === texts.at(-1) ? 1 : 1.3) <= width); // a long text leaves some of the load visible
+  // All but the shortest text need 30% of extra width, so that some of the load stays visible.
+  const fits = (text: string) => {
+    const factor = text === texts.at(-1) ? 1 : 1.3;
+    return widthOf(text) * factor <= width;
+  };
+  const text = texts.find(fits);
+
   return (
     <g>
       <title>{tip}</title>
@@ -210,9 +305,12 @@ function SpanLabel({ x, width, texts, tip }: { x: number; width: number; texts: 
   );
 }
 
-/** A word and a time to the right of a place, if both fit. */
+/** Shows a word above a time, to the right of x. It's hidden if either would run off the chart. */
 function Mark({ x, width, word, at }: { x: number; width: number; word: string; at: number }) {
-  if (x + 0.85 * Math.max(widthOf(word), widthOf(when(at))) > width) return null;
+  // A mark has no background, so it's narrower than a label with the same text.
+  const markWidth = 0.85 * Math.max(widthOf(word), widthOf(when(at)));
+  if (x + markWidth > width) return null;
+
   return (
     <g transform={`translate(${x + 8},${middle})`}>
       <text y="-3">{word}</text>
@@ -223,6 +321,7 @@ function Mark({ x, width, word, at }: { x: number; width: number; word: string; 
   );
 }
 
+/** The vertical line that marks the current time. */
 const Now = ({ x, at }: { x: number; at: number }) => (
   <g fill="var(--accent)">
     <rect x={x - 0.75} y="14" width="1.5" height={bottom - 14} />

@@ -1,4 +1,4 @@
-// The dialog that lets colleagues open the pages of an instance, or hands the instance over.
+// The dialog that shares an instance's web apps or results with teammates, or transfers it to one of them.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
 import { Person } from "../../components/badges";
@@ -19,46 +19,52 @@ import { type Details, isNotebook } from "./details";
 
 interface ShareProps {
   instance: Instance;
-  /** Missing for a sweep, which can only share its results. */
+  /** This is undefined for a sweep, which can only share its results. */
   details?: Details;
   onChange: () => Promise<void>;
   onClose: () => void;
 }
 
+const listMembers = (id: string) =>
+  listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } }));
+
 export function Share({ instance, details, onChange, onClose }: ShareProps) {
-  const members = useResource(
-    () =>
-      listAll<Member>((page) =>
-        api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id: instance.workspace }, query: page } }),
-      ),
-    [instance.workspace],
-  );
+  const members = useResource(() => listMembers(instance.workspace), [instance.workspace]);
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
+  const isAlone = members.value.value && !others.length;
+  const canTransfer = others.length > 0 && details && mayManage(instance.workspace);
+
+  // Without a run, the ports are unknown, so assume that there's a web app.
   const hasWebApps = !details?.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
+
   return (
     <Dialog title={`Share ${instance.name}`} onClose={onClose}>
       <div class="content share">
         <Problem of={members} />
-        {members.value.value && !others.length && <p>No one else is in this workspace yet. Admins can add members on the Team page.</p>}
+        {isAlone && <p>No one else is in this workspace yet. Admins can add members on the Team page.</p>}
         {instance.kind === "job" && <ResultsAccess job={instance} onChange={onChange} />}
-        {!details ? null : hasWebApps ? (
+        {details && hasWebApps && (
           <Visitors instance={instance} details={details} others={others} onChange={onChange} />
-        ) : (
-          <Section title="Share a link">
-            <div class="stack">
-              <p class="soft">
-                {instance.name} doesn't serve a web app. With this link, workspace members can see its status, cost, and utilization
-                {instance.results_access === "members" ? "." : ", but not its logs or files."}
-              </p>
-              <CopyLine text={location.origin + instanceHref(instance)} />
-            </div>
-          </Section>
         )}
-        {others.length > 0 && details && mayManage(instance.workspace) && (
-          <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />
-        )}
+        {details && !hasWebApps && <StatusLink instance={instance} />}
+        {canTransfer && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
       </div>
     </Dialog>
+  );
+}
+
+function StatusLink({ instance }: { instance: Instance }) {
+  return (
+    <Section title="Share a link">
+      <div class="stack">
+        <p class="soft">
+          {instance.name} doesn't serve a web app. With this link, workspace members can see its status, cost, and
+          utilization
+          {instance.results_access === "members" ? "." : ", but not its logs or files."}
+        </p>
+        <CopyLine text={location.origin + instanceHref(instance)} />
+      </div>
+    </Section>
   );
 }
 
@@ -68,10 +74,12 @@ function ResultsAccess({ job, onChange }: { job: Instance; onChange: () => Promi
     await update(job, { results_access: isShared ? "owner" : "members" });
     await onChange();
   };
+  const readers = isShared ? "Everyone in the workspace" : "Only the owner and workspace admins";
+
   return (
     <Section title="Results access">
       <div class="buttons">
-        <p class="soft">{isShared ? "Everyone in the workspace" : "Only the owner and workspace admins"} can read its results, metrics, and logs.</p>
+        <p class="soft">{readers} can read its results, metrics, and logs.</p>
         <Action run={toggle}>{isShared ? "Make results private" : "Share results with workspace"}</Action>
       </div>
     </Section>
@@ -89,22 +97,31 @@ function UserChoice({ label, users, chosen }: { label: string; users: string[]; 
   );
 }
 
-function Visitors({ instance, details, others, onChange }: Required<Omit<ShareProps, "onClose">> & { others: Member[] }) {
+type VisitorsProps = Required<Omit<ShareProps, "onClose">> & { others: Member[] };
+
+/** Lists who can open the instance's web apps, with buttons to grant and revoke access. */
+function Visitors({ instance, details, others, onChange }: VisitorsProps) {
   const chosen = useSignal("");
   const visitors = instance.web_users ?? [];
-  const thing = isNotebook(instance) ? "Notebook" : "Web app";
-  // The list is read again, so that a change in another window isn't undone.
-  const change = (edit: (visitors: string[]) => Parameters<typeof update>[1]) => async () => {
-    const present = (await readInstance(instance.id)) ?? instance;
-    await update(present, edit(present.web_users ?? []), present.modify_index);
+  const noun = isNotebook(instance) ? "Notebook" : "Web app";
+
+  // Fetch the instance again first, so that a change made in another window isn't undone.
+  const change = async (edit: (visitors: string[]) => Parameters<typeof update>[1]) => {
+    const latest = (await readInstance(instance.id)) ?? instance;
+    await update(latest, edit(latest.web_users ?? []), latest.modify_index);
     chosen.value = "";
     await onChange();
   };
+  const grantChosen = () => change((users) => ({ web_users: [...users, chosen.value] }));
+  const revoke = (user: string) => change((users) => ({ web_users: users.filter((other) => other !== user) }));
+  const setAccess = (web_access: "owner" | "members") => change(() => ({ web_access }));
+
   const candidates = others.map(({ user }) => user).filter((user) => !visitors.includes(user));
   const isOpen = instance.web_access === "members" || instance.web_access === "public";
   const everybody = `Everyone in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
+
   return (
-    <Section title={`${thing} access`}>
+    <Section title={`${noun} access`}>
       <ul>
         <li>
           <Person user={instance.owner} /> <span class="soft">and workspace admins</span>
@@ -112,7 +129,7 @@ function Visitors({ instance, details, others, onChange }: Required<Omit<SharePr
         {visitors.map((user) => (
           <li key={user}>
             <Person user={user} />
-            <Action small run={change((present) => ({ web_users: present.filter((other) => other !== user) }))}>
+            <Action small run={() => revoke(user)}>
               Revoke
             </Action>
           </li>
@@ -120,7 +137,7 @@ function Visitors({ instance, details, others, onChange }: Required<Omit<SharePr
         {isOpen && (
           <li>
             <span>{instance.web_access === "public" ? "Anyone with the URL (no sign-in)" : everybody}</span>
-            <Action small run={change(() => ({ web_access: "owner" }))}>
+            <Action small run={() => setAccess("owner")}>
               Revoke
             </Action>
           </li>
@@ -130,15 +147,15 @@ function Visitors({ instance, details, others, onChange }: Required<Omit<SharePr
         {!isOpen && others.length > 0 && (
           <div class="buttons">
             <UserChoice label="Member to share with" users={candidates} chosen={chosen} />
-            <Action kind="primary" disabled={!chosen.value} run={change((present) => ({ web_users: [...present, chosen.value] }))}>
+            <Action kind="primary" disabled={!chosen.value} run={grantChosen}>
               Grant access
             </Action>
-            <Action run={change(() => ({ web_access: "members" }))}>Share with workspace</Action>
+            <Action run={() => setAccess("members")}>Share with workspace</Action>
           </div>
         )}
         <p class="soft">
-          Anyone with access to a notebook can run code in it and read its files and secrets. Revoking access takes effect immediately,
-          but doesn't undo their changes.
+          Anyone with access to a notebook can run code in it and read its files and secrets. Revoking access takes
+          effect immediately, but doesn't undo their changes.
         </p>
         <Addresses instance={instance} details={details} />
       </div>
@@ -149,7 +166,10 @@ function Visitors({ instance, details, others, onChange }: Required<Omit<SharePr
 function Addresses({ instance, details }: { instance: Instance; details: Details }) {
   const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
   if (instance.status !== "RUNNING") return <p>The URL will appear here once {instance.name} is running.</p>;
-  if (!pages.length) return <p>Web apps aren't reachable from other machines yet. Ask an operator to set up a domain for them.</p>;
+  if (!pages.length) {
+    return <p>Web apps aren't reachable from other machines yet. Ask an operator to set up a domain for them.</p>;
+  }
+
   const { hostname, port } = new URL(pages[0]);
   return (
     <>
@@ -167,22 +187,39 @@ function Addresses({ instance, details }: { instance: Instance; details: Details
   );
 }
 
-/** Only a stopped instance can be handed over. If the run doesn't end in time, the server refuses and says why. */
+const pollIntervalMs = 500;
+
+/** How long to wait for a run to end after its grace period. */
+const extraStopSeconds = 180;
+
+const hasEnded = (instance: Instance | undefined) => !instance?.latest_run || !!instance.latest_run.ended_at;
+
+/** Only a stopped instance can be transferred. If the run doesn't end in time, the server refuses and says why. */
 async function stopAndTransfer(instance: Instance, to: string) {
   const params = { path: { id: instance.id } };
-  const hasEnded = (present: Instance | undefined) => !present?.latest_run || !!present.latest_run.ended_at;
   if (!hasEnded(instance)) await bodyOf(api.POST("/berth/v1/instances/{id}/stop", { params }));
-  const deadline = Date.now() + ((instance.stop_grace_seconds ?? 0) + 180) * 1000;
-  while (!hasEnded(await readInstance(instance.id)) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 500));
-  const given = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body: { to } }));
+
+  const deadline = Date.now() + ((instance.stop_grace_seconds ?? 0) + extraStopSeconds) * 1000;
+  for (;;) {
+    const latest = await readInstance(instance.id);
+    if (hasEnded(latest) || Date.now() >= deadline) break;
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
+  }
+
+  const transferred = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body: { to } }));
   toast(`Transferred ${instance.name} to ${to}`);
-  if (location.pathname.match(`/(${instance.id}|${instance.name})$`))
-    navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
+
+  // Follow the instance to its new URL, unless the user has gone to another screen in the meantime.
+  const isStillShown = location.pathname.match(`/(${instance.id}|${instance.name})$`);
+  if (isStillShown) {
+    navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${transferred.id}`, { replace: true });
+  }
 }
 
 function TransferOwnership({ instance, users }: { instance: Instance; users: string[] }) {
   const to = useSignal("");
-  const runs = !!instance.latest_run && !instance.latest_run.ended_at;
+  const isActive = !hasEnded(instance);
+
   return (
     <Section title="Transfer ownership" class="rule">
       <div class="stack">
@@ -190,13 +227,15 @@ function TransferOwnership({ instance, users }: { instance: Instance; users: str
           <UserChoice label="New owner" users={users} chosen={to} />
           {to.value && (
             <Action kind="danger" run={() => stopAndTransfer(instance, to.value)}>
-              {runs ? "Stop and transfer" : "Transfer"} to {to.value}
+              {isActive ? "Stop and transfer" : "Transfer"} to {to.value}
             </Action>
           )}
         </div>
         <p class="soft">
-          This stops {instance.name} and transfers it with its image and all its files, including any saved credentials.{" "}
-          {to.value || "The new owner"} pays for future runs. Secrets, logs, older backups, and past costs stay with{" "}
+          This stops {instance.name} and transfers it with its image and all its files, including any saved
+          credentials.{" "}
+          {to.value || "The new owner"} pays for future runs. Secrets, logs, older backups, and past costs stay
+          with{" "}
           {isMe(instance.owner) ? "you" : instance.owner}.
         </p>
       </div>

@@ -1,26 +1,32 @@
-// The terminal emulator (xterm.js) and its connection. This file is loaded with the first terminal. The shell runs in a kept terminal,
-// which outlives the connection, as in tmux. Each connection first gets the earlier output again. The container reports its state by
-// marks, which are escape sequences in the output: "replayed" (the earlier output is complete), "moved" (another window has taken the
-// terminal), and "ended;CODE".
+// The terminal emulator (xterm.js) and its connection. This file is loaded when the first terminal opens.
+//
+// The shell runs in a persistent terminal that outlives the connection, as in tmux. Each new connection starts with a
+// replay of the earlier output. The container reports its state with marks, which are escape sequences in the output:
+// - "replayed" means that the replay is complete.
+// - "moved" means that another window has taken over the terminal.
+// - "ended;CODE" means that the shell exited with that code.
 import { FitAddon } from "@xterm/addon-fit";
 import { type ITheme, Terminal } from "@xterm/xterm";
 import { shellCommand } from "../../commands";
 import { type End, openTerminal, type Process } from "../../exec";
 
 export interface Shell {
-  /** Shows the terminal again, or opens a new shell after the end of the last one. */
+  /** Reattaches to the terminal, or opens a new shell if the last one has exited. */
   connect: () => void;
-  /** Ends the shell with the programs in its foreground. */
+  /** Ends the shell and its foreground processes. */
   end: () => void;
-  /** Sends keys, such as the sequence of an arrow key. */
+  /** Sends keystrokes, such as the escape sequence for an arrow key. */
   type: (keys: string) => void;
   /** Makes the next typed letter a control character, for keyboards without a control key. */
   setControl: (isOn: boolean) => void;
-  /** Disconnects. The shell goes on in the container. */
+  /** Disconnects. The shell keeps running in the container. */
   close: () => void;
 }
 
-/** "lost": the page connects again by itself. "moved": another window shows the terminal. "ended" has a sentence. */
+/**
+ * "lost" means that the page is reconnecting by itself, and "moved" that another window shows the terminal. Once the
+ * shell is gone, ended holds a message for the user.
+ */
 export type ShellState = "connecting" | "open" | "lost" | "moved" | { ended: string };
 
 interface Handlers {
@@ -35,7 +41,13 @@ const env = [
   { name: "COLORTERM", value: "truecolor" },
 ];
 
-/** Shows the user's kept terminal with a number. */
+/** Returns the character that Ctrl plus a letter sends, which is the low five bits of the letter's ASCII code. */
+function controlCharacter(letter: string): string {
+  const code = letter.toUpperCase().charCodeAt(0);
+  return String.fromCharCode(code & 0x1f);
+}
+
+/** Opens an emulator in box, and attaches it to the user's persistent terminal with the given number. */
 export function openShell(box: HTMLElement, instance: string, number: number, handlers: Handlers): Shell {
   const terminal = new Terminal({
     scrollback: 10_000,
@@ -46,23 +58,33 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
   });
   const stopFitting = fitInto(box, terminal);
   const link = keepConnected(terminal, instance, number, handlers.onState);
+
   let hasControl = false;
   const type = (keys: string) => {
-    const isLetter = hasControl && keys.length === 1;
-    link.write(new TextEncoder().encode(isLetter ? String.fromCharCode(keys.toUpperCase().charCodeAt(0) & 31) : keys));
+    const input = hasControl && keys.length === 1 ? controlCharacter(keys) : keys;
+    link.write(new TextEncoder().encode(input));
     hasControl = false;
     handlers.onInput();
   };
   terminal.onData(type);
   terminal.onBinary((keys) => link.write(Uint8Array.from(keys, (key) => key.charCodeAt(0))));
-  terminal.attachCustomKeyEventHandler((event) => !copySelection(terminal, event));
-  const stopTheme = followTheme(() => (terminal.options.theme = themeOf(box)));
+  terminal.attachCustomKeyEventHandler((event) => {
+    // Returning false keeps the key from the shell.
+    const copied = copySelection(terminal, event);
+    return !copied;
+  });
+
+  const stopTheme = followTheme(() => {
+    terminal.options.theme = themeOf(box);
+  });
+
   const connect = () => {
     handlers.onState("connecting");
     link.connect();
     terminal.focus();
   };
   connect();
+
   return {
     connect,
     end: link.end,
@@ -83,61 +105,92 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
   };
 }
 
-/** The number of the operating system command in which berth-helper sends its marks. */
+/** berth-helper sends its marks as operating system commands (OSC) with this number. */
 const markCommand = 7180;
-const longestPause = 5000;
 
-/** Connects an emulator to a kept terminal, and connects again whenever the connection breaks. */
+const firstRetryMs = 250;
+const maxRetryMs = 5000;
+
+const leaveAlternateScreen = "\x1b[?1049l";
+const resetStyleAndShowCursor = "\x1b[0m\x1b[?25h";
+const resetTerminal = "\x18\x1bc";
+
+/** Connects an emulator to a persistent terminal, and reconnects whenever the connection breaks. */
 function keepConnected(terminal: Terminal, instance: string, number: number, onState: Handlers["onState"]) {
   let process: Process | undefined;
-  let mark = ""; // the last mark of this connection; empty while the earlier output is replayed
-  let timer: ReturnType<typeof setTimeout> | undefined; // of the next attempt
+  let mark = ""; // this connection's latest mark, or empty during the replay
+  let retryTimer: ReturnType<typeof setTimeout> | undefined;
   let failures = 0;
 
   const disconnect = () => {
-    clearTimeout(timer);
+    clearTimeout(retryTimer);
     process?.close();
-    [process, timer, mark] = [undefined, undefined, ""];
+    process = undefined;
+    retryTimer = undefined;
+    mark = "";
   };
+
   const stop = (state: ShellState) => {
     disconnect();
-    if (terminal.buffer.active.type === "alternate") terminal.write("\x1b[?1049l"); // a full-screen program was open
-    terminal.write("\x1b[0m\x1b[?25h\r\n");
+
+    // Undo what a full-screen program may have left behind.
+    if (terminal.buffer.active.type === "alternate") terminal.write(leaveAlternateScreen);
+    terminal.write(`${resetStyleAndShowCursor}\r\n`);
     onState(state);
   };
+
+  const retryLater = () => {
+    disconnect();
+
+    const delay = Math.min(firstRetryMs * 2 ** failures, maxRetryMs);
+    failures++;
+    retryTimer = setTimeout(connect, delay);
+    onState("lost");
+  };
+
   const onEnd = (end: End) => {
-    if (mark === "moved") stop("moved");
-    else if (mark.startsWith("ended;")) stop({ ended: `Shell exited with code ${Number(mark.slice("ended;".length))}.` });
-    else if ("problem" in end && !end.isTemporary) stop({ ended: sentence(end.problem) });
-    else if ("code" in end && end.code !== 0 && !mark)
-      stop({ ended: "Couldn't open the terminal." }); // the output says why
-    else {
-      disconnect();
-      timer = setTimeout(connect, Math.min(250 * 2 ** failures++, longestPause));
-      onState("lost");
+    if (mark === "moved") {
+      stop("moved");
+    } else if (mark.startsWith("ended;")) {
+      const exitCode = Number(mark.slice("ended;".length));
+      stop({ ended: `Shell exited with code ${exitCode}.` });
+    } else if ("problem" in end && !end.isTemporary) {
+      stop({ ended: sentence(end.problem) });
+    } else if ("code" in end && end.code !== 0 && !mark) {
+      // The output already says why.
+      stop({ ended: "Couldn't open the terminal." });
+    } else {
+      retryLater();
     }
   };
+
   const connect = () => {
     disconnect();
-    let isFirst = true;
-    const own: Process = openTerminal(
-      instance,
-      number,
-      { command: loginShell, env, size: sizeOf(terminal) },
-      {
-        onOutput: (bytes, done) => {
-          if (isFirst) terminal.write("\x18\x1bc"); // the old screen stays until the replay begins
-          isFirst = false;
-          terminal.write(bytes, done);
-        },
-        // The emulator reads the output later, and the output has the marks.
-        onEnd: (end) => terminal.write("", () => process === own && onEnd(end)),
-      },
-    );
-    process = own;
+
+    // Keep the old screen visible until the replay starts.
+    let isFirstOutput = true;
+    const onOutput = (bytes: Uint8Array, done: () => void) => {
+      if (isFirstOutput) terminal.write(resetTerminal);
+      isFirstOutput = false;
+      terminal.write(bytes, done);
+    };
+
+    // The emulator parses output asynchronously, so wait until it has seen every mark. By then, a newer connection
+    // may have replaced this one.
+    const onEndAfterOutput = (end: End) => {
+      terminal.write("", () => {
+        if (process === opened) onEnd(end);
+      });
+    };
+
+    const request = { command: loginShell, env, size: sizeOf(terminal) };
+    const opened: Process = openTerminal(instance, number, request, { onOutput, onEnd: onEndAfterOutput });
+    process = opened;
   };
+
   terminal.parser.registerOscHandler(markCommand, (text) => {
     if (!process) return true;
+
     mark = text;
     if (text === "replayed") {
       failures = 0;
@@ -147,19 +200,30 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     return true;
   });
   terminal.onResize(() => process?.resize(sizeOf(terminal)));
-  const hurry = () => timer !== undefined && connect();
-  addEventListener("online", hurry);
+
+  const retryNow = () => {
+    if (retryTimer !== undefined) connect();
+  };
+  addEventListener("online", retryNow);
+
   return {
     connect,
-    // During the replay, the emulator answers old questions of programs. The answers must not reach the shell.
-    write: (bytes: Uint8Array) => mark === "replayed" && process?.write(bytes),
+    write(bytes: Uint8Array) {
+      // During the replay, the emulator answers programs' old queries again. Those answers must not reach the shell.
+      if (mark === "replayed") process?.write(bytes);
+    },
     end() {
       disconnect();
-      const onEnd = (end: End) => ("problem" in end ? connect() : stop({ ended: "Shell closed." }));
+
+      // Opening the terminal without a command ends its shell. If that fails, reattach to it.
+      const onEnd = (end: End) => {
+        if ("problem" in end) connect();
+        else stop({ ended: "Shell closed." });
+      };
       process = openTerminal(instance, number, { command: [] }, { onOutput: (_, done) => done(), onEnd });
     },
     close() {
-      removeEventListener("online", hurry);
+      removeEventListener("online", retryNow);
       disconnect();
     },
   };
@@ -167,12 +231,13 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
 
 const sentence = (message: string) => `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;
 
-/** Calls onChange when the page becomes light or dark, by the system or by the user's choice. */
+/** Calls onChange when the system or the user switches between light and dark. Returns a function that stops this. */
 function followTheme(onChange: () => void): () => void {
   const scheme = matchMedia("(prefers-color-scheme: dark)");
   const choices = new MutationObserver(onChange);
   scheme.addEventListener("change", onChange);
   choices.observe(document.documentElement, { attributes: true });
+
   return () => {
     scheme.removeEventListener("change", onChange);
     choices.disconnect();
@@ -181,12 +246,13 @@ function followTheme(onChange: () => void): () => void {
 
 const sizeOf = ({ cols, rows }: Terminal) => ({ columns: cols, rows });
 
-/** Opens the terminal in an element, and follows the size of the element. */
+/** Opens the terminal in box and resizes it along with box. Returns a function that stops the resizing. */
 function fitInto(box: HTMLElement, terminal: Terminal): () => void {
   const fit = new FitAddon();
   terminal.loadAddon(fit);
   terminal.open(box);
   fit.fit();
+
   const resizes = new ResizeObserver(() => {
     if (box.clientWidth) fit.fit(); // the terminal has no size while another tab is shown
   });
@@ -194,21 +260,28 @@ function fitInto(box: HTMLElement, terminal: Terminal): () => void {
   return () => resizes.disconnect();
 }
 
-/** Ctrl+C copies a selected text. Without a selection, the program gets the key. */
+/** Copies the selected text on Ctrl+C, and reports whether it did. Without a selection, the program gets the key. */
 function copySelection(terminal: Terminal, event: KeyboardEvent): boolean {
-  if (event.type !== "keydown" || !event.ctrlKey || event.key.toLowerCase() !== "c" || !terminal.hasSelection()) return false;
-  document.execCommand("copy"); // the terminal answers the event with its selection; also works on pages without TLS
+  const isCtrlC = event.type === "keydown" && event.ctrlKey && event.key.toLowerCase() === "c";
+  if (!isCtrlC || !terminal.hasSelection()) return false;
+
+  // The terminal handles the copy event by supplying its selection. This also works on pages served without TLS.
+  document.execCommand("copy");
   terminal.clearSelection();
   event.preventDefault();
   return true;
 }
 
-/** Returns the colours of the page for the terminal. */
+/** Returns a terminal theme that matches the page's colors. */
 function themeOf(box: HTMLElement): ITheme {
   const { color, backgroundColor } = getComputedStyle(box);
-  const isDark = Number(color.match(/[\d.]+/)?.[0]) > 127; // the text is light
   const common = { foreground: color, background: backgroundColor, cursor: color };
+
+  // A dark page has light text, so the red channel of the text color tells which theme is on.
+  const textRed = Number(color.match(/[\d.]+/)?.[0]);
+  const isDark = textRed > 127;
   if (isDark) return { ...common, selectionBackground: "#3a4a63" };
+
   return {
     ...common,
     selectionBackground: "#b9d4f5",

@@ -1,4 +1,4 @@
-// A tab for each thing that people do with an instance.
+// The tabs of the instance screen.
 import type { ComponentType } from "preact";
 import { useRef } from "preact/hooks";
 import { berth } from "../../commands";
@@ -18,10 +18,10 @@ interface Tab {
   name: string;
   title: string;
   view: ComponentType<TabProps>;
-  /** The command that does the same. */
+  /** Returns the equivalent CLI command, if there is one. */
   command: (instance: Instance) => string | undefined;
   isHidden?: (instance: Instance) => boolean;
-  /** Whether the tab continues to work while the user looks at another tab. */
+  /** Whether the tab stays mounted while the user looks at another one. */
   staysOpen?: boolean;
 }
 
@@ -42,7 +42,14 @@ const tabs: Tab[] = [
     isHidden: (instance) => !mayChange(instance),
     staysOpen: true,
   },
-  { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
+  {
+    name: "files",
+    title: "Files",
+    view: Files,
+    command: copyCommand,
+    isHidden: (instance) => !mayRead(instance),
+    staysOpen: true,
+  },
   {
     name: "backups",
     title: "Backups",
@@ -50,18 +57,30 @@ const tabs: Tab[] = [
     command: (instance) => berth("volume backups", instance),
     isHidden: (instance) => !mayRead(instance) || !(instance.volume || instance.run),
   },
-  { name: "metrics", title: "Metrics", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
+  {
+    name: "metrics",
+    title: "Metrics",
+    view: Metrics,
+    command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined),
+  },
   { name: "history", title: "History", view: History, command: (instance) => berth("get", instance) },
 ];
 
 export function Tabs({ instance }: { instance: Instance }) {
   const opened = useRef(new Set<Tab>());
-  const addresses = useRef(new Map<Tab, string>()); // a tab that the user opens again has the same search or folder
+  const addresses = useRef(new Map<Tab, string>());
+
   const shown = tabs.filter((tab) => !tab.isHidden?.(instance));
   const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
-  if (current.staysOpen) opened.current.add(current);
   const command = current.command(instance);
-  addresses.current.set(current, tabAddress({ ...Object.fromEntries(url.value.searchParams), tab: current.name }));
+
+  if (current.staysOpen) opened.current.add(current);
+  const mounted = shown.filter((tab) => tab === current || opened.current.has(tab));
+
+  // Remember each tab's URL, so that the user comes back to the same search or directory.
+  const parameters = Object.fromEntries(url.value.searchParams);
+  addresses.current.set(current, tabAddress({ ...parameters, tab: current.name }));
+
   return (
     <div>
       <nav class="tabs" aria-label={`${instance.name} sections`}>
@@ -75,13 +94,11 @@ export function Tabs({ instance }: { instance: Instance }) {
           </a>
         ))}
       </nav>
-      {shown
-        .filter((tab) => tab === current || opened.current.has(tab))
-        .map((tab) => (
-          <div key={`${instance.id} ${tab.name}`} class="tab" hidden={tab !== current}>
-            <tab.view instance={instance} isShown={tab === current} />
-          </div>
-        ))}
+      {mounted.map((tab) => (
+        <div key={`${instance.id} ${tab.name}`} class="tab" hidden={tab !== current}>
+          <tab.view instance={instance} isShown={tab === current} />
+        </div>
+      ))}
       {command && (
         <p class="same-command small soft hide">
           CLI equivalent: <Command text={command} />

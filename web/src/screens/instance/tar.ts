@@ -1,9 +1,9 @@
-// Archives in the format tar (POSIX pax). The browser reads the files only while the archive is sent.
+// Reads and writes tar archives (POSIX pax). The browser doesn't read the files until the archive is uploaded.
 
 export interface Entry {
-  /** The path below the target directory, such as "data/a.csv". */
+  /** The path relative to the target directory, such as "data/a.csv". */
   path: string;
-  /** Missing for a directory or symlink. */
+  /** The contents, or undefined for a directory or symlink. */
   file?: Blob & { lastModified?: number };
   /** The target of a symlink. */
   link?: string;
@@ -11,99 +11,185 @@ export interface Entry {
 }
 
 const blockSize = 512;
-const maxUstarSize = 8 ** 11; // the field for the size has eleven octal digits
+const maxUstarSize = 8 ** 11; // the size field holds eleven octal digits
+const ownerExecuteBit = 0o100;
 
-/** Returns an archive with files and directories. */
+/** The values of a header's type field. */
+const types = { file: "0", symlink: "2", directory: "5", extended: "x", globalExtended: "g" };
+
+/** The position of each field in a ustar header. */
+const fields = {
+  name: { offset: 0, length: 100 },
+  mode: { offset: 100, length: 8 },
+  uid: { offset: 108, length: 8 },
+  gid: { offset: 116, length: 8 },
+  size: { offset: 124, length: 12 },
+  modified: { offset: 136, length: 12 },
+  checksum: { offset: 148, length: 8 },
+  type: { offset: 156, length: 1 },
+  linkTarget: { offset: 157, length: 100 },
+  magic: { offset: 257, length: 6 },
+  version: { offset: 263, length: 2 },
+  prefix: { offset: 345, length: 155 },
+};
+
+type FieldName = keyof typeof fields;
+
+function typeOf({ file, link }: Entry): string {
+  if (file) return types.file;
+  return link ? types.symlink : types.directory;
+}
+
+/** Returns an archive that contains the entries. */
 export function tar(entries: Entry[]): Blob {
   const parts: BlobPart[] = [];
-  for (const { path, file, link, isExecutable } of entries) {
-    const type = file ? "0" : link ? "2" : "5";
-    const name = type === "5" ? `${path}/` : path;
+  for (const entry of entries) {
+    const { path, file, link, isExecutable } = entry;
+    const type = typeOf(entry);
+    const name = type === types.directory ? `${path}/` : path;
     const size = file?.size ?? 0;
+
     const records = extendedRecords(name, size, link);
-    if (records.length) parts.push(header("pax", "x", records.length, 0), records, padding(records.length));
-    parts.push(header(name, type, size, (file?.lastModified ?? Date.now()) / 1000, isExecutable));
+    if (records.length) parts.push(header("pax", types.extended, records.length, 0), records, padding(records.length));
+
+    const modifiedSeconds = (file?.lastModified ?? Date.now()) / 1000;
+    parts.push(header(name, type, size, modifiedSeconds, isExecutable));
     if (file) parts.push(file, padding(size));
   }
+
+  // Two empty blocks mark the end of the archive.
   parts.push(new Uint8Array(2 * blockSize));
   return new Blob(parts, { type: "application/x-tar" });
 }
 
+/** Returns the zeros that fill up the last block after size bytes. */
 const padding = (size: number) => new Uint8Array((blockSize - (size % blockSize)) % blockSize);
 
 const encoder = new TextEncoder();
 
-/** Returns the records for what a simple header can't hold: long names, letters outside of ASCII, and large sizes. */
+/** Returns pax records for a symlink's target and for what ustar can't hold: long or non-ASCII names, large sizes. */
 function extendedRecords(name: string, size: number, link?: string): Uint8Array<ArrayBuffer> {
-  const records: Uint8Array[] = link ? [record("linkpath", link)] : [];
-  if (name.length > 100 || /[^\x20-\x7e]/.test(name)) records.push(record("path", name));
+  const records: Uint8Array[] = [];
+  if (link) records.push(record("linkpath", link));
+  if (name.length > fields.name.length || /[^\x20-\x7e]/.test(name)) records.push(record("path", name));
   if (size >= maxUstarSize) records.push(record("size", String(size)));
-  const all = new Uint8Array(records.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const one of records) {
-    all.set(one, at);
-    at += one.length;
+
+  const totalLength = records.reduce((sum, { length }) => sum + length, 0);
+  const joined = new Uint8Array(totalLength);
+  let offset = 0;
+  for (const bytes of records) {
+    joined.set(bytes, offset);
+    offset += bytes.length;
   }
-  return all;
+  return joined;
 }
 
-/** Returns a record "LENGTH KEY=VALUE\n". The length counts its own digits. */
+/** Returns a pax record, "LENGTH KEY=VALUE\n". */
 function record(key: string, value: string): Uint8Array {
   const rest = encoder.encode(` ${key}=${value}\n`);
+
+  // The length includes its own digits, and adding those can make it one digit longer.
   let length = rest.length;
-  while (length !== rest.length + String(length).length) length = rest.length + String(length).length;
+  while (length !== rest.length + String(length).length) {
+    length = rest.length + String(length).length;
+  }
+
   const full = new Uint8Array(length);
   full.set(encoder.encode(String(length)));
   full.set(rest, length - rest.length);
   return full;
 }
 
-/** Returns a ustar header. type is "0" for a file, "2" for a symlink, "5" for a directory, and "x" for extended records. */
-function header(name: string, type: string, size: number, modified: number, isExecutable = false): Uint8Array<ArrayBuffer> {
+const octal = (value: number, digits: number) => Math.floor(value).toString(8).padStart(digits, "0");
+
+/** Returns a ustar header. If the name or size doesn't fit, the pax records before it hold the real value. */
+function header(
+  name: string,
+  type: string,
+  size: number,
+  modifiedSeconds: number,
+  isExecutable = false,
+): Uint8Array<ArrayBuffer> {
   const block = new Uint8Array(blockSize);
-  const write = (at: number, text: string) => block.set(encoder.encode(text), at);
-  const octal = (value: number, digits: number) => Math.floor(value).toString(8).padStart(digits, "0");
-  write(0, name.replace(/[^\x20-\x7e]/g, "_").slice(0, 100));
-  write(100, type === "5" || isExecutable ? "0000755\0" : "0000644\0");
-  write(108, "0000000\0" + "0000000\0"); // the owner is the user of the container
-  write(124, octal(size < maxUstarSize ? size : 0, 11));
-  write(136, octal(Math.max(0, modified), 11));
-  write(148, " ".repeat(8)); // the checksum is calculated with blanks here
-  write(156, type);
-  write(257, "ustar\0" + "00");
+  const write = (field: FieldName, text: string) => block.set(encoder.encode(text), fields[field].offset);
+
+  write("name", name.replace(/[^\x20-\x7e]/g, "_").slice(0, fields.name.length));
+  write("mode", type === types.directory || isExecutable ? "0000755\0" : "0000644\0");
+  write("size", octal(size < maxUstarSize ? size : 0, 11));
+  write("modified", octal(Math.max(0, modifiedSeconds), 11));
+  write("type", type);
+  write("magic", "ustar\0");
+  write("version", "00");
+
+  // These IDs don't matter, because the container's user will own the files.
+  write("uid", "0000000\0");
+  write("gid", "0000000\0");
+
+  // The checksum is computed with spaces in its own field.
+  write("checksum", " ".repeat(fields.checksum.length));
   const checksum = block.reduce((sum, byte) => sum + byte, 0);
-  write(148, `${octal(checksum, 6)}\0 `);
+  write("checksum", `${octal(checksum, 6)}\0 `);
+
   return block;
 }
 
 const decoder = new TextDecoder();
 
+/** Returns the text of a header field, up to its first NUL. */
+function readField(header: Uint8Array, field: FieldName): string {
+  const { offset, length } = fields[field];
+  return decoder.decode(header.subarray(offset, offset + length)).split("\0")[0];
+}
+
 /** Returns the files, directories and symlinks in an archive from the server. Throws if the archive is truncated. */
 export async function untar(archive: Blob): Promise<Entry[]> {
   const entries: Entry[] = [];
   let extended: Record<string, string> = {};
-  for (let at = 0; ; ) {
-    const block = new Uint8Array(await archive.slice(at, at + blockSize).arrayBuffer());
+  let offset = 0;
+
+  for (;;) {
+    const block = new Uint8Array(await archive.slice(offset, offset + blockSize).arrayBuffer());
     if (block.length < blockSize) throw new Error("truncated archive");
     if (block.every((byte) => byte === 0)) return entries;
-    const field = (from: number, length: number) => decoder.decode(block.subarray(from, from + length)).split("\0")[0];
-    const [type, size] = [field(156, 1), parseInt(field(124, 12), 8)];
-    const content = archive.slice(at + blockSize, at + blockSize + size);
-    at += blockSize + size + padding(size).length;
-    const path = (extended.path ?? [field(345, 155), field(0, 100)].filter(Boolean).join("/")).replace(/\/$/, "");
-    if (type === "0") entries.push({ path, file: content, isExecutable: !!(parseInt(field(100, 8), 8) & 0o100) });
-    else if (type === "2") entries.push({ path, link: extended.linkpath ?? field(157, 100) });
-    else if (type === "5") entries.push({ path });
-    else if (type !== "x" && type !== "g") throw new Error(`unsupported entry ${path}`);
-    extended = type === "x" ? parseRecords(new Uint8Array(await content.arrayBuffer())) : {};
+
+    const size = parseInt(readField(block, "size"), 8);
+    const content = archive.slice(offset + blockSize, offset + blockSize + size);
+    offset += blockSize + size + padding(size).length;
+
+    const ustarPath = [readField(block, "prefix"), readField(block, "name")].filter(Boolean).join("/");
+    const path = (extended.path ?? ustarPath).replace(/\/$/, "");
+
+    const type = readField(block, "type");
+    if (type === types.file) {
+      const mode = parseInt(readField(block, "mode"), 8);
+      entries.push({ path, file: content, isExecutable: !!(mode & ownerExecuteBit) });
+    } else if (type === types.symlink) {
+      entries.push({ path, link: extended.linkpath ?? readField(block, "linkTarget") });
+    } else if (type === types.directory) {
+      entries.push({ path });
+    } else if (type !== types.extended && type !== types.globalExtended) {
+      throw new Error(`unsupported entry ${path}`);
+    }
+
+    // Extended records apply only to the entry that follows them.
+    extended = type === types.extended ? parseRecords(new Uint8Array(await content.arrayBuffer())) : {};
   }
 }
 
+const maxLengthDigits = 20;
+
+/** Parses pax records of the form "LENGTH KEY=VALUE\n". */
 function parseRecords(data: Uint8Array): Record<string, string> {
   const records: Record<string, string> = {};
-  for (let at = 0, length; (length = parseInt(decoder.decode(data.subarray(at, at + 20)))) > 0; at += length) {
-    const [, key, value] = /^\d+ ([^=]*)=([^]*)\n$/.exec(decoder.decode(data.subarray(at, at + length)))!;
+  let offset = 0;
+  const peek = (length: number) => decoder.decode(data.subarray(offset, offset + length));
+
+  for (;;) {
+    const length = parseInt(peek(maxLengthDigits));
+    if (Number.isNaN(length) || length <= 0) return records;
+
+    const [, key, value] = /^\d+ ([^=]*)=([^]*)\n$/.exec(peek(length))!;
     records[key] = value;
+    offset += length;
   }
-  return records;
 }

@@ -1,4 +1,4 @@
-// A login shell in the container of an instance.
+// The Terminal tab, which opens a login shell in the instance's container.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { Segments } from "../../components/controls";
@@ -16,19 +16,27 @@ const keys = [
 ] as const;
 
 /** The server keeps four terminals for each user and instance. */
-const numbers = [1, 2, 3, 4].map((number): [number, string] => [number, number === 1 ? "Shell 1" : String(number)]);
+const numbers: [number, string][] = [
+  [1, "Shell 1"],
+  [2, "2"],
+  [3, "3"],
+  [4, "4"],
+];
 
-/** The shell runs in the container, and goes on while the page is closed. */
+/** The shell runs in the container, and keeps running after the page is closed. */
 export function Terminal({ instance }: TabProps) {
   const isRunning = instance.status === "RUNNING";
   const wasRunning = useRef(false);
-  wasRunning.current ||= isRunning;
-  const storageKey = `terminal ${instance.id}`; // each window remembers its own shell
+  if (isRunning) wasRunning.current = true;
+
+  // Session storage lets each browser window remember its own shell.
+  const storageKey = `terminal ${instance.id}`;
   const number = useSignal(Number(sessionStorage.getItem(storageKey)) || 1);
   const choose = (chosen: number) => {
     number.value = chosen;
     sessionStorage.setItem(storageKey, String(chosen));
   };
+
   if (!wasRunning.current) return <Empty>The terminal is available while {instance.name} is running.</Empty>;
   return <Emulator instance={instance} isRunning={isRunning} number={number.value} onNumber={choose} />;
 }
@@ -44,9 +52,11 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   const shell = useRef<Shell | undefined>(undefined);
   const state = useSignal<ShellState>("connecting");
   const hasControl = useSignal(false);
+
   useEffect(() => {
     let isGone = false;
     state.value = "connecting";
+
     import("./shell").then(
       ({ openShell }) => {
         if (isGone) return;
@@ -57,38 +67,56 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
       },
       () => (state.value = { ended: "Couldn't load the terminal. Check your connection and reload." }),
     );
+
     return () => {
       isGone = true;
       shell.current?.close();
       shell.current = undefined;
     };
   }, [instance.id, number]);
+
   const toggleControl = () => {
     hasControl.value = !hasControl.value;
     shell.current?.setControl(hasControl.value);
   };
+
   const kind = typeof state.value === "string" ? state.value : "ended";
-  const isOver = kind === "moved" || kind === "ended";
+  const status = !isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value);
+
+  // One button closes the shell while it's attached, and reconnects when it isn't.
+  const isDetached = kind === "moved" || kind === "ended";
+  const isButtonEnabled = isDetached ? isRunning : kind === "open";
+  const onButtonClick = () => {
+    if (isDetached) shell.current?.connect();
+    else shell.current?.end();
+  };
+
   return (
     <div class="terminal-frame" data-state={kind}>
       <div class="terminal-bar">
         <Segments label="Shell sessions" options={numbers} value={number} onChange={onNumber} />
-        <span role="status">{!isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value)}</span>
-        <button
-          type="button"
-          disabled={isOver ? !isRunning : kind !== "open"}
-          onClick={() => (isOver ? shell.current?.connect() : shell.current?.end())}
-        >
-          {kind === "moved" ? "Use here" : kind === "ended" ? "New shell" : "Close shell"}
+        <span role="status">{status}</span>
+        <button type="button" disabled={!isButtonEnabled} onClick={onButtonClick}>
+          {buttonLabel(kind)}
         </button>
       </div>
       <div class="terminal-screen">
         <div ref={box} />
       </div>
-      <small class="terminal-hint">{keysForCopies}</small>
-      <Keys onKey={(sequence) => shell.current?.type(sequence)} hasControl={hasControl.value} onControl={toggleControl} />
+      <small class="terminal-hint">{clipboardHint}</small>
+      <Keys
+        onKey={(sequence) => shell.current?.type(sequence)}
+        hasControl={hasControl.value}
+        onControl={toggleControl}
+      />
     </div>
   );
+}
+
+function buttonLabel(kind: string): string {
+  if (kind === "moved") return "Use here";
+  if (kind === "ended") return "New shell";
+  return "Close shell";
 }
 
 const texts = {
@@ -99,7 +127,8 @@ const texts = {
 };
 const textOf = (state: ShellState) => (typeof state === "string" ? texts[state] : state.ended);
 
-const keysForCopies = /Mac/.test(navigator.platform) ? "⌘C to copy, ⌘V to paste" : "Ctrl+C to copy a selection, Ctrl+Shift+V to paste";
+const isMac = /Mac/.test(navigator.platform);
+const clipboardHint = isMac ? "⌘C to copy, ⌘V to paste" : "Ctrl+C to copy a selection, Ctrl+Shift+V to paste";
 
 interface KeysProps {
   onKey: (sequence: string) => void;
@@ -107,7 +136,7 @@ interface KeysProps {
   onControl: () => void;
 }
 
-/** Keys that the keyboard of a phone lacks. */
+/** On-screen buttons for the keys that phone keyboards lack. */
 const Keys = ({ onKey, hasControl, onControl }: KeysProps) => (
   <div class="terminal-keys">
     {keys.map(([name, sequence]) => (

@@ -1,4 +1,4 @@
-// The place for uploads: two buttons, and a target for dropped files and folders.
+// The upload area of the Files tab: two buttons, and a drop target for files and directories.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { type ApiError, upload } from "../../api";
@@ -10,57 +10,78 @@ import { fromDrop, fromInput } from "./chosen-files";
 import { type Entry, tar } from "./tar";
 
 interface UploadsProps {
-  /** The address of the folder in the API. */
+  /** The API URL of the target directory. */
   address: string;
   folder: string;
   isShown: boolean;
-  /** Lists the folder as it is now. What the tab shows may be out of date. */
+  /** Fetches a fresh listing of the directory, because the one on screen may be out of date. */
   list: () => Promise<Listing>;
   onEnd: () => void;
 }
 
+const maxListedConflicts = 5;
+
 export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps) {
-  const waiting = useSignal<Entry[]>([]); // files that would replace others
+  const waiting = useSignal<Entry[]>([]); // an upload that needs the user's confirmation
   const isOver = useSignal(false);
   const { progress, error, start } = useUpload(address, folder, onEnd);
   const conflicts = useSignal<string[]>([]);
+
+  // Never overwrite files without asking. If the listing fails, every name counts as a conflict.
   const choose = async (entries: Entry[]) => {
     if (!entries.length) return;
-    conflicts.value = replaced(entries, await list().catch(() => undefined));
+
+    const listing = await list().catch(() => undefined);
+    conflicts.value = findConflicts(entries, listing);
     if (conflicts.value.length) waiting.value = entries;
     else start(entries);
   };
-  useEffect(() => void (waiting.value = []), [address]); // the question was about another folder
-  useDrop(isOver, choose, isShown);
   const replace = () => {
     start(waiting.value);
     waiting.value = [];
   };
+  const cancel = () => {
+    waiting.value = [];
+  };
+
+  // A confirmation only applies to the directory that it asked about.
+  useEffect(cancel, [address]);
+  useDrop(isOver, choose, isShown);
+
   const names = waiting.value.length ? conflicts.value : [];
-  return (
-    <div class={`drop ${isOver.value ? "over" : ""}`}>
-      {progress ? (
-        <Progress {...progress} />
-      ) : names.length ? (
+  const renderContent = () => {
+    if (progress) return <Progress {...progress} />;
+
+    if (names.length) {
+      const unlisted = names.length - maxListedConflicts;
+      return (
         <>
           <span role="alert">
-            {folder} already contains {names.slice(0, 5).join(", ")}
-            {names.length > 5 && ` and ${names.length - 5} more`}. Replace existing files?
+            {folder} already contains {names.slice(0, maxListedConflicts).join(", ")}
+            {unlisted > 0 && ` and ${unlisted} more`}. Replace existing files?
           </span>
           <button type="button" class="danger" onClick={replace}>
             Replace
           </button>
-          <button type="button" onClick={() => (waiting.value = [])}>
+          <button type="button" onClick={cancel}>
             Cancel
           </button>
         </>
-      ) : (
-        <>
-          <FileButton text="Upload files" onChoose={choose} />
-          <FileButton text="Upload directory" isFolder onChoose={choose} />
-          <span class="soft hint">or drag and drop anywhere on this page</span>
-        </>
-      )}
+      );
+    }
+
+    return (
+      <>
+        <FileButton text="Upload files" onChoose={choose} />
+        <FileButton text="Upload directory" isFolder onChoose={choose} />
+        <span class="soft hint">or drag and drop anywhere on this page</span>
+      </>
+    );
+  };
+
+  return (
+    <div class={`drop ${isOver.value ? "over" : ""}`}>
+      {renderContent()}
       <Failure error={error} />
     </div>
   );
@@ -84,72 +105,107 @@ const Progress = ({ fraction, text, stop }: ProgressProps) => (
   </>
 );
 
-/** Sends files to a folder. Files that are chosen during an upload are sent afterwards. */
+/** Uploads files to a directory. Files chosen during an upload are queued behind it. */
 function useUpload(address: string, folder: string, onEnd: () => void) {
   const progress = useSignal<ProgressProps | undefined>(undefined);
   const error = useSignal<ApiError | undefined>(undefined);
-  const last = useRef(Promise.resolve()); // the end of the last upload
+  const lastUpload = useRef(Promise.resolve());
+
   const send = async (entries: Entry[]) => {
     const archive = tar(entries);
     const control = new AbortController();
     const text = `${describe(entries)} (${bytes(archive.size)}) to ${folder}`;
-    const show = (fraction: number) => (progress.value = { fraction, text, stop: () => control.abort() });
+    const showProgress = (fraction: number) => {
+      progress.value = { fraction, text, stop: () => control.abort() };
+    };
+
     const askBeforeLeaving = (event: Event) => event.preventDefault();
     addEventListener("beforeunload", askBeforeLeaving);
-    show(0);
+    showProgress(0);
+
     try {
-      await upload(address, archive, show, control.signal);
+      await upload(address, archive, showProgress, control.signal);
     } catch (cause) {
       error.value = cause as ApiError;
       // The upload continues when the user goes to another screen, where the inline error isn't visible.
       if (!control.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
     }
+
     removeEventListener("beforeunload", askBeforeLeaving);
     progress.value = undefined;
     onEnd();
   };
+
   const start = (entries: Entry[]) => {
     if (!progress.value) error.value = undefined;
-    last.current = last.current.then(() => send(entries));
+    lastUpload.current = lastUpload.current.then(() => send(entries));
   };
+
   return { progress: progress.value, error: error.value, start };
 }
 
-const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : count(entries.filter(({ file }) => file).length, "file"));
+function describe(entries: Entry[]): string {
+  if (entries.length === 1) return entries[0].path;
 
-/** Returns the names in the folder that the upload would change. Without a complete listing, that may be all of them. */
-function replaced(entries: Entry[], listing: Listing | undefined): string[] {
+  const files = entries.filter(({ file }) => file);
+  return count(files.length, "file");
+}
+
+/** Returns the existing names that the upload would change. Without a complete listing, any of its names might. */
+function findConflicts(entries: Entry[], listing: Listing | undefined): string[] {
   const names = new Set(entries.map(({ path }) => path.split("/")[0]));
   if (!listing || listing.truncated) return [...names];
   return (listing.entries ?? []).filter(({ name }) => names.has(name)).map(({ name }) => name);
 }
 
-/** A button that opens the browser's window for the choice of files. */
-export function FileButton({ text, isFolder, onChoose }: { text: string; isFolder?: boolean; onChoose: (entries: Entry[]) => void }) {
+interface FileButtonProps {
+  text: string;
+  isFolder?: boolean;
+  onChoose: (entries: Entry[]) => void;
+}
+
+/** A button that opens the browser's file picker. */
+export function FileButton({ text, isFolder, onChoose }: FileButtonProps) {
   const input = useRef<HTMLInputElement>(null);
   const change = () => {
     onChoose(fromInput(input.current!));
-    input.current!.value = ""; // the same file can be chosen again
+    input.current!.value = ""; // so that the same file can be picked again
   };
+
   return (
     <>
       <button type="button" onClick={() => input.current!.click()}>
         {text}
       </button>
-      <input ref={input} type="file" hidden multiple {...(isFolder && { webkitdirectory: true })} onChange={change} aria-label={text} />
+      <input
+        ref={input}
+        type="file"
+        hidden
+        multiple
+        {...(isFolder && { webkitdirectory: true })}
+        onChange={change}
+        aria-label={text}
+      />
     </>
   );
 }
 
-/** Takes files that are dropped anywhere on the page. */
+/** Accepts files that are dropped anywhere on the page. isOver is true while the user drags files over it. */
 function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void, isEnabled: boolean) {
   const latest = useRef(choose);
   latest.current = choose;
+
   useEffect(() => {
     if (!isEnabled) return;
+
     const listeners = new AbortController();
-    const listen = (name: "dragover" | "dragleave" | "drop", run: (event: DragEvent) => void) =>
-      document.addEventListener(name, (event) => event.dataTransfer?.types.includes("Files") && run(event), { signal: listeners.signal });
+    const listen = (name: "dragover" | "dragleave" | "drop", handle: (event: DragEvent) => void) => {
+      const handleIfFiles = (event: DragEvent) => {
+        if (event.dataTransfer?.types.includes("Files")) handle(event);
+      };
+      document.addEventListener(name, handleIfFiles, { signal: listeners.signal });
+    };
+
     listen("dragover", (event) => {
       event.preventDefault();
       isOver.value = true;
@@ -162,6 +218,7 @@ function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void,
       isOver.value = false;
       latest.current(await fromDrop(event.dataTransfer!));
     });
+
     return () => listeners.abort();
   }, [isEnabled]);
 }

@@ -1,4 +1,4 @@
-// What the lists know about instances besides the instances themselves: their use of GPUs, and their turn in the queue.
+// Loads the live data that the lists show next to each instance: its resource usage and its expected start.
 import { computed, type ReadonlySignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -8,72 +8,86 @@ import { groupBy, sumOf } from "../../lists";
 import { eventsOf, now, useResource } from "../../live";
 import type { Device, Instance, Sample } from "../../model";
 
-/** What a run has used in the last seconds. A value that can't be measured is missing. */
+/** A run's resource usage over the last few seconds. Values that can't be measured are undefined. */
 export interface RunSample {
   cpu?: number; // cores
   memory_used?: number; // bytes
   memory_limit?: number; // bytes
-  gpu_utilization?: number; // share from 0 to 1
+  gpu_utilization?: number; // from 0 to 1
   gpu_memory_used?: number; // bytes
   gpu_memory_total?: number; // bytes
 }
 
 interface HeldGpus {
   type: string | undefined;
-  /** Since when all GPUs of the run are idle, in ms; undefined: the run works, or only pauses. */
+  /** When the run's last GPU went idle, in ms. It's undefined if the run is busy or has only paused briefly. */
   idleSince: number | undefined;
 }
 
 export interface Activity {
-  /** By the id of the instance. */
+  /** The latest usage, keyed by instance ID. */
   samples: ReadonlySignal<Map<string, RunSample> | undefined>;
-  /** By the id of the run. */
+  /** The GPUs that each run holds, keyed by run ID. */
   gpus: ReadonlySignal<Map<string | undefined, HeldGpus>>;
-  /** The expected starts, by the id of the instance. */
+  /** The expected start times, keyed by instance ID. */
   starts: ReadonlySignal<Map<string | undefined, string | undefined> | undefined>;
 }
 
-const shortestIdleMs = 10 * 60_000;
+const minIdleMs = 10 * 60_000;
 
 function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, at: number): Activity["gpus"]["value"] {
-  const held = devices.flatMap((device) => (device.holders ?? []).flatMap(({ run }) => (run ? { run, device } : [])));
-  const entries = [...groupBy(held, ({ run }) => run)].map(([run, all]): [string, HeldGpus] => {
-    const since = Math.max(...all.map(({ device }) => Date.parse(samples?.get(device.uuid)?.idle_since ?? "")));
-    return [run, { type: all[0].device.type, idleSince: at - since >= shortestIdleMs ? since : undefined }];
-  });
-  return new Map(entries);
+  const holdings: { run: string; device: Device }[] = [];
+  for (const device of devices) {
+    for (const { run } of device.holders ?? []) {
+      if (run) holdings.push({ run, device });
+    }
+  }
+
+  const held = new Map<string | undefined, HeldGpus>();
+  for (const [run, runHoldings] of groupBy(holdings, ({ run }) => run)) {
+    // A busy GPU has no idle time. That parses as NaN, so the maximum is NaN too and the run isn't idle.
+    const idleTimes = runHoldings.map(({ device }) => Date.parse(samples?.get(device.uuid)?.idle_since ?? ""));
+    const since = Math.max(...idleTimes);
+    const isIdle = at - since >= minIdleMs;
+    held.set(run, { type: runHoldings[0].device.type, idleSince: isIdle ? since : undefined });
+  }
+  return held;
 }
 
-/** Returns since when all GPUs of an instance or a whole gang are idle, in ms; undefined: a GPU works. */
+/** Returns when the last GPU of an instance or a whole gang went idle, in ms, or undefined if any is busy. */
 export function idleSinceOf(instance: Instance, { gpus }: Activity): number | undefined {
-  const times = latestRuns(instance).map(({ id }) => gpus.value.get(id)?.idleSince ?? NaN);
-  return Math.max(0, ...times) || undefined;
+  const times = latestRuns(instance).map(({ id }) => gpus.value.get(id)?.idleSince);
+  const idleTimes = times.filter((time) => time !== undefined);
+  if (!times.length || idleTimes.length < times.length) return undefined;
+  return Math.max(...idleTimes);
 }
 
-/** Returns what an instance uses. For a whole gang, the values are the means of its members. */
+/** Returns an instance's resource usage. For a whole gang, the values are averaged over its ranks. */
 export function sampleOf(instance: Instance, { samples }: Activity): RunSample {
   const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => samples.value?.get(id) ?? []);
   const names = Object.keys(all[0] ?? {}) as (keyof RunSample)[];
-  return Object.fromEntries(names.map((name) => [name, sumOf(all, (sample) => sample[name]) / all.length]));
+  const mean = (name: keyof RunSample) => sumOf(all, (sample) => sample[name]) / all.length;
+  return Object.fromEntries(names.map((name) => [name, mean(name)]));
+}
+
+async function readSamples(workspace: string) {
+  const { items } = await bodyOf(api.GET("/berth/v1/runs/metrics", { params: { query: { workspace } } }));
+  return new Map((items ?? []).map(({ instance = "", values = {} }): [string, RunSample] => [instance, values]));
+}
+
+async function readStarts() {
+  const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100 } } }));
+  return new Map((items ?? []).map(({ gang, instance, starts_at }) => [gang ?? instance, starts_at]));
 }
 
 export function useActivity(workspace: string): Activity {
-  const samples = useResource(
-    async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/runs/metrics", { params: { query: { workspace } } }));
-      return new Map((items ?? []).map(({ instance = "", values = {} }): [string, RunSample] => [instance, values]));
-    },
-    [workspace],
-    { polls: true },
-  ).value;
-  const starts = useResource(
-    async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100 } } }));
-      return new Map((items ?? []).map(({ gang, instance, starts_at }) => [gang ?? instance, starts_at]));
-    },
-    [],
-    { polls: true, changedBy: eventsOf("run.") },
-  ).value;
-  const [devices, measured] = [useDevices().value, useDeviceMetrics().value];
-  return useMemo(() => ({ samples, starts, gpus: computed(() => heldGpus(devices.value ?? [], measured.value, now.value)) }), [samples]);
+  const samples = useResource(() => readSamples(workspace), [workspace], { polls: true }).value;
+  const starts = useResource(readStarts, [], { polls: true, changedBy: eventsOf("run.") }).value;
+  const devices = useDevices().value;
+  const deviceMetrics = useDeviceMetrics().value;
+
+  return useMemo(() => {
+    const gpus = computed(() => heldGpus(devices.value ?? [], deviceMetrics.value, now.value));
+    return { samples, starts, gpus };
+  }, [samples]);
 }

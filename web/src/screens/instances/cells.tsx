@@ -1,11 +1,24 @@
-// The cells of the lists of instances and jobs.
+// The table cells of the instance and job lists.
 import { about } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { State, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
 import { endReason, borrowedText, isSleeping, lookOf, resourcesInUse, Status } from "../../components/status";
 import { Elapsed } from "../../components/time";
-import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, runCores, runMemory, span, when } from "../../format";
+import {
+  cores,
+  count,
+  gpuName,
+  hourly,
+  inLocalTime,
+  money,
+  partOf,
+  percent,
+  runCores,
+  runMemory,
+  span,
+  when,
+} from "../../format";
 import { nodeNames } from "../../gangs";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
@@ -22,12 +35,24 @@ interface ActivityProps extends CellProps {
   activity: Activity;
 }
 
+const milliPerGpu = 1000;
+const bytesPerMib = 1024 * 1024;
+
+/** Returns the line below an instance's name, which says what it is. */
+function subtitleOf({ job_array, gang_jobs, description, service, models, kind, template }: Instance) {
+  if (job_array) return `sweep of ${count(job_array.counts.total, "task")}`;
+  if (gang_jobs) return `gang of ${count(gang_jobs.length, "rank")}`;
+  if (description) return description;
+  if (service) return models?.length ? `serves ${models.join(", ")}` : "service";
+  return kind === "job" ? undefined : template?.name;
+}
+
 export function NameCell({ instance }: CellProps) {
-  const { name, job_array, gang_jobs, description, template, kind, models } = instance;
-  const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
-  const parts = job_array ? `sweep of ${count(job_array.counts.total, "task")}` : gang_jobs && `gang of ${count(gang_jobs.length, "rank")}`;
-  const service = instance.service && (models?.length ? `serves ${models.join(", ")}` : "service");
-  const what = parts || description || service || (kind !== "job" && template?.name);
+  const { name } = instance;
+  const hasSeveralWorkspaces = (me.value?.workspaces.length ?? 0) > 1;
+  const workspace = hasSeveralWorkspaces && findWorkspace(instance.workspace)?.slug;
+  const subtitle = [subtitleOf(instance), workspace && `in ${workspace}`].filter(Boolean).join(" ");
+
   return (
     <span class="listed-name">
       <Avatar user={instance.owner} />
@@ -35,46 +60,68 @@ export function NameCell({ instance }: CellProps) {
         <a href={instanceHref(instance)} title={name}>
           <b>{name}</b>
         </a>
-        <small>{[what, workspace && `in ${workspace}`].filter(Boolean).join(" ")}</small>
+        <small>{subtitle}</small>
       </span>
     </span>
   );
 }
 
-/** The status with its reason, or with the time since the last change of the status. */
+/** With these reasons, the server's message adds nothing to the status. */
+const routineReasons = ["running", "exited", "stop_requested"];
+
+const readable = (instance: Instance, text: string | undefined) => inLocalTime(about(instance, text));
+
+/** Explains an instance's status, or returns an empty string if it needs no explanation. */
+function explainStatus(instance: Instance, expectedStart: string | undefined): string {
+  const { job_array, reason, latest_run: run } = instance;
+  if (isSleeping(instance)) return "wakes on the next request";
+  if (run?.pull_percent !== undefined) {
+    const step = reason === "volume_incoming" ? "moving volume" : "pulling image";
+    return `${step} (${percent(run.pull_percent / 100)})`;
+  }
+  if (expectedStart) return `starts around ${when(expectedStart)}`;
+
+  const [look] = lookOf(instance);
+  const isRoutine = !job_array && routineReasons.includes(reason) && look !== "failed";
+  return isRoutine ? "" : readable(instance, instance.message);
+}
+
+/** Says how long a running instance has been running, or when any other instance's status last changed. */
+function statusAge(instance: Instance) {
+  const { status, since, latest_run: run } = instance;
+  if (status !== "RUNNING") return when(since, now.value);
+  return (
+    <>
+      {run?.node_name && `on ${nodeNames(instance)} `}for <Elapsed since={since} />
+    </>
+  );
+}
+
+/** Shows the status. Below it is a warning, an explanation or the status's age, in that order of preference. */
 export function StatusCell({ instance, activity }: CellProps & { activity?: Activity }) {
-  const { warnings, status, since, borrowed, job_array, latest_run: run } = instance;
-  const readable = (text: string | undefined) => inLocalTime(about(instance, text));
-  const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const loaded = instance.reason === "volume_incoming" ? "moving volume" : "pulling image";
-  const pulled = run?.pull_percent !== undefined ? `${loaded} (${percent(run.pull_percent / 100)})` : "";
-  const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
+  const { warnings, status, borrowed, job_array } = instance;
+  const expectedStart = status === "PENDING" ? activity?.starts.value?.get(instance.id) : undefined;
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
-  const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
-  const wake = isSleeping(instance) && "wakes on the next request";
-  const reason = warning || wake || pulled || (start ? `starts around ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
+
+  const warning = readable(instance, warnings?.[0]?.message ?? instance.in_the_way);
+  const reason = warning || explainStatus(instance, expectedStart);
+  const tooltip = warning || (borrowed && !reason ? borrowedText : readable(instance, instance.message));
+
   return (
     <span class="two-lines">
       <span>
         {idleSince ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />}
         {job_array && <Progress instance={instance} />}
       </span>
-      <small class={warning && "warn"} title={warning || (borrowed && !reason ? borrowedText : readable(instance.message))}>
+      <small class={warning && "warn"} title={tooltip}>
         {borrowed && !warning && "borrowed GPUs, "}
-        {reason ||
-          (status === "RUNNING" ? (
-            <>
-              {run?.node_name && `on ${nodeNames(instance)} `}for <Elapsed since={since} />
-            </>
-          ) : (
-            when(since, now.value)
-          ))}
+        {reason || statusAge(instance)}
       </small>
     </span>
   );
 }
 
-/** How far a sweep is. The text below the bar has the numbers. */
+/** A sweep's progress bar. Screen readers skip it, because the text below it gives the numbers. */
 function Progress({ instance: { job_array, owner } }: CellProps) {
   const { total, succeeded, failed, running } = job_array!.counts;
   const parts = [
@@ -82,6 +129,7 @@ function Progress({ instance: { job_array, owner } }: CellProps) {
     [failed, "var(--bad)"],
     [running, colour(owner)],
   ] as const;
+
   return (
     <span class="sweep-progress fades" aria-hidden="true">
       {parts.map(([number, background], at) => (
@@ -91,19 +139,28 @@ function Progress({ instance: { job_array, owner } }: CellProps) {
   );
 }
 
-/** The GPUs, with their load and their memory. */
+/** Adds "per task" or "per rank" to an amount if the row stands for several runs. */
+function perRun(amount: string, { job_array, gang_jobs }: Instance): string {
+  if (job_array) return `${amount} per task`;
+  if (gang_jobs) return `${amount} per rank`;
+  return amount;
+}
+
+/** Shows the GPUs, with their utilization and memory usage. */
 export function GpuCell({ instance, activity }: ActivityProps) {
   const { gpu_count = 0, gpu_fraction = 0, gpu_type } = resourcesInUse(instance);
   if (!gpu_count) return <span class="soft">none</span>;
+
   const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = sampleOf(instance, activity);
   const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
-  const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
-  const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of 1 ${gpuName(type)}` : whole;
+
+  const isFraction = gpu_fraction > 0 && gpu_fraction < milliPerGpu;
+  const wholeGpus = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
+  const amount = isFraction ? `${percent(gpu_fraction / milliPerGpu)} of 1 ${gpuName(type)}` : wholeGpus;
+
   return (
     <span class="two-lines">
-      <span class={instance.status === "RUNNING" ? "" : "soft"}>
-        {instance.job_array ? `${text} per task` : instance.gang_jobs ? `${text} per rank` : text}
-      </span>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>{perRun(amount, instance)}</span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="GPU utilization and memory">
           <Meter fraction={load} colour={colour(instance.owner, "edge")}>
@@ -116,11 +173,13 @@ export function GpuCell({ instance, activity }: ActivityProps) {
   );
 }
 
-/** The cores and the memory, and how much of them is in use. */
+/** Shows the CPUs and memory, and how much of them is in use. */
 export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const isRunning = instance.status === "RUNNING";
-  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && sampleOf(instance, activity)) || {};
+  const sample = isRunning ? sampleOf(instance, activity) : {};
+  const { cpu, memory_used: used, memory_limit: limit = memory_mib * bytesPerMib } = sample;
+
   return (
     <span class={isRunning ? "two-lines" : "two-lines soft"}>
       <span>
@@ -132,14 +191,15 @@ export function CpuCell({ instance, activity }: ActivityProps) {
   );
 }
 
-/** Returns what an instance, or the running members of a sweep, cost now, in micro-USD an hour. */
+/** Returns the current cost of an instance, or of a sweep's running tasks, in micro-USD per hour. */
 export const rateOf = (instance: Instance) => instance.cost_rate_micro_usd_per_hour ?? 0;
 
-/** The cost until now, and the price of an hour. */
+/** Shows the cost so far and the hourly rate. */
 export function CostCell({ instance }: CellProps) {
   const rate = rateOf(instance);
   const cost = instance.cost_micro_usd ?? 0;
   if (!rate) return <span class={cost ? "" : "soft"}>{money(cost)}</span>;
+
   return (
     <span class="two-lines">
       <LiveAmount micro={cost} perHour={rate} />
@@ -148,10 +208,14 @@ export function CostCell({ instance }: CellProps) {
   );
 }
 
-/** When the instance ends by itself, and why. */
+/** Shows when the instance will end automatically, and why. */
 export function EndCell({ instance }: CellProps) {
   const { status, ends_at, job_array } = instance;
-  if (!ends_at) return status === "RUNNING" && !job_array ? <span class="soft">no limit</span> : null;
+  if (!ends_at) {
+    const isUnlimited = status === "RUNNING" && !job_array;
+    return isUnlimited ? <span class="soft">no limit</span> : null;
+  }
+
   return (
     <span class="two-lines">
       <span>{when(ends_at, now.value)}</span>

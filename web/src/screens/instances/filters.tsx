@@ -1,4 +1,4 @@
-// The filters of the lists of instances and jobs. All filters are in the address.
+// The filters of the instance and job lists. They're all stored in the URL.
 import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
@@ -11,13 +11,14 @@ import { session } from "../../session";
 import { chosenWorkspace, WorkspaceChoice } from "../workspaces";
 import { type Count, countsOf, sumOf } from "./rows";
 
-/** The workspace whose instances are shown; "*" stands for all workspaces of the user. */
+/** Returns the workspace whose instances are shown, or "*" for all of the user's workspaces. */
 export const workspaceFilter = () => query("workspace") || "*";
 
-/** Returns the instances that pass the search and the choice of an owner. */
+/** Returns the instances that match the search and the owner filter. */
 export function searched(all: Instance[]): Instance[] {
   const matches = searchFilter();
-  const [owner, text] = [query("owner"), query("q").trim()];
+  const owner = query("owner");
+  const text = query("q").trim();
   const textOf = (instance: Instance) => [
     instance.name,
     instance.owner,
@@ -28,7 +29,11 @@ export function searched(all: Instance[]): Instance[] {
     ...ranksOf(instance).map(({ name }) => name),
     instance.message,
   ];
-  return all.filter((instance) => (!owner || instance.owner === owner) && (standsFor(instance, text) || matches(textOf(instance).join(" "))));
+
+  return all.filter((instance) => {
+    if (owner && instance.owner !== owner) return false;
+    return standsFor(instance, text) || matches(textOf(instance).join(" "));
+  });
 }
 
 export const hasChosenStatus = (instance: Instance) => !query("status") || statusOf(instance) === query("status");
@@ -36,7 +41,7 @@ export const hasChosenStatus = (instance: Instance) => !query("status") || statu
 export const clearFilters = () => setQuery({ q: "", status: "", owner: "" });
 
 interface FiltersProps {
-  /** Of all instances or jobs, also those that the page hasn't read. */
+  /** The counts cover all instances or jobs, including those that the page hasn't loaded. */
   counts: Count[];
   /** The rows that pass all filters except the status. */
   found: Instance[];
@@ -47,15 +52,26 @@ interface FiltersProps {
 }
 
 export function Filters({ counts, found, shown, noun }: FiltersProps) {
-  const [all, present] = [sumOf(counts), new Set(counts.map(({ status }) => status))];
-  const matching = query("q").trim() ? countsOf(found) : counts.filter(({ owner }) => !query("owner") || owner === query("owner"));
-  const states = statusWords.filter(([status]) => present.has(status) || status === query("status"));
+  const total = sumOf(counts);
+  const chosenOwner = query("owner");
+
+  // The counts can be filtered by owner, but a search has to count the rows that it found.
+  const isSearching = !!query("q").trim();
+  const matching = isSearching ? countsOf(found) : counts.filter(({ owner }) => !chosenOwner || owner === chosenOwner);
+
+  // Offer each status that occurs, and the selected one even if it doesn't.
+  const occurring = new Set(counts.map(({ status }) => status));
+  const states = statusWords.filter(([status]) => occurring.has(status) || status === query("status"));
   const options = states.map(([status, word]) => [status, `${word} ${sumOf(matching, status)}`] as const);
-  const owners = [...new Set([session.value?.user, ...counts.map(({ owner }) => owner).sort(), query("owner")])].filter((owner) => !!owner);
+
+  // List the user first, and include the selected owner even if they have no rows.
+  const sortedOwners = counts.map(({ owner }) => owner).sort();
+  const owners = [...new Set([session.value?.user, ...sortedOwners, chosenOwner])].filter((owner) => !!owner);
+
   return (
     <div class="tools plain filters" role="search">
       <Search label={`Search ${noun}s`} />
-      {all > 0 && (
+      {total > 0 && (
         <Segments
           label="Status"
           options={[["", `All ${sumOf(matching)}`], ...options]}
@@ -63,8 +79,12 @@ export function Filters({ counts, found, shown, noun }: FiltersProps) {
           onChange={(status) => setQuery({ status })}
         />
       )}
-      {(owners.length > 1 || query("owner")) && (
-        <select aria-label="Owner" value={query("owner")} onChange={(event) => setQuery({ owner: event.currentTarget.value })}>
+      {(owners.length > 1 || chosenOwner) && (
+        <select
+          aria-label="Owner"
+          value={chosenOwner}
+          onChange={(event) => setQuery({ owner: event.currentTarget.value })}
+        >
           <option value="">All owners</option>
           {owners.map((owner) => (
             <option key={owner} value={owner}>
@@ -75,7 +95,7 @@ export function Filters({ counts, found, shown, noun }: FiltersProps) {
       )}
       <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
       <span class="end small soft" role="status">
-        {shown < all && `${shown} of ${count(all, noun)}`}
+        {shown < total && `${shown} of ${count(total, noun)}`}
       </span>
     </div>
   );

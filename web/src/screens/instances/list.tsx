@@ -1,4 +1,4 @@
-// The lists of instances and of jobs.
+// The Instances and Jobs screens, which share one list.
 import { useMemo } from "preact/hooks";
 import { Person } from "../../components/badges";
 import { Connect } from "../../components/connect";
@@ -34,7 +34,8 @@ const texts = {
   },
 };
 
-const beginnings = {
+/** The examples that an empty list shows, each as a title, a description and a command. */
+const examples = {
   interactive: [
     ["Open a notebook", "Run Jupyter on a GPU from your browser.", "berth up nb -t jupyter-notebook --gpus 1"],
     ["Get a shell", "Open a terminal in any container image.", "berth up dev --gpus 1 && berth shell dev"],
@@ -55,31 +56,39 @@ export function List({ kind }: { kind: Kind }) {
   const activity = useActivity(workspaceFilter());
   const isWriter = !session.value?.read_only;
   const columns = useMemo(() => columnsOf(activity, isWriter), [activity, isWriter]);
+
   const found = useMemo(() => searched(all ?? []), [all, query("q"), query("owner")]);
   const rows = useMemo(() => found.filter(hasChosenStatus), [found, query("status")]);
   const workspace = findWorkspace(query("workspace"))?.slug;
-  const form = new URLSearchParams({ ...(kind === "job" && { kind }), ...(workspace && { workspace }) }).toString();
+
   const isLoading = !all && !resource.error.value;
-  const sentence = all && (all.length ? <OwnWork all={all} noun={noun} activity={activity} /> : what);
+  const hasAny = !!all?.length;
+  const heading = all ? titleOf(counts, noun, workspace) : title;
+  const sentence = all && (hasAny ? <OwnWork all={all} noun={noun} activity={activity} /> : what);
+
+  // An empty workspace still shows the filters, so that the user can switch to another one.
+  const showsFilters = hasAny || (query("workspace") && !isLoading);
+
   return (
     <>
-      <Head title={all ? titleOf(counts, noun, workspace) : title} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
-        {kind === "job" && !!all?.length && (
+      <Head title={heading} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
+        {kind === "job" && hasAny && (
           <a class="button" href={href("compare")}>
             Compare
           </a>
         )}
         {isWriter && (
-          <a class="button primary" href={href(form ? `create?${form}` : "create")}>
+          <a class="button primary" href={createHref(kind, workspace)}>
             {create}
           </a>
         )}
       </Head>
-      {(!!all?.length || (query("workspace") && !isLoading)) && <Filters counts={counts} found={found} shown={rows.length} noun={noun} />}
+      {showsFilters && <Filters counts={counts} found={found} shown={rows.length} noun={noun} />}
       <Problem of={resource} />
       {unread > 0 && (
         <p class="small soft" role="note">
-          {count(unread, `older ${noun}`)} {unread === 1 ? "isn't" : "aren't"} shown. Search by name to find older {noun}s.{" "}
+          {count(unread, `older ${noun}`)} {unread === 1 ? "isn't" : "aren't"} shown. Search by name to find older{" "}
+          {noun}s.{" "}
           {readMore && (
             <button type="button" class="link" onClick={readMore}>
               Show more
@@ -88,7 +97,7 @@ export function List({ kind }: { kind: Kind }) {
         </p>
       )}
       {rows.length > 0 && <Table label={title} rows={rows} columns={columns} idOf={({ id }) => id} />}
-      {rows.length === 0 && !!all?.length && (
+      {rows.length === 0 && hasAny && (
         <Empty>
           No matching {noun}s.{" "}
           <button type="button" class="link" onClick={clearFilters}>
@@ -96,15 +105,25 @@ export function List({ kind }: { kind: Kind }) {
           </button>
         </Empty>
       )}
-      {all?.length === 0 && isWriter && <Beginnings kind={kind} />}
+      {all?.length === 0 && isWriter && <Examples kind={kind} />}
       {isLoading && <LoadingRows />}
     </>
   );
 }
 
-const Beginnings = ({ kind }: { kind: Kind }) => (
+/** Returns the link to the create form, with the kind and workspace preselected. */
+function createHref(kind: Kind, workspace: string | undefined): string {
+  const parameters = new URLSearchParams();
+  if (kind === "job") parameters.set("kind", kind);
+  if (workspace) parameters.set("workspace", workspace);
+
+  const search = parameters.toString();
+  return href(search ? `create?${search}` : "create");
+}
+
+const Examples = ({ kind }: { kind: Kind }) => (
   <ul class="starts">
-    {beginnings[kind].map(([title, text, command]) => (
+    {examples[kind].map(([title, text, command]) => (
       <li key={title}>
         <h2>{title}</h2>
         <p>{text}</p>
@@ -130,7 +149,13 @@ const statusOrder = (instance: Instance) => statusWords.findIndex(([status]) => 
 const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] => [
   { title: "Name", sort: ({ name }) => name, cell: (instance) => <NameCell instance={instance} /> },
   { title: "Status", sort: statusOrder, cell: (instance) => <StatusCell instance={instance} activity={activity} /> },
-  { title: "Owner", priority: 2, width: "10%", sort: ({ owner }) => owner, cell: ({ owner }) => <Person user={owner} /> },
+  {
+    title: "Owner",
+    priority: 2,
+    width: "10%",
+    sort: ({ owner }) => owner,
+    cell: ({ owner }) => <Person user={owner} />,
+  },
   {
     title: "GPUs",
     priority: 2,
@@ -138,12 +163,17 @@ const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] 
     sort: ({ resources, gang_jobs }) => (resources.gpu_count ?? 0) * (gang_jobs?.length ?? 1),
     cell: (instance) => <GpuCell instance={instance} activity={activity} />,
   },
-  { title: "CPU / memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },
+  {
+    title: "CPU / memory",
+    priority: 3,
+    width: "128px",
+    cell: (instance) => <CpuCell instance={instance} activity={activity} />,
+  },
   {
     title: "Ends",
     priority: 3,
     width: "104px",
-    sort: ({ ends_at }) => Date.parse(ends_at ?? "9999"),
+    sort: ({ ends_at }) => Date.parse(ends_at ?? "9999"), // instances without an end sort last
     cell: (instance) => <EndCell instance={instance} />,
   },
   {

@@ -1,16 +1,28 @@
-// The order of the lists, until the user sorts by a column.
+// The default order of the lists, which applies until the user sorts by a column.
 import type { Instance } from "../../model";
 
 const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
 const byName = (a: Instance, b: Instance) => names.compare(a.name, b.name);
 const byAge = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);
 
-/** Sorts the user's running work first, then the user's waiting or sleeping work, then what runs or sleeps for others, and then the rest. */
+const groups = { ownRunning: 0, ownWaiting: 1, othersActive: 2, rest: 3 };
+
+/**
+ * Sorts the user's running work first, then their pending or sleeping work, then other people's running or sleeping
+ * work, and then the rest. Within a group, jobs are sorted newest first and instances by name.
+ */
 export function ownWorkFirst(rows: Instance[], user: string | undefined): Instance[] {
-  const part = ({ owner, status, reason }: Instance) => {
-    if (status === "RUNNING") return owner === user ? 0 : 2;
-    if (reason === "sleeping") return owner === user ? 1 : 2;
-    return status === "PENDING" && owner === user ? 1 : 3;
+  const groupOf = ({ owner, status, reason }: Instance) => {
+    const isOwn = owner === user;
+    if (status === "RUNNING") return isOwn ? groups.ownRunning : groups.othersActive;
+    if (reason === "sleeping") return isOwn ? groups.ownWaiting : groups.othersActive;
+    if (status === "PENDING" && isOwn) return groups.ownWaiting;
+    return groups.rest;
   };
-  return rows.toSorted((a, b) => part(a) - part(b) || (a.kind === "job" ? byAge : byName)(a, b));
+
+  return rows.toSorted((a, b) => {
+    const byGroup = groupOf(a) - groupOf(b);
+    if (byGroup !== 0) return byGroup;
+    return a.kind === "job" ? byAge(a, b) : byName(a, b);
+  });
 }

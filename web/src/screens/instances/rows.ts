@@ -1,4 +1,5 @@
-// The rows of the lists. Of many waiting or ended jobs, the page reads only the newest, and the newest that match the filters.
+// Loads the rows of the instance and job lists. When there are many queued or finished jobs, it loads only the newest
+// ones, plus the newest ones that match the filters.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -16,57 +17,87 @@ import { ownWorkFirst } from "./order";
 export type Kind = "interactive" | "job";
 export type Count = Pick<StatusCount, "owner" | "status" | "count">;
 
-export const countsOf = (rows: Instance[]): Count[] => rows.map((row) => ({ owner: row.owner, status: statusOf(row), count: 1 }));
+export const countsOf = (rows: Instance[]): Count[] =>
+  rows.map((row) => ({ owner: row.owner, status: statusOf(row), count: 1 }));
 
-/** Adds up the counts with a status, or all counts. */
-export const sumOf = (counts: Count[], status = "") =>
-  counts.reduce((sum, counted) => sum + (!status || counted.status === status ? counted.count : 0), 0);
+/** Adds up the counts that have the given status, or all of them if status is empty. */
+export function sumOf(counts: Count[], status = ""): number {
+  const matching = status ? counts.filter((counted) => counted.status === status) : counts;
+  return matching.reduce((sum, counted) => sum + counted.count, 0);
+}
 
-/** The last step of "Show more". The server allows twice as many. */
-const mostJobs = 2500;
+/** Each click on "Show more" multiplies the job limit by this. */
+const showMoreFactor = 5;
 
-/** The latest rows of each list. After Back, the list is there at once, and then gets the changes. */
-const remembered = new Map<string, Instance[]>();
+/** The highest limit that "Show more" reaches. The server allows twice as many. */
+const maxJobs = 2500;
 
-/** Reads the instances or jobs, and follows their changes. unread is the number of those that aren't among the rows. */
+/** The latest rows of each list, so that going back to a list shows it immediately while it refreshes. */
+const cachedRows = new Map<string, Instance[]>();
+
+/** Loads the instances or jobs and keeps them up to date. In the result, unread is how many weren't loaded. */
 export function useInstances(kind: Kind, workspace: string) {
-  const jobs = useSignal(recentJobs);
-  const onServer = useCounts(kind, workspace);
-  const waiting = sumOf(onServer, "PENDING");
-  const isCut = kind === "job" && Math.max(waiting, sumOf(onServer) - waiting - sumOf(onServer, "RUNNING")) > jobs.value;
-  const ownWaiting: Filter | undefined = waiting > jobs.value ? { owner: session.value?.user, status: "PENDING" } : undefined;
-  const filter = olderFilter() ?? ownWaiting; // the server never leaves out running jobs
-  const resource = useRows(kind, workspace, {}, jobs.value);
-  const older = useRows(kind, workspace, isCut ? filter : undefined, jobs.value);
-  const [recent, matching] = [resource.value.value, older.value.value];
-  const key = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
-  const sorted = useMemo(() => recent && ownWorkFirst(withOlder(recent, matching), session.value?.user), [recent, matching]);
-  if (sorted) remembered.set(key, sorted);
-  const all = remembered.get(key);
-  const counts = isCut ? onServer : countsOf(all ?? []);
-  const readMore = jobs.value < mostJobs ? () => (jobs.value *= 5) : undefined;
-  return { resource, all, counts, unread: all && isCut ? sumOf(counts) - all.length : 0, readMore };
+  const limit = useSignal(recentJobs);
+
+  // The limit applies to queued and finished jobs separately. The server never leaves out running jobs.
+  const serverCounts = useCounts(kind, workspace);
+  const queued = sumOf(serverCounts, "PENDING");
+  const finished = sumOf(serverCounts) - queued - sumOf(serverCounts, "RUNNING");
+  const isTruncated = kind === "job" && Math.max(queued, finished) > limit.value;
+
+  // A truncated list also loads older jobs: those that match the filters, or else the user's own queued jobs.
+  const ownQueued: Filter | undefined =
+    queued > limit.value ? { owner: session.value?.user, status: "PENDING" } : undefined;
+  const filter = filterFromUrl() ?? ownQueued;
+  const resource = useRows(kind, workspace, {}, limit.value);
+  const older = useRows(kind, workspace, isTruncated ? filter : undefined, limit.value);
+
+  const recent = resource.value.value;
+  const matching = older.value.value;
+  const cacheKey = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
+  const sorted = useMemo(() => {
+    if (!recent) return undefined;
+    return ownWorkFirst(withOlder(recent, matching), session.value?.user);
+  }, [recent, matching]);
+  if (sorted) cachedRows.set(cacheKey, sorted);
+  const all = cachedRows.get(cacheKey);
+
+  const counts = isTruncated ? serverCounts : countsOf(all ?? []);
+  const unread = all && isTruncated ? sumOf(counts) - all.length : 0;
+  const raiseLimit = () => {
+    limit.value *= showMoreFactor;
+  };
+  const readMore = limit.value < maxJobs ? raiseLimit : undefined;
+
+  return { resource, all, counts, unread, readMore };
 }
 
 type Filter = Pick<Parameters<typeof readRecentInstances>[0], "search" | "owner" | "status">;
 
-/** Returns the filters of the address for the server; undefined: there are none. A search counts the rows of each status. */
-function olderFilter(): Filter | undefined {
+/** Returns the URL's filters in the form that the server takes, or undefined if there are none. */
+function filterFromUrl(): Filter | undefined {
   const search = searchedName(query("q")) || undefined;
-  const filter = { search, owner: query("owner") || undefined, status: (!search && (query("status") as Filter["status"])) || undefined };
+  const owner = query("owner") || undefined;
+
+  // A search ignores the status filter, because the page counts its results for every status.
+  const status = search ? undefined : (query("status") as Filter["status"]) || undefined;
+
+  const filter = { search, owner, status };
   return Object.values(filter).some(Boolean) ? filter : undefined;
 }
 
 function useCounts(kind: Kind, workspace: string): Count[] {
   const read = async () => {
     if (kind !== "job") return [];
+
     const { items } = await bodyOf(api.GET("/berth/v1/instance-counts", { params: { query: { workspace } } }));
     return items.filter((counted) => counted.kind === kind);
   };
+
   return useResource(read, [kind, workspace], { changedBy: eventsOf("run.", "instance.") }).value.value ?? [];
 }
 
-/** Without a filter, there are no rows. */
+/** Loads the rows that match filter and keeps them up to date. If filter is undefined, it loads nothing. */
 function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs: number) {
   const rowOf = (id: string | undefined) => rows.value.value?.find((row) => standsFor(row, id))?.id ?? id;
   const rows: Resource<Instance[]> = useCollection<Instance>(
@@ -81,12 +112,12 @@ function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs
   return rows;
 }
 
-/** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
+/** Fetches an instance that has changed. Returns undefined if it doesn't belong in the list. */
 async function readOne(id: string, kind: Kind, workspace: string): Promise<Instance | undefined> {
   const instance = await readWholeJob(id);
-  const isListed =
-    instance?.kind === kind &&
-    instance.status !== "DELETED" &&
-    ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
-  return isListed ? instance : undefined;
+  if (instance?.kind !== kind || instance.status === "DELETED") return undefined;
+
+  // The workspace filter is "*", a slug or an ID.
+  const isInWorkspace = ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
+  return isInWorkspace ? instance : undefined;
 }

@@ -1,4 +1,4 @@
-// The sentences at the top of the lists: what runs, and what the user should know about the user's own work.
+// The headline above each list, which says what's running and how the user's own work is doing.
 import { NotifyMe } from "../../components/notify";
 import { statusOf } from "../../components/status";
 import { count, hourly, when } from "../../format";
@@ -12,15 +12,17 @@ import { type Count, sumOf } from "./rows";
 
 const withStatus = (all: Instance[], status: string) => all.filter((instance) => statusOf(instance) === status);
 
-/** Returns a title such as "3 jobs run in vision, 2 wait". */
+/** Returns a title such as "3 jobs running in vision, 2 pending". */
 export function titleOf(counts: Count[], noun: string, workspace: string | undefined): string {
   const place = workspace ? ` in ${workspace}` : "";
   if (counts.length === 0) return `No ${noun}s${place} yet`;
+
   const parts = ["RUNNING", "PENDING", "SLEEPING"]
     .filter((status) => sumOf(counts, status) > 0)
-    .map((status, at) => {
-      const [number, word] = [sumOf(counts, status), status.toLowerCase()];
-      return at === 0 ? `${count(number, noun)} ${word}${place}` : `${number} ${word}`;
+    .map((status, index) => {
+      const number = sumOf(counts, status);
+      const word = status.toLowerCase();
+      return index === 0 ? `${count(number, noun)} ${word}${place}` : `${number} ${word}`;
     });
   return parts.join(", ") || `No running ${noun}s${place}`;
 }
@@ -33,22 +35,30 @@ const Name = ({ of }: { of: Instance }) => (
 
 const dayMs = 86_400_000;
 
+/** Summarizes the user's own work: what's running, what's idle, what starts next and what failed in the last day. */
 export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string; activity: Activity }) {
   const own = all.filter(({ owner }) => isMe(owner));
   const running = withStatus(own, "RUNNING");
   const rate = running.reduce((sum, instance) => sum + rateOf(instance), 0);
+
   const idleSince = (instance: Instance) => idleSinceOf(instance, activity);
-  const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
   const idle = running.find(idleSince);
-  // "z" sorts an unknown start after all times.
-  const [next] = withStatus(own, "PENDING").sort((a, b) => (startOf(a) ?? "z").localeCompare(startOf(b) ?? "z"));
+
+  // Start times are ISO 8601 strings, so "z" sorts an unknown start after all of them.
+  const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
+  const sortKey = (instance: Instance) => startOf(instance) ?? "z";
+  const [next] = withStatus(own, "PENDING").sort((a, b) => sortKey(a).localeCompare(sortKey(b)));
+
   const failed = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
+  const hasRunningJobs = noun === "job" && running.length > 0;
+
   const price = rate > 0 && (
     <>
       {" "}
       at <b>{hourly(rate)}</b>
     </>
   );
+
   return (
     <>
       {running.length === 0 && !next && `You have no running ${noun}s. `}
@@ -82,7 +92,7 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
           <Name of={failed} /> failed at {when(failed.since)}.{" "}
         </>
       )}
-      {(next || (noun === "job" && running.length > 0)) && (
+      {(next || hasRunningJobs) && (
         <NotifyMe text={noun === "job" ? "Notify me when my jobs finish" : "Notify me when it starts"} />
       )}
     </>

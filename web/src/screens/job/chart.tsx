@@ -1,4 +1,4 @@
-// Curves of a metric, with axes. The pointer selects the nearest curve, and dragging zooms in.
+// A line chart of a metric. Hovering selects the nearest curve, and dragging zooms in.
 import { useSignal } from "@preact/signals";
 import type { RefObject } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
@@ -10,7 +10,7 @@ export interface Line {
   curve: MetricCurve;
   colour: string;
   weight: number;
-  /** A text at the end of the line. */
+  /** The text shown at the end of the line. */
   label?: string;
   /** The index of a point that gets a dot. */
   dotAt?: number;
@@ -19,24 +19,28 @@ export interface Line {
 interface ChartProps {
   /** What screen readers say. */
   label: string;
-  /** Later lines cover earlier lines. */
+  /** Later lines are drawn on top of earlier ones. */
   lines: Line[];
   scale: Scale;
   height: number;
-  /** Room at the right for the labels of lines, in pixels. */
+  /** The space on the right for line labels, in pixels. */
   margin?: number;
-  /** Texts for the steps 0, 1, 2, …, instead of numbers. */
+  /** Names to show on the x-axis instead of the step numbers 0, 1, 2 and so on. */
   stepNames?: string[];
-  /** Gets the line and the index of the point that is nearest to the pointer. */
+  /** Called with the line ID and index of the point nearest to the pointer. The ID is undefined if none is near. */
   onPoint?: (id: string | undefined, at: number) => void;
   onOpen?: (id: string) => void;
 }
 
-/** Returns the width of an element in pixels; 0 before the first layout. */
+/** Returns an element's width in pixels, or 0 before the first layout. */
 export function useWidth(element: RefObject<HTMLElement | null>): number {
   const width = useSignal(0);
   useLayoutEffect(() => {
-    const observer = new ResizeObserver(([{ contentRect }]) => requestAnimationFrame(() => (width.value = Math.floor(contentRect.width))));
+    const observer = new ResizeObserver(([{ contentRect }]) => {
+      requestAnimationFrame(() => {
+        width.value = Math.floor(contentRect.width);
+      });
+    });
     width.value = element.current!.clientWidth;
     observer.observe(element.current!);
     return () => observer.disconnect();
@@ -44,15 +48,17 @@ export function useWidth(element: RefObject<HTMLElement | null>): number {
   return width.value;
 }
 
+// The margins above and below the plot, in pixels.
 const top = 16;
 const bottom = 24;
 
-/** The first and the last step that a chart shows. */
+/** The first and last step that a chart shows. */
 type Zoom = [number, number];
 
 const isShown = (step: number, zoom?: Zoom) => !zoom || (step >= zoom[0] && step <= zoom[1]);
 
-const valuesIn = (lines: Line[], zoom?: Zoom) => lines.map(({ curve }) => curve.values.filter((_, at) => isShown(curve.steps[at], zoom)));
+const valuesIn = (lines: Line[], zoom?: Zoom) =>
+  lines.map(({ curve }) => curve.values.filter((_, index) => isShown(curve.steps[index], zoom)));
 
 export function Chart(props: ChartProps) {
   const zoom = useSignal<Zoom | undefined>(undefined);
@@ -60,9 +66,13 @@ export function Chart(props: ChartProps) {
   const values = valuesIn(props.lines, zoom.value);
   const fitted = zoom.value ? scaleOf(values) : props.scale;
   const scale = withLogarithm(fitted, wantsLogarithm.value ?? fitted.isLogarithmic, values);
+
+  // Ignore a zoom that leaves no line with at least two points.
   const zoomTo = (range: Zoom) => {
-    if (valuesIn(props.lines, range).some(({ length }) => length > 1)) zoom.value = range;
+    const showsALine = valuesIn(props.lines, range).some(({ length }) => length > 1);
+    if (showsALine) zoom.value = range;
   };
+
   return (
     <>
       <Drawing {...props} scale={scale} zoom={zoom.value} onZoom={zoomTo} />
@@ -89,78 +99,153 @@ export function Chart(props: ChartProps) {
   );
 }
 
-/** A shorter drag, in pixels, is a click. */
-const shortestDrag = 8;
+// These distances are in pixels.
+const minDrag = 8; // a shorter drag is a click
+const maxHoverDistance = 40;
+const levelSpacing = 60;
+const stepSpacing = { named: 70, numbered: 120 };
+const labelSize = { width: 90, height: 13 };
+const labelCharacterWidth = 6.6;
+const labelGap = 9;
+
+/** Outliers are drawn at most this many chart heights away. */
+const maxOvershoot = 5;
+const maxStepNameLength = 12;
+
+/** Returns the first and last step on the x-axis of a chart that isn't zoomed. */
+function fullRange(lines: Line[], stepNames: string[] | undefined): Zoom {
+  if (stepNames) return [-0.5, stepNames.length - 0.5];
+
+  const first = Math.min(...lines.map(({ curve }) => curve.steps[0]));
+  const last = Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!));
+  const startsNearZero = first > 0 && first < last / 10;
+  return [startsNearZero ? 0 : first, last];
+}
+
+/** Aligns the label of a step so that it doesn't run off either side of the chart. */
+function anchorAt(x: number, width: number) {
+  if (x < 16) return "start";
+  if (x > width - 20) return "end";
+  return "middle";
+}
 
 function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void }) {
   const { label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen, zoom, onZoom } = props;
-  const drag = useSignal<[number, number] | undefined>(undefined); // from and to, in pixels
+  const drag = useSignal<[number, number] | undefined>(undefined); // where it started and where it is, in pixels
   const clip = useId();
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
-  const right = Math.max(1, width - margin);
-  let [first, last] = stepNames
-    ? [-0.5, stepNames.length - 0.5]
-    : [Math.min(...lines.map(({ curve }) => curve.steps[0])), Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!))];
-  if (first > 0 && first < last / 10) first = 0;
-  if (zoom) [first, last] = zoom;
-  const x = (step: number) => ((step - first) / (last - first || 1)) * right;
-  const y = (value: number) => top + (1 - Math.max(-5, Math.min(5, scale.place(value) || 0))) * (height - top - bottom - 8);
-  const pointsOf = ({ steps, values }: MetricCurve) =>
-    values.map((value, at) => (value === null || !isShown(steps[at], zoom) ? undefined : [x(steps[at]), y(value)]));
 
+  // x and y convert steps and values to pixels.
+  const right = Math.max(1, width - margin);
+  const plotHeight = height - top - bottom - 8;
+  const [first, last] = zoom ?? fullRange(lines, stepNames);
+  const x = (step: number) => ((step - first) / (last - first || 1)) * right;
+  const y = (value: number) => {
+    const place = scale.place(value) || 0;
+    const clamped = Math.max(-maxOvershoot, Math.min(maxOvershoot, place));
+    return top + (1 - clamped) * plotHeight;
+  };
+  const pointsOf = ({ steps, values }: MetricCurve) =>
+    values.map((value, index) => {
+      if (value === null || !isShown(steps[index], zoom)) return undefined;
+      return [x(steps[index]), y(value)];
+    });
+
+  // With a single line, only the horizontal distance counts, and the pointer can be anywhere in the chart.
   const nearest = ({ clientX, clientY }: MouseEvent) => {
-    const { left, top } = box.current!.getBoundingClientRect();
-    let found = { id: undefined as string | undefined, at: 0, distance: lines.length === 1 ? Infinity : 40 };
+    const origin = box.current!.getBoundingClientRect();
+    const isSingle = lines.length === 1;
+    const distanceTo = (point: number[] | undefined) => {
+      if (!point) return Infinity;
+      const dx = point[0] + origin.left - clientX;
+      const dy = isSingle ? 0 : point[1] + origin.top - clientY;
+      return Math.hypot(dx, dy);
+    };
+
+    let found = { id: undefined as string | undefined, at: 0, distance: isSingle ? Infinity : maxHoverDistance };
     for (const { id, curve } of lines) {
-      pointsOf(curve).forEach((point, at) => {
-        const distance = point ? Math.hypot(point[0] + left - clientX, lines.length === 1 ? 0 : point[1] + top - clientY) : Infinity;
+      for (const [at, point] of pointsOf(curve).entries()) {
+        const distance = distanceTo(point);
         if (distance <= found.distance) found = { id, at, distance };
-      });
+      }
     }
     return found;
   };
-  const pixelOf = ({ clientX }: MouseEvent) => Math.max(0, Math.min(right, clientX - box.current!.getBoundingClientRect().left));
-  const point = (event: MouseEvent) => {
+
+  const pixelOf = ({ clientX }: MouseEvent) => {
+    const offset = clientX - box.current!.getBoundingClientRect().left;
+    return Math.max(0, Math.min(right, offset));
+  };
+
+  const move = (event: MouseEvent) => {
     const { id, at } = nearest(event);
     onPoint?.(id, at);
     if (drag.value) drag.value = [drag.value[0], pixelOf(event)];
   };
+
   const press = (event: PointerEvent) => {
-    point(event);
-    if (event.button !== 0) return;
+    move(event);
+    const isPrimaryButton = event.button === 0;
+    if (!isPrimaryButton) return;
+
     (event.currentTarget as Element).setPointerCapture(event.pointerId);
     drag.value = [pixelOf(event), pixelOf(event)];
   };
-  const dragged = drag.value?.toSorted((a, b) => a - b);
+
   const release = (event: PointerEvent) => {
     if (!drag.value) return;
+
     const [from, to] = [drag.value[0], pixelOf(event)].sort((a, b) => a - b);
-    const stepAt = (pixel: number) => first + (pixel / right) * (last - first);
     const { id } = nearest(event);
     drag.value = undefined;
-    if (to - from >= shortestDrag && !stepNames) onZoom([stepAt(from), stepAt(to)]);
-    else if (id && matchMedia("(hover: hover)").matches) onOpen?.(id); // a finger first has to see which line it has hit
+
+    if (to - from >= minDrag && !stepNames) {
+      const stepAt = (pixel: number) => first + (pixel / right) * (last - first);
+      onZoom([stepAt(from), stepAt(to)]);
+      return;
+    }
+
+    // On a touch screen, a tap only selects a line, because the user first needs to see which one they hit.
+    if (id && matchMedia("(hover: hover)").matches) onOpen?.(id);
   };
 
-  const levels = levelsOf(scale, Math.max(3, Math.round(height / 60)));
-  const marks = ticksBetween(
-    Math.max(first, stepNames ? 0 : first),
-    last,
-    Math.max(2, right / (stepNames ? 70 : 120)),
-    stepNames || last - first >= 1 ? 1 : 0,
-  );
+  const leave = ({ pointerType }: PointerEvent) => {
+    if (pointerType === "mouse") onPoint?.(undefined, 0);
+  };
+
+  const dragged = drag.value?.toSorted((a, b) => a - b);
+  const levels = levelsOf(scale, Math.max(3, Math.round(height / levelSpacing)));
+
+  const firstTick = stepNames ? Math.max(first, 0) : first;
+  const tickCount = Math.max(2, right / (stepNames ? stepSpacing.named : stepSpacing.numbered));
+  const hasWholeSteps = stepNames || last - first >= 1;
+  const ticks = ticksBetween(firstTick, last, tickCount, hasWholeSteps ? 1 : 0);
+
+  // A label goes at the line's last visible point, moved into the chart if that point is an outlier.
   const endOf = (curve: MetricCurve) => {
     const end = pointsOf(curve).findLast(Boolean);
-    return end && [end[0], Math.max(2, Math.min(height - bottom, end[1]))];
+    if (!end) return undefined;
+
+    const [endX, endY] = end;
+    return [endX, Math.max(2, Math.min(height - bottom, endY))];
   };
-  const taken: number[][] = []; // places of labels; the label of a later line wins
-  const labelled = lines.toReversed().filter(({ label, curve }) => {
-    const end = label && endOf(curve);
-    if (!end || taken.some(([x, y]) => Math.abs(x - end[0]) < 90 && Math.abs(y - end[1]) < 13)) return false;
+
+  // Where labels would overlap, the later line keeps its label.
+  const labeled: Line[] = [];
+  const taken: number[][] = [];
+  for (const line of lines.toReversed()) {
+    const end = line.label && endOf(line.curve);
+    if (!end) continue;
+
+    const overlaps = ([x, y]: number[]) =>
+      Math.abs(x - end[0]) < labelSize.width && Math.abs(y - end[1]) < labelSize.height;
+    if (taken.some(overlaps)) continue;
+
     taken.push(end);
-    return true;
-  });
+    labeled.push(line);
+  }
+
   return (
     <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>
       {width > 0 && (
@@ -169,23 +254,25 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
           height={height}
           role="img"
           aria-label={label}
-          onPointerMove={point}
+          onPointerMove={move}
           onPointerDown={press}
           onPointerUp={release}
           onPointerCancel={() => (drag.value = undefined)}
-          onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)}
+          onPointerLeave={leave}
         >
-          {/* An outlier leaves the chart. Drawn along the edge, it would look like a plateau. */}
+          {/* Outliers run off the chart. Drawn along its edge, they would look like a plateau. */}
           <clipPath id={clip}>
             <rect x={-8} width={width + 16} height={height - bottom} />
           </clipPath>
-          {dragged && !stepNames && <rect x={dragged[0]} width={dragged[1] - dragged[0]} height={height - bottom} fill="var(--line)" />}
+          {dragged && !stepNames && (
+            <rect x={dragged[0]} width={dragged[1] - dragged[0]} height={height - bottom} fill="var(--line)" />
+          )}
           {levels.map((level) => (
             <line key={level} x2={right} y1={y(level)} y2={y(level)} stroke="var(--line)" />
           ))}
-          {marks.map((step) => (
-            <text key={step} x={x(step)} y={height - 4} text-anchor={x(step) < 16 ? "start" : x(step) > width - 20 ? "end" : "middle"}>
-              {stepNames ? stepNames[step]?.slice(0, 12) : formatTick(step)}
+          {ticks.map((step) => (
+            <text key={step} x={x(step)} y={height - 4} text-anchor={anchorAt(x(step), width)}>
+              {stepNames ? stepNames[step]?.slice(0, maxStepNameLength) : formatTick(step)}
             </text>
           ))}
           {lines.map(({ id, curve, colour, weight }) => (
@@ -209,14 +296,15 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
             const dot = dotAt !== undefined && pointsOf(curve)[dotAt];
             return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={colour} />;
           })}
-          {labelled.map(({ id, curve, colour, label }) => {
+          {labeled.map(({ id, curve, colour, label }) => {
+            // A label that doesn't fit on the right goes above and to the left of its dot.
             const [endX, endY] = endOf(curve)!;
-            const isLeft = endX + 9 + 6.6 * label!.length > width;
+            const isLeft = endX + labelGap + labelCharacterWidth * label!.length > width;
             return (
               <g key={id}>
                 <circle cx={endX} cy={endY} r="3.5" fill={colour} />
                 <text
-                  x={endX + (isLeft ? -9 : 9)}
+                  x={isLeft ? endX - labelGap : endX + labelGap}
                   y={Math.max(11, endY + (isLeft ? -6 : 4))}
                   text-anchor={isLeft ? "end" : "start"}
                   class="end"
@@ -233,10 +321,16 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
   );
 }
 
-/** Returns a path through points. A missing point is a gap, and a point between gaps is a dot. */
-export const pathOf = (points: (number[] | undefined)[]) =>
-  points
-    .map((point, at) =>
-      point ? `${points[at - 1] ? "L" : "M"}${point[0].toFixed(1)} ${point[1].toFixed(1)}${points[at - 1] ? "" : "h0"}` : "",
-    )
-    .join("");
+/** Returns an SVG path through the points. A missing point leaves a gap, and a point between two gaps becomes a dot. */
+export function pathOf(points: (number[] | undefined)[]): string {
+  const segments = points.map((point, index) => {
+    if (!point) return "";
+
+    const position = `${point[0].toFixed(1)} ${point[1].toFixed(1)}`;
+    const continuesLine = points[index - 1];
+
+    // "h0" draws a line of zero length, whose round caps form the dot.
+    return continuesLine ? `L${position}` : `M${position}h0`;
+  });
+  return segments.join("");
+}

@@ -1,49 +1,88 @@
-// Commands and lists of values as texts that people can edit.
+// Converts commands and lists of sweep values to and from text that people can edit.
 
 const shell = ["/.berth/helper", "sh", "-c"];
 
-/** Returns a text as one word of a shell. Placeholders such as {lr} need no quotes. */
-const word = (text: string) => (/^([\w@%+=:,./-]|\{[\w.-]+\})+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+/** Longer commands are split over several lines. */
+const maxLineLength = 38;
 
-/** Whether a command only passes a line to a shell. */
-const isShellLine = (command: string[]) =>
-  command.at(-2) === "-c" && (command.length === 4 ? command[0] === shell[0] : command.length === 3 && /(^|\/)(ba)?sh$/.test(command[0]));
+/** Quotes text as a single shell word. Placeholders such as {lr} don't need quotes. */
+function quoteWord(text: string): string {
+  const isSafe = /^([\w@%+=:,./-]|\{[\w.-]+\})+$/.test(text);
+  if (isSafe) return text;
 
-/** Returns a command as a line for a shell. */
-export const lineOf = (command: string[]) => (isShellLine(command) ? command.at(-1)! : command.map(word).join(" "));
+  const escaped = text.replaceAll("'", `'\\''`);
+  return `'${escaped}'`;
+}
 
-/** Returns a long command with each option on a line of its own. */
+/** Reports whether a command just passes a line to a shell, like "sh -c LINE" or "/.berth/helper sh -c LINE". */
+function isShellLine(command: string[]): boolean {
+  if (command.at(-2) !== "-c") return false;
+  if (command.length === 4) return command[0] === shell[0];
+  return command.length === 3 && /(^|\/)(ba)?sh$/.test(command[0]);
+}
+
+/** Formats a command as a line of shell. */
+export const lineOf = (command: string[]) =>
+  isShellLine(command) ? command.at(-1)! : command.map(quoteWord).join(" ");
+
+/** Formats a command like lineOf, but puts each option of a long command on its own line. */
 export function linesOf(command: string[]): string {
   const line = lineOf(command);
-  if (line.length <= 38 || /['"`\\\n#]/.test(line)) return line;
+
+  // Adding line breaks inside quotes or comments would change the command.
+  const isUnsafeToSplit = /['"`\\\n#]/.test(line);
+  if (line.length <= maxLineLength || isUnsafeToSplit) return line;
+
   return line.replace(/ (?=--[a-zA-Z])/g, " \\\n  ");
 }
 
-/** Returns the command for an edited line. A line with pipes, variables or the like needs a shell. */
+/**
+ * Parses an edited line into a command. The line runs in a shell if the original command (before) did, or if it uses
+ * pipes, variables or the like.
+ */
 export function commandOf(line: string, before: string[]): string[] {
   if (isShellLine(before)) return [...before.slice(0, -1), line];
-  const plain = line.replaceAll("\\\n", " ").trim();
-  // A part of a word is in single quotes, in double quotes without expansions, escaped by a backslash, or plain.
+
+  // Each part of a word is single-quoted, double-quoted without expansions, escaped with a backslash, or bare.
   const part = /'([^']*)'|"([^"$`\\]*)"|\\(.)|((?:[\w@%+=:,./-]|\{[\w.-]+\}|[^\0-\x7f])+)/g;
-  const words = plain.match(new RegExp(`(?:${part.source})+`, "g")) ?? [];
-  const rest = plain.replace(part, "");
-  if (/[^ \t]/.test(rest) || /^\w+=/.test(plain)) return [...shell, line];
-  return words.map((text) => text.replace(part, (_, single, double, escaped, bare) => single ?? double ?? escaped ?? bare));
+  const joined = line.replaceAll("\\\n", " ").trim();
+
+  // Anything other than those parts and blanks is shell syntax.
+  const hasShellSyntax = /[^ \t]/.test(joined.replace(part, ""));
+  const setsVariable = /^\w+=/.test(joined);
+  if (hasShellSyntax || setsVariable) return [...shell, line];
+
+  const words = joined.match(new RegExp(`(?:${part.source})+`, "g")) ?? [];
+  const unquote = (word: string) =>
+    word.replace(part, (_, single, double, escaped, bare) => single ?? double ?? escaped ?? bare);
+  return words.map(unquote);
 }
 
-/** Returns the values of a parameter as one text. As on the command line, \, is a comma in a value. */
-export const joinValues = (values: string[], separator = ", ") => values.map((value) => value.replaceAll(",", "\\,")).join(separator);
+/** Joins a parameter's values into one string. As on the command line, a comma inside a value is escaped as \,. */
+export const joinValues = (values: string[], separator = ", ") =>
+  values.map((value) => value.replaceAll(",", "\\,")).join(separator);
 
-/** Splits values at the commas outside of brackets, as --sweep does. The server replaces ranges such as 1..5. */
+/** Splits values at commas outside brackets, as --sweep does. Ranges such as 1..5 are left for the server to expand. */
 export function splitValues(text: string): string[] {
   const values = [""];
   let depth = 0;
-  for (const { 0: part, index } of text.matchAll(/\\,|[^]/g)) {
-    if (part === "," && depth === 0) values.push("");
-    else values[values.length - 1] += part.at(-1);
-    if ("([{".includes(part) && /[)\]}]/.test(text.slice(index))) depth++;
-    if (")]}".includes(part)) depth = Math.max(0, depth - 1);
+
+  // Each token is an escaped comma or a single character.
+  for (const match of text.matchAll(/\\,|[^]/g)) {
+    const [token] = match;
+    if (token === "," && depth === 0) {
+      values.push("");
+      continue;
+    }
+    values[values.length - 1] += token === "\\," ? "," : token;
+
+    // An opening bracket only counts if a closing one follows somewhere.
+    const opensBracket = "([{".includes(token) && /[)\]}]/.test(text.slice(match.index));
+    if (opensBracket) depth++;
+    if (")]}".includes(token) && depth > 0) depth--;
   }
+
+  // Drop empty values at the end, because a trailing comma means that the user is still typing.
   const trimmed = values.map((value) => value.trim());
-  return trimmed.slice(0, trimmed.findLastIndex(Boolean) + 1); // people are still typing after a last comma
+  return trimmed.slice(0, trimmed.findLastIndex(Boolean) + 1);
 }

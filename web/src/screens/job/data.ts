@@ -1,4 +1,4 @@
-// The data of the screens of jobs and sweeps.
+// Loads the data for the job and sweep screens.
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { now, useResource } from "../../live";
@@ -8,28 +8,42 @@ import type { Report } from "./metrics";
 
 export const isLive = ({ status }: Instance) => status === "RUNNING" || status === "PENDING";
 
-/** Reads the metrics of a job, or of the tasks of an array. curve is the name of a metric, or "*" for all curves. */
+/** Fetches the metrics of a job or an array's tasks, with the named metric's curve, or all curves for "*". */
 export const readMetrics = (id: string, curve: string) =>
   listAll<Report>((page) =>
-    api.GET("/berth/v1/instances/{id}/metrics", { params: { path: { id }, query: { curve: curve || undefined, ...page } } }),
+    api.GET("/berth/v1/instances/{id}/metrics", {
+      params: { path: { id }, query: { curve: curve || undefined, ...page } },
+    }),
   );
 
+const minPollMs = 5000;
+const pollMsPerTask = 10;
+
+/** An array with at most this many tasks also refreshes whenever one of them finishes. */
+const maxSmallArray = 200;
+
 /**
- * Keeps metrics up to date. Jobs write metrics without events, so the page asks again while a job runs or a host is
- * missing, and less often for a large array.
+ * Keeps metrics up to date. Jobs write metrics without causing events, so this polls while the job is running, a node
+ * isn't responding, or the last request failed. Large arrays are polled less often.
  */
 export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resource<Report[]> {
   const resource = useResource(load, [job.id]);
   const { total = 1, running = 0, waiting = 0 } = job.job_array?.counts ?? {};
-  const mayChange = job.status === "RUNNING" || resource.error.value || resource.value.value?.some(({ node_silent }) => node_silent);
-  // Each change of version causes a request. tick counts periods of 10 ms for each member, and of at least 5 s.
-  const tick = mayChange ? Math.floor(now.value / Math.max(5000, total * 10)) : 0;
-  const version = [tick, job.status, job.run, total <= 200 ? running + waiting : 0].join();
-  const asked = useRef(version);
+
+  const hasSilentNode = () => resource.value.value?.some(({ node_silent }) => node_silent);
+  const shouldPoll = job.status === "RUNNING" || resource.error.value || hasSilentNode();
+  const pollMs = Math.max(minPollMs, total * pollMsPerTask);
+  const tick = shouldPoll ? Math.floor(now.value / pollMs) : 0;
+
+  // Each change of version triggers a request.
+  const unfinished = total <= maxSmallArray ? running + waiting : 0;
+  const version = [tick, job.status, job.run, unfinished].join();
+  const requestedVersion = useRef(version);
   useEffect(() => {
-    if (asked.current !== version) void resource.refresh();
-    asked.current = version;
+    if (requestedVersion.current !== version) void resource.refresh();
+    requestedVersion.current = version;
   }, [version]);
+
   return resource;
 }
 

@@ -1,4 +1,4 @@
-// The gang of a job: jobs that start and end together.
+// Shows a job's gang, which is a group of jobs that start and end together.
 import { Fragment } from "preact";
 import { api, listAll } from "../../api";
 import { Problem } from "../../components/placeholders";
@@ -11,17 +11,26 @@ import type { Instance } from "../../model";
 import { instanceHref } from "../../router";
 
 /**
- * Returns the instance whose log, terminal and files a screen shows; undefined: it isn't read yet. For a whole gang,
- * that is the member that decides the status of the gang: the first member, or the member that has failed.
+ * Returns the instance whose logs, terminal and files the screen shows, or undefined while it's loading. For a whole
+ * gang, that's the rank that determines the gang's status: the one that failed, or else the first.
  */
 export function useShownContainer(instance: Instance): Instance | undefined {
   const ranks = ranksOf(instance);
-  const id = (ranks.find(({ latest_run }) => latest_run?.id === instance.run) ?? ranks[0])?.id;
-  const job = useResource(async () => (id ? readInstance(id) : undefined), [id], { changedBy: (event) => !!id && event.instance === id });
+  const shownRank = ranks.find(({ latest_run }) => latest_run?.id === instance.run) ?? ranks[0];
+  const id = shownRank?.id;
+
+  const read = async () => (id ? readInstance(id) : undefined);
+  const job = useResource(read, [id], { changedBy: (event) => !!id && event.instance === id });
   return id ? job.value.value : instance;
 }
 
-/** Lists all ranks of the gang of a job, with links to the other ranks. */
+/** Returns text such as "running on gpu-1". */
+function describeRank(rank: Instance): string {
+  const [, status] = lookOf(rank);
+  return [status.toLowerCase(), rank.latest_run?.node_name].filter(Boolean).join(" on ");
+}
+
+/** Lists all ranks in a job's gang, with links to the other ones. */
 export function GangRanks({ job }: { job: Instance }) {
   const array = gangId(job);
   const resource = useResource<Instance[]>(
@@ -31,9 +40,13 @@ export function GangRanks({ job }: { job: Instance }) {
       changedBy: (event): boolean => !!resource.value.value?.some(({ id }) => id === event.instance),
     },
   );
+
+  // A rank's name is the gang's name followed by a number.
+  const gangName = job.gang_jobs ? job.name : job.name.replace(/-\d+$/, "");
+
   return (
     <Section
-      title={`Gang ${job.gang_jobs ? job.name : job.name.replace(/-\d+$/, "")}`}
+      title={`Gang ${gangName}`}
       note={`${job.size} ranks, scheduled together`}
       end={!job.gang_jobs && <a href={instanceHref({ id: array, kind: "job" })}>View gang</a>}
     >
@@ -43,8 +56,12 @@ export function GangRanks({ job }: { job: Instance }) {
           <Fragment key={other.id}>
             <dt>Rank {other.rank ?? 0}</dt>
             <dd>
-              {other.id === job.id ? <b aria-current="page">{other.name}</b> : <a href={instanceHref(other)}>{other.name}</a>}{" "}
-              <span class="soft">{[lookOf(other)[1].toLowerCase(), other.latest_run?.node_name].filter(Boolean).join(" on ")}</span>
+              {other.id === job.id ? (
+                <b aria-current="page">{other.name}</b>
+              ) : (
+                <a href={instanceHref(other)}>{other.name}</a>
+              )}{" "}
+              <span class="soft">{describeRank(other)}</span>
             </dd>
           </Fragment>
         ))}

@@ -1,45 +1,70 @@
-// What jobs write to $BERTH_RESULTS/metrics.json: names, values and curves, and how people read them.
+// Interprets and formats the metrics that jobs write to $BERTH_RESULTS/metrics.json.
 import type { components } from "../../native.gen";
 
 export type Report = components["schemas"]["MetricsReport"];
 export type Metric = components["schemas"]["Metric"];
 export type MetricCurve = components["schemas"]["MetricsCurve"];
 
-/** Returns a key as words, such as "val loss". */
+/** Formats a metric's name for display, so that "val_loss" becomes "val loss". */
 export const titleOf = (name: string) => name.replaceAll("_", " ");
 
-/** Whether the last value is NaN or infinite. */
+/** Reports whether the latest value is NaN or infinite. */
 export const hasDiverged = (metric: Metric | undefined) => /^(NaN|-?Infinity)$/.test(metric?.text ?? "");
 
 export const isNumeric = (metric: Metric) => metric.value !== undefined || hasDiverged(metric);
 
-/** Whether a key says how far a job has come, and not how good the job is. */
+/** Reports whether a metric measures a job's progress rather than its quality. */
 export const isProgress = (name: string) => /(^|\.)(_?steps?|global_step|iter(ation)?|epoch)$/.test(name);
 
-/** Guesses from its name whether a lower value of a metric is better. */
-export const isLowerBetter = (name: string) =>
-  /loss|error|perplex|latency|regret|(^|[^a-z])(err|ppl|r?mse|mae|mape|wer|cer|fid|nll|bp[bc]|time|seconds|cost)($|[^a-z])/i.test(name);
-
-/** Returns how likely a metric is the one that decides between runs. Higher is more likely. */
-export function importanceOf(name: string): number {
-  if (isProgress(name)) return -2;
-  if (/(^|[^a-z])(lr|learning.rate|seed|index|time(stamp)?|runtime|seconds)($|[^a-z])/i.test(name)) return -1;
-  const kind = /loss/i.test(name) ? 2 : /acc|score|reward|f1|auc|bleu|err|perplex|ppl|mse/i.test(name) ? 1 : 0;
-  return kind + (/(^|[^a-z])(val|valid|validation|eval|dev)($|[^a-z])/i.test(name) ? 6 : /test/i.test(name) ? 3 : 0);
+/** Guesses from a metric's name whether lower values are better. */
+export function isLowerBetter(name: string): boolean {
+  const anywhere = /loss|error|perplex|latency|regret/i;
+  const wholeWord = /(^|[^a-z])(err|ppl|r?mse|mae|mape|wer|cer|fid|nll|bp[bc]|time|seconds|cost)($|[^a-z])/i;
+  return anywhere.test(name) || wholeWord.test(name);
 }
 
-/** Returns names, the most important name first. */
+/** Guesses from a metric's name how likely people are to compare runs by it. Higher is more likely. */
+export function importanceOf(name: string): number {
+  if (isProgress(name)) return -2;
+
+  const isBookkeeping = /(^|[^a-z])(lr|learning.rate|seed|index|time(stamp)?|runtime|seconds)($|[^a-z])/i.test(name);
+  if (isBookkeeping) return -1;
+
+  return datasetScore(name) + kindScore(name);
+}
+
+/** Ranks validation metrics above test metrics, and those above the rest. It always outweighs kindScore. */
+function datasetScore(name: string): number {
+  if (/(^|[^a-z])(val|valid|validation|eval|dev)($|[^a-z])/i.test(name)) return 6;
+  if (/test/i.test(name)) return 3;
+  return 0;
+}
+
+/** Ranks losses above other well-known quality metrics, and those above the rest. */
+function kindScore(name: string): number {
+  if (/loss/i.test(name)) return 2;
+  if (/acc|score|reward|f1|auc|bleu|err|perplex|ppl|mse/i.test(name)) return 1;
+  return 0;
+}
+
+/** Sorts metric names, most important first. */
 export const byImportance = (names: string[]) => names.toSorted((a, b) => importanceOf(b) - importanceOf(a));
 
-/** Formats a value with four digits that count, such as "2.208", "0.9021", "40,000" or "3.1e-5". */
+/** Formats a value with four significant digits by default, such as "2.208", "0.9021", "40,000" or "3.1e-5". */
 export function formatNumber(value: number, digits = 4): string {
   const size = Math.abs(value);
-  if (size >= 1e9 || (size > 0 && size < 1e-3))
-    return Number(value.toPrecision(digits - 1))
-      .toExponential()
-      .replace("e+", "e");
-  if (Number.isInteger(value) || size >= 10 ** digits) return Math.round(value).toLocaleString("en-US");
-  return value.toPrecision(digits).replace(/^(.*)e\+.*$/, () => Math.round(value).toLocaleString("en-US"));
+  const needsExponent = size >= 1e9 || (size > 0 && size < 1e-3);
+  if (needsExponent) {
+    const rounded = Number(value.toPrecision(digits - 1));
+    return rounded.toExponential().replace("e+", "e");
+  }
+
+  const asInteger = () => Math.round(value).toLocaleString("en-US");
+  if (Number.isInteger(value) || size >= 10 ** digits) return asInteger();
+
+  // Rounding can add a digit, as with 9999.9, and toPrecision then switches to an exponent.
+  const text = value.toPrecision(digits);
+  return text.includes("e+") ? asInteger() : text;
 }
 
 export const formatMetric = (metric: Metric | undefined) =>

@@ -1,4 +1,4 @@
-// The results of a single job: its metrics with their curves, and its files.
+// Shows a single job's results: its metrics, their curves and its result files.
 import { useSignal } from "@preact/signals";
 import { HelpLink } from "../../components/help-link";
 import { Skeleton, Problem } from "../../components/placeholders";
@@ -12,23 +12,39 @@ import { isLive, readMetrics, useMetrics } from "./data";
 import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, titleOf } from "./metrics";
 import { scaleOf } from "./scale";
 
-/** How many curves, values and files the screen shows before "Show all". */
-const atFirst = { curves: 3, values: 8, files: 6 };
+/** How many curves, values and files are shown until the user clicks "Show all". */
+const collapsedLimits = { curves: 3, values: 8, files: 6 };
+
+/** The server stops counting result files at this number. */
+const maxFileCount = 1000;
 
 export function JobResults({ job }: { job: Instance }) {
   const resource = useMetrics(job, () => readMetrics(job.id, "*"));
   const showsAll = useSignal(false);
   const reports = resource.value.value;
   const report: Report | undefined = reports?.[0];
-  const hasOnlyDisk = !!reports && !report && !!job.volume; // as after a hand-over
-  if (!report && !hasOnlyDisk && (reports || !job.latest_run?.started_at)) return null; // the job hasn't started
+
+  // A job can have a volume but no report, for example after a transfer. A job that hasn't started shows nothing.
+  const hasOnlyVolume = !!reports && !report && !!job.volume;
+  const isAwaitingReport = !reports && !!job.latest_run?.started_at;
+  if (!report && !hasOnlyVolume && !isAwaitingReport) return null;
+
+  const limits = showsAll.value ? undefined : collapsedLimits;
   const metrics = (report?.metrics ?? []).toSorted((a, b) => importanceOf(b.name) - importanceOf(a.name));
-  const withCurves = metrics.filter(({ curve }) => curve).slice(0, showsAll.value ? undefined : atFirst.curves);
-  const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, showsAll.value ? undefined : atFirst.values);
-  const files = (report?.files ?? []).slice(0, showsAll.value ? undefined : atFirst.files);
-  const hasMore =
-    values.some(({ curve }) => curve) || withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
+  const withCurves = metrics.filter(({ curve }) => curve).slice(0, limits?.curves);
+  const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, limits?.values);
+  const files = (report?.files ?? []).slice(0, limits?.files);
+
+  const hasMoreCurves = values.some(({ curve }) => curve);
+  const hasMoreValues = withCurves.length + values.length < metrics.length;
+  const hasMoreFiles = files.length < (report?.files?.length ?? 0);
+  const hasMore = hasMoreCurves || hasMoreValues || hasMoreFiles;
   const unlisted = (report?.file_count ?? 0) - files.length;
+
+  const hasEarlierRuns = (job.latest_run?.attempt ?? 0) > 1;
+  const canDownload = hasOnlyVolume || !!report?.file_count || hasEarlierRuns;
+  const hasNoMetrics = report && !metrics.length && !report.problem;
+
   const end = (
     <>
       {(hasMore || showsAll.value) && (
@@ -41,29 +57,35 @@ export function JobResults({ job }: { job: Instance }) {
           Compare
         </a>
       )}
-      {(hasOnlyDisk || !!report?.file_count || (job.latest_run?.attempt ?? 0) > 1) && (
+      {canDownload && (
         <a class="button small" href={`/berth/v1/instances/${job.id}/results`} download={`${job.name}-results.tar`}>
           Download results
         </a>
       )}
     </>
   );
+
   return (
     <Section title="Results" class="job-results" end={end}>
       <Problem of={resource} />
-      {hasOnlyDisk && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
+      {hasOnlyVolume && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
       {!reports && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
-      {report && !metrics.length && !report.problem && (
+      {hasNoMetrics && (
         <p class="soft">
-          {isLive(job) ? "No metrics yet" : "No metrics"}. Write lines like <code>{`{"step": 100, "loss": 0.31}`}</code> to{" "}
+          {isLive(job) ? "No metrics yet" : "No metrics"}. Write lines like{" "}
+          <code>{`{"step": 100, "loss": 0.31}`}</code> to{" "}
           <code>$BERTH_RESULTS/metrics.json</code> to chart them here. <HelpLink to="users/metrics" />
         </p>
       )}
       {withCurves.length > 0 && (
         <div class="metric-curves">
           {withCurves.map((metric) => (
-            <MetricWithCurve key={metric.name} metric={metric} ink={isLive(job) ? colour(job.owner, "edge") : "var(--ink)"} />
+            <MetricWithCurve
+              key={metric.name}
+              metric={metric}
+              ink={isLive(job) ? colour(job.owner, "edge") : "var(--ink)"}
+            />
           ))}
         </div>
       )}
@@ -86,14 +108,18 @@ export function JobResults({ job }: { job: Instance }) {
               <code>{directory ? `${name}/` : name}</code> {!directory && <small>{bytes(size_bytes)}</small>}
             </li>
           ))}
-          {unlisted > 0 && <li class="soft">and {report?.file_count === 1000 ? "many more" : count(unlisted, "more", "more")}</li>}
+          {unlisted > 0 && (
+            <li class="soft">
+              and {report?.file_count === maxFileCount ? "many more" : count(unlisted, "more", "more")}
+            </li>
+          )}
         </ul>
       )}
     </Section>
   );
 }
 
-/** The name of a file keeps its small first letter. */
+/** Adds a period and capitalizes the first word, unless it's a file name. */
 const asSentence = (text: string) => `${text.replace(/^\w(?=\w* )/, (letter) => letter.toUpperCase())}.`;
 
 function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
@@ -101,6 +127,7 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
   const pointed = useSignal<number | undefined>(undefined);
   const at = pointed.value ?? curve.steps.length - 1;
   const value = curve.values[at];
+
   return (
     <figure>
       <figcaption>

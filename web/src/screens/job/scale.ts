@@ -1,6 +1,6 @@
-// The ranges and the ticks of the axes in the charts of metrics.
+// Computes the ranges and ticks of the axes in metric charts.
 
-/** The values that a chart shows, and the place of a value from 0 (bottom) to 1 (top). */
+/** The range of values that a chart shows. place maps a value to its height, from 0 (bottom) to 1 (top). */
 export interface Scale {
   low: number;
   high: number;
@@ -8,65 +8,112 @@ export interface Scale {
   place: (value: number) => number;
 }
 
-/** Returns a scale for curves. A few runs that diverge don't flatten the other runs: their values may be outside of the scale. */
+/** A scale is logarithmic by default if its top is more than this many times its bottom. */
+const maxLinearRatio = 300;
+
+const maxTicks = 20;
+
+/** Returns a scale that fits the curves. Runs that diverge may fall outside it, so they don't flatten the rest. */
 export function scaleOf(curves: (number | null)[][]): Scale {
   const finite = curves.map((values) => values.filter((value) => value !== null)).filter((values) => values.length > 0);
   const highs = finite.map((values) => Math.max(...values)).sort((a, b) => a - b);
   const lows = finite.map((values) => Math.min(...values)).sort((a, b) => b - a);
-  // The usual range reaches to the highs and the lows of three quarters of the curves. A value beyond it by more than reach is an outlier.
-  const usual = Math.floor((finite.length - 1) * 0.75);
-  const reach = finite.length > 2 && finite.some((values) => values.length > 1) ? 0.5 * (highs[usual] - lows[usual]) || Infinity : Infinity;
-  // A curve that begins outside of the usual range has no outlier: the curve is only different.
+
+  // The usual range covers the highs and lows of three quarters of the curves. An outlier is a value that lies
+  // outside of it by more than half its size.
+  const usualIndex = Math.floor((finite.length - 1) * 0.75);
+  const usualHigh = highs[usualIndex];
+  const usualLow = lows[usualIndex];
+  const canHaveOutliers = finite.length > 2 && finite.some((values) => values.length > 1) && usualHigh > usualLow;
+  const tolerance = canHaveOutliers ? 0.5 * (usualHigh - usualLow) : Infinity;
+
+  // First values always count. A curve that starts outside the usual range is just different, and hasn't diverged.
   const starts = finite.map((values) => values[0]);
-  let high = Math.max(...starts, ...highs.filter((value) => value <= highs[usual] + reach));
-  let low = Math.min(...starts, ...lows.filter((value) => value >= lows[usual] - reach));
-  if (!(high > low)) [low, high] = Number.isFinite(low) ? [low - (Math.abs(low) || 1) / 2, low + (Math.abs(low) || 1) / 2] : [0, 1];
-  return scaleBetween(low, high, low > 0 && high / low > 300);
+  const high = Math.max(...starts, ...highs.filter((value) => value <= usualHigh + tolerance));
+  const low = Math.min(...starts, ...lows.filter((value) => value >= usualLow - tolerance));
+  if (high > low) return defaultScale(low, high);
+
+  // There are no values at all, or they're all the same.
+  if (!Number.isFinite(low)) return defaultScale(0, 1);
+  const padding = (Math.abs(low) || 1) / 2;
+  return defaultScale(low - padding, low + padding);
+}
+
+function defaultScale(low: number, high: number): Scale {
+  const isLogarithmic = low > 0 && high / low > maxLinearRatio;
+  return scaleBetween(low, high, isLogarithmic);
 }
 
 /** Returns a linear or logarithmic scale with the same upper end. A logarithmic one starts at a positive value. */
 export function withLogarithm({ low, high }: Scale, isLogarithmic: boolean, curves: (number | null)[][]): Scale {
   if (!isLogarithmic || high <= 0) return scaleBetween(low, high, false);
-  const lowest = curves.flat().reduce<number>((least, value) => (value !== null && value > 0 ? Math.min(least, value) : least), high / 2);
-  return scaleBetween(low > 0 ? low : lowest, high, true);
+  if (low > 0) return scaleBetween(low, high, true);
+
+  let lowestPositive = high / 2;
+  for (const value of curves.flat()) {
+    if (value !== null && value > 0) lowestPositive = Math.min(lowestPositive, value);
+  }
+  return scaleBetween(lowestPositive, high, true);
 }
 
-/** Returns the values that get a grid line. */
+/** Returns the values that get a grid line. There are about count of them. */
 export function levelsOf({ low, high, isLogarithmic }: Scale, count: number): number[] {
-  const powers = isLogarithmic ? ticksBetween(Math.log10(low), Math.log10(high), count, 1) : [];
-  if (powers.length > 1) return powers.map((power) => 10 ** power);
-  const decade = 10 ** Math.floor(Math.log10(low));
-  const steps = [1, 3, 10, 30, 100, 300].map((factor) => factor * decade).filter((level) => level >= low && level <= high);
-  if (isLogarithmic && steps.length > 1) return steps;
+  if (isLogarithmic) {
+    // Prefer powers of ten. If the range is too narrow for those, try 1, 3, 10, 30 and so on.
+    const powers = ticksBetween(Math.log10(low), Math.log10(high), count, 1);
+    if (powers.length > 1) return powers.map((power) => 10 ** power);
+
+    const decade = 10 ** Math.floor(Math.log10(low));
+    const candidates = [1, 3, 10, 30, 100, 300].map((factor) => factor * decade);
+    const inRange = candidates.filter((level) => level >= low && level <= high);
+    if (inRange.length > 1) return inRange;
+  }
+
+  // A single line doesn't show the scale, so ask for more in that case.
   const levels = ticksBetween(low, high, count);
-  return levels.length > 1 ? levels : ticksBetween(low, high, 2 * count); // one line alone doesn't show the scale
+  return levels.length > 1 ? levels : ticksBetween(low, high, 2 * count);
 }
 
 function scaleBetween(low: number, high: number, isLogarithmic: boolean): Scale {
-  const map = (value: number) => (isLogarithmic ? Math.log10(Math.max(value, low / 10)) : value / 2); // halves can't overflow
+  const map = (value: number) => {
+    if (isLogarithmic) return Math.log10(Math.max(value, low / 10));
+
+    // Halving keeps the difference between two huge values from overflowing.
+    return value / 2;
+  };
   return { low, high, isLogarithmic, place: (value) => (map(value) - map(low)) / (map(high) - map(low)) };
 }
 
-/** Widens a scale, so that the scale has the values of one more curve. */
+/** Widens a scale to include the values of one more curve. */
 export function widenScale(scale: Scale, values: (number | null)[]): Scale {
   return scaleOf([[scale.low, scale.high, ...values]]);
 }
 
 /** Returns about `count` round numbers from low to high. */
 export function ticksBetween(low: number, high: number, count: number, smallestStep = 0): number[] {
-  const rough = (high - low) / count;
-  if (!(rough > 0) || !Number.isFinite(rough)) return [low];
-  const power = 10 ** Math.floor(Math.log10(rough));
-  const step = Math.max(smallestStep, power * [1, 2, 5, 10].find((factor) => factor * power >= rough * 0.8)!);
+  const roughStep = (high - low) / count;
+  if (!Number.isFinite(roughStep) || roughStep <= 0) return [low];
+
+  // Round the step to 1, 2, 5 or 10 times a power of ten. It may end up slightly smaller than the rough step.
+  const power = 10 ** Math.floor(Math.log10(roughStep));
+  const factor = [1, 2, 5, 10].find((factor) => factor * power >= roughStep * 0.8)!;
+  const step = Math.max(smallestStep, power * factor);
+
   const first = Math.ceil(low / step);
-  return Array.from({ length: Math.min(20, Math.floor(high / step) - first + 1) }, (_, at) => (first + at) * step);
+  const last = Math.floor(high / step);
+  const length = Math.min(maxTicks, last - first + 1);
+  return Array.from({ length }, (_, index) => (first + index) * step);
 }
 
-/** Formats a number on an axis, such as "2.5" or "10 k". */
+/** Formats a number on an axis, such as "2.5" or "10k". */
 export function formatTick(value: number): string {
   const size = Math.abs(value);
   const rounded = (part: number) => Number(part.toPrecision(6));
-  if (size >= 1e12 || (size > 0 && size < 1e-3)) return rounded(value).toExponential().replace("e+", "e");
-  const [unit, letter] = size >= 1e9 ? [1e9, "B"] : size >= 1e6 ? [1e6, "M"] : size >= 1e4 ? [1e3, "k"] : [1, ""];
-  return rounded(value / unit) + letter;
+
+  const needsExponent = size >= 1e12 || (size > 0 && size < 1e-3);
+  if (needsExponent) return rounded(value).toExponential().replace("e+", "e");
+  if (size >= 1e9) return `${rounded(value / 1e9)}B`;
+  if (size >= 1e6) return `${rounded(value / 1e6)}M`;
+  if (size >= 1e4) return `${rounded(value / 1e3)}k`;
+  return String(rounded(value));
 }

@@ -1,4 +1,4 @@
-// What a job runs: the command, the image and the code.
+// Shows what a job runs: its command, image and code.
 import type { ComponentChildren } from "preact";
 import { Copy } from "../../components/copy";
 import { Skeleton, Problem } from "../../components/placeholders";
@@ -9,12 +9,23 @@ import { instanceHref } from "../../router";
 import { linesOf } from "./command";
 import { useSource } from "./data";
 
-/** before and after are further rows of the list of facts. */
-export function WhatRuns({ job, before, after }: { job: Instance; before?: ComponentChildren; after?: ComponentChildren }) {
+interface WhatRunsProps {
+  job: Instance;
+  /** Extra rows for the start of the list. */
+  before?: ComponentChildren;
+  /** Extra rows for the end of the list. */
+  after?: ComponentChildren;
+}
+
+export function WhatRuns({ job, before, after }: WhatRunsProps) {
   const resource = useSource(job);
   const source = resource.value.value;
   const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
-  const values = Object.entries(job.values ?? {}); // of a task of an array
+  const shortImage = source?.image.replace(/^docker\.io\/(library\/)?/, "");
+
+  // Only array tasks have parameter values.
+  const values = Object.entries(job.values ?? {});
+
   return (
     <Section title="Configuration" class="what-runs">
       <Problem of={resource} />
@@ -28,7 +39,7 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
         {values.length > 0 && <dt>Parameters</dt>}
         {values.length > 0 && <dd>{values.map(([name, value]) => `${name}=${value}`).join(", ")}</dd>}
         <dt>Image</dt>
-        <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Skeleton width={140} />}</dd>
+        <dd class="mono">{shortImage ?? <Skeleton width={140} />}</dd>
         <Provenance of={source} />
         {source?.code && (
           <>
@@ -38,7 +49,13 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
         )}
         {job.parent && <dt>Submitted from</dt>}
         {job.parent && (
-          <dd>{job.parent_name ? <a href={instanceHref({ id: job.parent, kind: "interactive" })}>{job.parent_name}</a> : "a deleted instance"}</dd>
+          <dd>
+            {job.parent_name ? (
+              <a href={instanceHref({ id: job.parent, kind: "interactive" })}>{job.parent_name}</a>
+            ) : (
+              "a deleted instance"
+            )}
+          </dd>
         )}
         {job.local_folder?.path && <dt>Directory</dt>}
         {job.local_folder?.path && <dd>{job.local_folder.path}</dd>}
@@ -69,6 +86,7 @@ export function Provenance({
   );
 }
 
+/** A row with an abbreviated hash that copies in full. It's hidden if there is no hash. */
 const Hash = ({ title, hash, children }: { title: string; hash?: string; children?: ComponentChildren }) =>
   hash ? (
     <>

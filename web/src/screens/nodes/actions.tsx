@@ -1,4 +1,4 @@
-// What a cluster administrator can do with a host.
+// The buttons that a cluster admin uses to manage a node.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -12,20 +12,27 @@ import { Drain } from "./drain";
 export function NodeActions({ node }: { node: Node }) {
   const isDraining = useSignal(false);
   if (!mayManageCluster()) return null;
-  const params = { params: { path: { id: node.id } } };
+
+  const request = { params: { path: { id: node.id } } };
+  const undrain = () => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", request));
+  const uncordon = () => bodyOf(api.POST("/berth/v1/nodes/{id}/uncordon", request));
+  const cordon = () => bodyOf(api.POST("/berth/v1/nodes/{id}/cordon", request));
+
   const isClosed = node.cordoned || node.fenced_at !== undefined;
+  const isDrained = node.draining && !node.runs?.length;
+
   return (
     <>
       {!node.reachable && !node.fenced_at && <Fence node={node} />}
-      {node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", params))}>Cancel drain</Action>}
-      {isClosed && !node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/uncordon", params))}>Uncordon</Action>}
-      {!isClosed && !node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/cordon", params))}>Cordon</Action>}
+      {node.draining && <Action run={undrain}>Cancel drain</Action>}
+      {isClosed && !node.draining && <Action run={uncordon}>Uncordon</Action>}
+      {!isClosed && !node.draining && <Action run={cordon}>Cordon</Action>}
       {!node.draining && (
         <button type="button" onClick={() => (isDraining.value = true)}>
           Drain…
         </button>
       )}
-      {(node.fenced_at || (node.draining && !node.runs?.length)) && <Remove node={node} />}
+      {(node.fenced_at || isDrained) && <Remove node={node} />}
       {isDraining.value && <Drain node={node} onClose={() => (isDraining.value = false)} />}
     </>
   );
@@ -39,8 +46,9 @@ function Fence({ node: { id, name } }: { node: Node }) {
       command={`berth admin node fence ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/fence", { params: { path: { id } } }))}
     >
-      Only fence a node if you're sure it's powered off. berth can't tell a dead node from a network failure. Its runs are marked lost and
-      restart on other nodes if their restart policy allows. If the node is still up, the same run could execute twice.
+      Only fence a node if you're sure it's powered off. berth can't tell a dead node from a network failure. Its runs
+      are marked lost and restart on other nodes if their restart policy allows. If the node is still up, the same run
+      could execute twice.
     </Confirm>
   );
 }
@@ -50,10 +58,11 @@ function Remove({ node: { id, name } }: { node: Node }) {
     await bodyOf(api.DELETE("/berth/v1/nodes/{id}", { params: { path: { id } } }));
     navigate("nodes");
   };
+
   return (
     <Confirm text="Remove…" title={`Remove ${name}?`} command={`berth admin node remove ${quote(name)}`} run={remove}>
-      This permanently removes the node from the cluster. To add it back as a new node, run <code>berthd clear --move-files</code> on it,
-      then <code>berthd join</code>.
+      This permanently removes the node from the cluster. To add it back as a new node, run{" "}
+      <code>berthd clear --move-files</code> on it, then <code>berthd join</code>.
     </Confirm>
   );
 }

@@ -1,4 +1,4 @@
-// Adds a host: creates a join token, shows the command for the new host, and waits for the host.
+// The "Add node" dialog. It creates a join token, shows the command to run on the new node, and waits for it to join.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
 import { Action, Dialog, Field } from "../../components/controls";
@@ -10,17 +10,19 @@ import { href } from "../../router";
 
 type Role = "worker" | "server";
 
-const validity = 3600; // seconds
+const tokenLifetimeSeconds = 3600;
 
 export function AddNode({ onClose }: { onClose: () => void }) {
   const role = useSignal<Role>("worker");
   const uses = useSignal(1);
   const token = useSignal<IssuedJoinToken | undefined>(undefined);
+
   const create = async () => {
-    token.value = (await bodyOf(
-      api.POST("/berth/v1/cluster/tokens", { body: { role: role.value, uses: uses.value, ttl_seconds: validity } }),
-    )) as IssuedJoinToken;
+    const body = { role: role.value, uses: uses.value, ttl_seconds: tokenLifetimeSeconds };
+    const issued = await bodyOf(api.POST("/berth/v1/cluster/tokens", { body }));
+    token.value = issued as IssuedJoinToken;
   };
+
   return (
     <Dialog title="Add node" onClose={onClose}>
       {token.value ? (
@@ -75,27 +77,30 @@ function Join({ token }: { token: IssuedJoinToken }) {
             {token.role === "server" && " and read all cluster secrets"}.
           </small>
         </li>
-        {token.role === "worker" && <li>Open the node's page and accept its hardware so runs can be scheduled on it.</li>}
+        {token.role === "worker" && (
+          <li>Open the node's page and accept its hardware so runs can be scheduled on it.</li>
+        )}
       </ol>
       <Arrivals token={token} />
     </div>
   );
 }
 
-/** Shows which hosts have joined with a token, and from where. */
+const listTokens = () => listAll<JoinToken>((page) => api.GET("/berth/v1/cluster/tokens", { params: { query: page } }));
+
+/** Shows which nodes have joined with a token, and from where. */
 function Arrivals({ token }: { token: IssuedJoinToken }) {
-  const tokens = useResource(() => listAll<JoinToken>((page) => api.GET("/berth/v1/cluster/tokens", { params: { query: page } })), [], {
-    changedBy: eventsOf("node."),
-  });
-  const hosts = tokens.value.value?.find((candidate) => candidate.id === token.id)?.joins ?? [];
+  const tokens = useResource(listTokens, [], { changedBy: eventsOf("node.") });
+  const joins = tokens.value.value?.find((candidate) => candidate.id === token.id)?.joins ?? [];
+
   return (
     <div role="status">
-      {hosts.map(({ node, name, from }) => (
+      {joins.map(({ node, name, from }) => (
         <p key={node} class="good">
           ✓ <a href={href(`nodes/${node}`)}>{name}</a> joined from {from}.
         </p>
       ))}
-      {hosts.length < (token.uses_left ?? 1) && (
+      {joins.length < (token.uses_left ?? 1) && (
         <p class="soft">Waiting for the node to join… You can safely close this dialog.</p>
       )}
     </div>

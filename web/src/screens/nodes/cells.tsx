@@ -1,4 +1,4 @@
-// GPUs as cells in the colour of their user. The height of the filling is the load.
+// Draws each GPU as a cell in its user's color. The height of the fill shows the load.
 import { percent } from "../../format";
 import { gpuIndex, gpuProblem, gpuRemarks, gpuState, sortGpus } from "../../gpus";
 import type { Device, Node, Sample } from "../../model";
@@ -6,7 +6,7 @@ import { colour, initials, isMe, youOr } from "../../people";
 import { href } from "../../router";
 import { nodeState } from "./state";
 
-/** Returns the runs that hold a GPU, as far as the user may see them. */
+/** Returns the runs that hold a GPU. Runs that the user isn't allowed to see get a generic name. */
 export function holdersOf(device: Device, node: Node) {
   return (device.holders ?? []).map((holder) => {
     const run = node.runs?.find((candidate) => candidate.run && candidate.run === holder.run);
@@ -28,23 +28,55 @@ interface GpusProps {
   node: Node;
 }
 
-/** The GPUs of a host in the order of their indexes. Each cell leads to the GPU. */
+/** Shows a node's GPUs in index order. Each cell links to its GPU. */
 export function Gpus({ devices, samples, node }: GpusProps) {
   return (
     <div class="gpu-cells fades">
       {sortGpus(devices).map((device) => (
-        <Gpu key={device.uuid} device={device} index={gpuIndex(device, devices)} sample={samples?.get(device.uuid)} node={node} />
+        <Gpu
+          key={device.uuid}
+          device={device}
+          index={gpuIndex(device, devices)}
+          sample={samples?.get(device.uuid)}
+          node={node}
+        />
       ))}
     </div>
   );
 }
 
-function Gpu({ device, index, sample, node }: { device: Device; index: string; sample: Sample | undefined; node: Node }) {
+interface GpuProps {
+  device: Device;
+  index: string;
+  sample: Sample | undefined;
+  node: Node;
+}
+
+type Holder = ReturnType<typeof holdersOf>[number];
+
+/** Returns the text for a narrow cell, such as the user's initials or "free". */
+function shortText(tone: string, sign: string | undefined, holders: Holder[]): string {
+  if (tone === "busy") {
+    if (holders.length > 1) return `${holders.length} runs`;
+    const user = holders[0]?.user;
+    return user ? initials(user) : "in use";
+  }
+
+  if (sign) return sign;
+  return tone === "good" ? "free" : "–";
+}
+
+function Gpu({ device, index, sample, node }: GpuProps) {
+  // A free GPU can't be used while its node isn't ready.
   const state = gpuState(device);
-  const { tone, text, sign } = state.tone === "good" && !nodeState(node).isReady ? { tone: "off", text: "unavailable", sign: "" } : state;
+  const isUnavailable = state.tone === "good" && !nodeState(node).isReady;
+  const { tone, text, sign } = isUnavailable ? { tone: "off", text: "unavailable", sign: "" } : state;
+
   const load = sample?.values.utilization;
   const holders = holdersOf(device, node);
   const user = holders[0]?.user;
+  const hasOneKnownHolder = tone === "busy" && holders.length === 1 && user;
+
   const label = [
     `GPU ${index}: ${text}`,
     holders.map(({ name, user }) => (user ? `${name} (${user})` : name)).join(", "),
@@ -54,11 +86,12 @@ function Gpu({ device, index, sample, node }: { device: Device; index: string; s
   ]
     .filter(Boolean)
     .join("; ");
-  const busyWord = holders.length > 1 ? `${holders.length} runs` : user ? initials(user) : "in use";
-  const word = tone === "busy" ? busyWord : sign || (tone === "good" ? "free" : "–");
+  const word = shortText(tone, sign, holders);
+  const isOwn = holders.some(({ user }) => isMe(user));
+
   return (
     <a
-      class={`gpu-cell is-${tone} ${holders.some(({ user }) => isMe(user)) ? "is-own" : ""}`}
+      class={`gpu-cell is-${tone} ${isOwn ? "is-own" : ""}`}
       style={{ "--held": colour(user, "held") }}
       href={href(`nodes/${device.node}?gpu=${device.uuid}`)}
       title={label}
@@ -66,8 +99,8 @@ function Gpu({ device, index, sample, node }: { device: Device; index: string; s
     >
       {tone === "busy" && <i style={{ height: `${100 * (load ?? 0)}%`, background: colour(user) }} />}
       <span data-text={index} />
-      <b data-text={tone === "busy" && holders.length === 1 && user ? holders[0].name : word} data-short={word} />
-      {tone === "busy" && holders.length === 1 && user && <em data-text={youOr(user)} />}
+      <b data-text={hasOneKnownHolder ? holders[0].name : word} data-short={word} />
+      {hasOneKnownHolder && <em data-text={youOr(user)} />}
     </a>
   );
 }

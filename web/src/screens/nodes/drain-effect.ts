@@ -1,4 +1,4 @@
-// What a drain does to a run.
+// Describes what draining a node does to each of its runs.
 import { span } from "../../format";
 import type { Node } from "../../model";
 
@@ -10,12 +10,18 @@ const afterStop: Record<string, string> = {
   stays_stopped: " and won't restart",
 };
 
-/** Says what a drain with a deadline does to a run. Both times are in ms; Infinity: no deadline. */
+/** Describes what a drain does to a run. Both times are in ms, and deadline is Infinity if the drain has none. */
 export function consequence(run: NodeRun, deadline: number, now: number): string {
   const end = Date.parse(run.ends_at ?? "");
   if (end <= deadline) return `Finishes on its own in ${span(end - now)}.`;
   if (deadline === Infinity) return "Keeps running (no end time).";
+
   const stop = deadline <= now ? "Stops now" : "Stops at the deadline";
-  const files = run.has_volume === undefined ? "" : run.has_volume ? " Files are kept." : " Files will be lost.";
-  return `${stop}${afterStop[run.after_stop ?? ""] ?? ""}.${files}`;
+  const afterwards = afterStop[run.after_stop ?? ""] ?? "";
+  return `${stop}${afterwards}.${describeFiles(run)}`;
+}
+
+function describeFiles({ has_volume }: NodeRun): string {
+  if (has_volume === undefined) return "";
+  return has_volume ? " Files are kept." : " Files will be lost.";
 }
