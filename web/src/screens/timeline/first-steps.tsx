@@ -1,4 +1,4 @@
-// Three ways to begin, for a cluster in which nothing has run.
+// Three ways to get started, shown on a cluster where nothing has run yet.
 import { CopyLine } from "../../components/copy";
 import { mayManageCluster, me } from "../../me";
 import { href } from "../../router";
